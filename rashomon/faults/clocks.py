@@ -208,6 +208,8 @@ def _describe(replica: str, clock: ShiftedClock, seen: ClockObservation, ahead_s
         )
     if not seen.readings:
         return f"the {clock} clock is set in every process of {replica}, but none has read it yet"
+    if seen.is_from_memory:
+        return f"the {clock} clock of {', '.join(sorted(seen.readings))} on {replica} is at {ahead_seconds:+g} s"
     return f"{', '.join(sorted(seen.readings))} on {replica} read the {clock} clock at {ahead_seconds:+g} s"
 
 

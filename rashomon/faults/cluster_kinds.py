@@ -20,6 +20,8 @@ class ClusterKind:
     """Whether the simulator executes the run, with the settings under `simulation`."""
     runs_programs: bool = False
     """Whether the simulated replicas are programs that speak Maelstrom's protocol. Their internal state is not visible."""
+    runs_servers: bool = False
+    """Whether the simulated replicas are the servers of a system description, with sockets and files."""
     has_virtual_time: bool = False
     """Whether time passes only in the simulator. Otherwise a run takes wall-clock time."""
     is_deterministic: bool = False
@@ -44,7 +46,19 @@ class ClusterKind:
     @property
     def simulates_protocol(self) -> bool:
         """Whether the simulator runs a `Protocol` class, and so checks its invariants and tests its liveness."""
-        return self.is_simulated and not self.runs_programs
+        return self.is_simulated and not self.simulates_executables
+
+    @property
+    def simulates_executables(self) -> bool:
+        """Whether the simulator runs unmodified programs of either kind. Such runs are expensive, and are recorded as they
+        happen, because their determinism is never assumed.
+        """
+        return self.runs_programs or self.runs_servers
+
+    @property
+    def has_local_processes(self) -> bool:
+        """Whether faults can reach the replicas' signals, files and packets, in real or in virtual time."""
+        return self.runs_on_this_machine or self.runs_servers
 
 
 CLUSTER_KINDS = {
@@ -60,6 +74,12 @@ CLUSTER_KINDS = {
         reports_protocol_events=True,
     ),
 }
+
+
+SIMULATED_SERVERS = ClusterKind(
+    is_simulated=True, runs_servers=True, has_virtual_time=True, is_deterministic=True, can_lose_unsynced_writes=True
+)
+"""The capabilities of a simulated cluster for a system description."""
 
 
 def program_cluster_kind(has_virtual_time: bool) -> ClusterKind:

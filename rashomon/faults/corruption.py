@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-import time
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict, replace
 from functools import partial
@@ -12,6 +11,7 @@ from typing import Any, Literal, Self
 
 from pydantic import Field, model_validator
 
+from rashomon.faults import timing
 from rashomon.faults.claims import ReplicaClaim
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.context import FaultContext
@@ -192,5 +192,5 @@ def _wipe_after_late_exit(context: FaultContext, number: int, replicas: Sequence
     """Wipe and restart the replicas that detected the damage only after the fault was healed."""
     for replica in filter(_disks(context).is_left_out, replicas):
         for seconds in _wipe(context, number, replica):
-            time.sleep(seconds)
+            timing.sleep(seconds)
         context.cluster.restart(replica)

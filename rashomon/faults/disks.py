@@ -11,13 +11,13 @@ are verified with a test write.
 from __future__ import annotations
 
 import random
-import time
 from abc import abstractmethod
 from collections.abc import Iterator
 from typing import Any, ClassVar, Literal
 
 from pydantic import Field
 
+from rashomon.faults import timing
 from rashomon.faults.claims import ReplicaClaim, combine_by_maximum
 from rashomon.faults.cluster import DiskProbe, DiskState
 from rashomon.faults.context import FaultContext
@@ -91,8 +91,8 @@ class DiskFault(Fault):
         cluster = context.cluster
         if real_disks_of(cluster) is None:
             return
-        deadline = time.monotonic() + _MAX_EXIT_SECONDS
-        while time.monotonic() < deadline:
+        deadline = timing.monotonic() + _MAX_EXIT_SECONDS
+        while timing.monotonic() < deadline:
             yield _EXIT_POLL_SECONDS
             if all(cluster.state(name) != "up" or cluster.status(name) is not None for name in injection.targets):
                 break

@@ -68,8 +68,12 @@ class MessageFault(Fault):
 
     def unsupported_reason(self, run: RunContext) -> str | None:
         if not run.cluster_kind.controls_messages:
-            has_packets = run.cluster_kind.runs_on_this_machine and run.hits_packets
+            has_packets = run.cluster_kind.has_local_processes and run.hits_packets
             packet_fault = f"{_PACKET_FAULTS[self.kind]}, " if has_packets else ""
+            if run.cluster_kind.runs_servers:
+                return (
+                    f"{self.name}: {run.system} sends packets, not messages: use the fault {_PACKET_FAULTS[self.kind]}"
+                )
             return (
                 f"{self.name}: only a simulated cluster can affect single messages, and this is a {run.cluster} cluster: "
                 f"use {'`cluster: simulated`, or ' * run.can_be_simulated}the fault {packet_fault}partition, latency or reset"

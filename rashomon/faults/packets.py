@@ -28,7 +28,7 @@ class PacketFault(MessageFault):
                 f"{self.name}: a {run.cluster} cluster delivers whole messages and has no packets: "
                 f"use the fault {_MESSAGE_FAULTS[self.kind]}, or `cluster: local`"
             )
-        if not run.cluster_kind.runs_on_this_machine:
+        if not run.cluster_kind.has_local_processes:
             return (
                 f"{self.name}: the replicas of a {run.cluster} cluster are connected through TCP proxies, which can't affect "
                 "single packets: use `cluster: local`, or the fault `latency` or `reset`"

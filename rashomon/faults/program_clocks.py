@@ -27,6 +27,8 @@ class ClockObservation:
     """The number of processes whose memory was checked for the offset."""
     unreached: tuple[str, ...] = ()
     """The names of the programs that lack the offset, or whose memory is inaccessible."""
+    is_from_memory: bool = False
+    """Whether `readings` are the values that the programs will read next, rather than values that they have read."""
 
 
 class ProgramClocks(Protocol):

@@ -90,7 +90,7 @@ def why_no_local_files(run: RunContext, other_faults: str) -> str | None:
         )
     if run.cluster_kind.runs_programs:
         return f"the files of a program that speaks Maelstrom's protocol can't be affected: use {other_faults}"
-    if not run.cluster_kind.runs_on_this_machine:
+    if not run.cluster_kind.has_local_processes:
         return f"the replicas of a {run.cluster} cluster have no local files: use `cluster: local`, or {other_faults}"
     if run.has_containers:
         return (

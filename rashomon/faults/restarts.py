@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from signal import Signals
@@ -11,6 +10,7 @@ from typing import Any, Literal, Protocol, cast
 
 from pydantic import Field, model_validator
 
+from rashomon.faults import timing
 from rashomon.faults.claims import ReplicaClaim
 from rashomon.faults.cluster import Cluster, ClusterError
 from rashomon.faults.context import FaultContext
@@ -105,7 +105,7 @@ class Restart(ProcessFault):
     traits = FaultTraits(category="restart", is_gradual=True)
 
     def unsupported_reason(self, run: RunContext) -> str | None:
-        if run.is_attached or (run.cluster_kind.runs_on_this_machine and not run.has_containers):
+        if run.is_attached or (run.cluster_kind.has_local_processes and not run.has_containers):
             return super().unsupported_reason(run)
         if run.has_containers:
             advice = ", or describe the system with `run` instead of `compose`"
@@ -147,13 +147,13 @@ class Restart(ProcessFault):
             return
         yield from _wait(cluster, lambda: _why_not_up(context, replica))
         self._stop(context, injection, replica)
-        started_at = time.monotonic()
+        started_at = timing.monotonic()
         context.replicas.release(injection.number)
         if problem := (yield from wait_until_whole(cluster)):  # the replica may need `recover` before it responds
             raise ClusterError(problem)
         yield from _wait(cluster, lambda: _why_not_ready(context, replica))
         if step := injection.details["steps"].get(replica):
-            step["startup_seconds"] = round(time.monotonic() - started_at, 3)
+            step["startup_seconds"] = round(timing.monotonic() - started_at, 3)
             self._measure_start(cluster, step)
 
     def _stop(self, context: FaultContext, injection: Injection, replica: str) -> None:
@@ -303,9 +303,9 @@ def _cluster_of(context: FaultContext) -> RestartableCluster:
 
 def _wait(cluster: RestartableCluster, obstacle: Callable[[], str | None]) -> Iterator[float]:
     """Wait until `obstacle` returns None. Raises `ClusterError` with its last result after the startup timeout."""
-    deadline = time.monotonic() + cluster.ready_seconds
+    deadline = timing.monotonic() + cluster.ready_seconds
     while problem := obstacle():
-        if time.monotonic() > deadline:
+        if timing.monotonic() > deadline:
             raise ClusterError(f"gave up after {cluster.ready_seconds:g} s (`ready_seconds`), because {problem}")
         yield _POLL_SECONDS
 

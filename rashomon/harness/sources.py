@@ -16,7 +16,7 @@ from typing import Any
 
 import yaml
 
-from rashomon.faults.cluster_kinds import CLUSTER_KINDS, ClusterKind, program_cluster_kind
+from rashomon.faults.cluster_kinds import CLUSTER_KINDS, SIMULATED_SERVERS, ClusterKind, program_cluster_kind
 from rashomon.harness.database_url import is_database_url, normalize, short_url
 from rashomon.harness.errors import BadInput
 from rashomon.node.registry import find_code
@@ -160,6 +160,10 @@ class DescriptionSource(CodeSource):
     @property
     def short_name(self) -> str:
         return Path(self.name).stem
+
+    def cluster_kind(self, cluster: str, options: Mapping[str, Any]) -> ClusterKind:
+        kind = super().cluster_kind(cluster, options)
+        return SIMULATED_SERVERS if kind.is_simulated else kind
 
     @property
     def copied_file(self) -> Path:

@@ -197,7 +197,6 @@ def test_incomparable_runs_are_rejected(tmp_path):
     for arguments, sentence in (
         (["quickstart", "--systems", "raft,multi-paxos"], snapshot("has no `scenario`")),
         (["lost-write", "--systems", "raft"], snapshot("exactly two systems")),
-        (["lost-write", "--systems", "raft,etcd"], snapshot("cannot run on a simulated cluster")),
         ([str(tmp_path)], snapshot("name either two run directories")),
         ([str(tmp_path), str(tmp_path)], snapshot("is not a run directory")),
         (["a", "b", "c"], snapshot("name either two run directories")),

@@ -41,7 +41,8 @@ def checker_names(spec: RunSpec) -> tuple[str, ...]:
     doubtful. If the case has limits, `requirements` comes last, so that other violations are reported first.
     """
     names = tuple(spec.checks.checkers) or default_checkers(spec)
-    has_external_client = not spec.cluster_kind.is_simulated and spec.system.name not in PROTOCOLS.paths
+    kind = spec.cluster_kind
+    has_external_client = (kind.runs_servers or not kind.is_simulated) and spec.system.name not in PROTOCOLS.paths
     always = (Liveness.name, ClientErrors.name) if has_external_client else (Liveness.name,)
     asserted = (Assertions.name,) if spec.checks.assertions else ()
     names = (*names, *(name for name in (*asserted, *always) if name not in names))

@@ -26,6 +26,9 @@ from rashomon.node.machine import Operation
 from rashomon.node.machines import MACHINES
 from rashomon.node.registry import UnknownName
 
+SIMULATED_SERVER_RATE = 30.0
+"""The default number of operations per second for servers in virtual time, where each operation costs CPU time."""
+
 _Chosen = TypeVar("_Chosen", Named, FaultChoice)
 
 
@@ -206,10 +209,13 @@ def _complete_clients(case: RunSpec, system: System) -> ClientsSpec:
     replicas disagree. The exception is a workload with transactions on a system whose leader can be identified, where
     the default remains `leader`.
     """
-    if not system.redirects_to_leader and "mode" not in case.clients.model_fields_set:
+    clients = case.clients
+    if case.cluster_kind.runs_servers and "rate_per_second" not in clients.model_fields_set:
+        clients = clients.model_copy(update={"rate_per_second": SIMULATED_SERVER_RATE})
+    if not system.redirects_to_leader and "mode" not in clients.model_fields_set:
         has_leader = system.leader_role is not None and WORKLOADS[case.workload.name].has_transactions()
-        return case.clients.model_copy(update={"mode": "leader" if has_leader else "pinned"})
-    return case.clients
+        return clients.model_copy(update={"mode": "leader" if has_leader else "pinned"})
+    return clients
 
 
 def _complete_checks(case: RunSpec, system: System) -> ChecksSpec:

@@ -341,6 +341,13 @@ def ignored_workload_options(cases: Sequence[RunSpec]) -> list[tuple[str, str]]:
 
 
 def _check_clients(case: RunSpec, *key_path: str | int) -> None:
+    if (
+        case.cluster_kind.runs_servers
+        and case.scenario is None
+        and not (case.clients.rate_per_second or case.clients.idle)
+    ):
+        sentence = "servers in virtual time need a limit on the rate: set `clients.rate_per_second`, for example to 30"
+        raise validation_error(sentence, *key_path[:1])
     if (replica := case.clients.replica) not in (None, *case.replica_names):
         raise validation_error(unknown_name("replica", str(replica), case.replica_names), *key_path)
 
@@ -387,8 +394,10 @@ def _check_fault(case: RunSpec, system: System, choice: FaultChoice | ScenarioFa
         raise validation_error(problem, *key_path)
     parts, hits_packets = case.part_by_replica if case.parts else {}, uses_network_namespaces(case.cluster, system)
     context = run_context(case.cluster, case.replica_names, system, short_name(case.system.name), parts, hits_packets)
-    if case.cluster_kind.runs_programs:
+    if case.cluster_kind.simulates_executables:
         context = replace(context, capabilities=case.cluster_kind, can_be_simulated=False)
+    if case.cluster_kind.runs_servers:  # the tracer needs nothing else from this machine
+        context = replace(context, why_no_clock_shifts=lambda: None, why_no_disk_errors=lambda: None)
     context = replace(context, has_lock_holders=has_lock_holders(case))
     fault_class = FAULTS[choice.fault]
     if reason := fault_class(fault_class.Options.model_validate(choice.options)).unsupported_reason(context):

@@ -156,8 +156,9 @@ def _print_next_steps(out: Console, campaign: Path, cases: Sequence[RunSpec]) ->
         markup=False,
     )
     name = shlex.quote(str(campaign))
-    command = f"for seed in $(seq {seed} {seed + 19}); do rashomon run {name} --seed $seed || break; done"
-    if all(case.cluster_kind.is_simulated for case in cases):
+    option = " --cluster simulated" * all(case.cluster_kind.runs_servers for case in cases)
+    command = f"for seed in $(seq {seed} {seed + 19}); do rashomon run {name}{option} --seed $seed || break; done"
+    if all(case.cluster_kind.is_simulated and not case.cluster_kind.runs_servers for case in cases):
         command = f"rashomon explore {name} --minutes {1 if cases[0].cluster_kind.has_virtual_time else 10}"
     out.print(f"  {command}", markup=False, soft_wrap=True)
     targets = {

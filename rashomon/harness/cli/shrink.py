@@ -136,6 +136,8 @@ def shrink_and_print(
             f"{directory}: the program ran in real time, so the run does not repeat exactly and can't be shrunk: use "
             "`--clock virtual`, or run `rashomon explore` on the campaign"
         )
+    if spec.cluster_kind.runs_servers:
+        raise BadInput(f"{directory}: runs of a system description can't be shrunk: use `rashomon replay` to repeat it")
     if not spec.cluster_kind.is_deterministic:
         raise BadInput(
             f"{directory}: this run used a {spec.cluster!r} cluster, but only simulated runs can be shrunk, because only they "

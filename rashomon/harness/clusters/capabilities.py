@@ -51,6 +51,7 @@ def run_context(
     kind: str, replicas: tuple[str, ...], system: System, name: str, parts: Mapping[str, str], hits_packets: bool
 ) -> RunContext:
     """Return the facts from which a fault decides whether a cluster supports it. `name` names the system in messages."""
+    can_be_simulated = any(CLUSTER_KINDS[other].has_virtual_time for other in CLUSTER_KINDS.keys() & system.clusters)
     return RunContext(
         kind,
         replicas,
@@ -63,7 +64,7 @@ def run_context(
         parts,
         system.changes_members,
         system.roles,
-        can_be_simulated=any(CLUSTER_KINDS[other].has_virtual_time for other in CLUSTER_KINDS.keys() & system.clusters),
+        can_be_simulated=can_be_simulated and not system.has_program_clocks,  # these would have the same limits there
         runs_scripts=system.runs_scripts,
         is_described=isinstance(system, ExternalSystem),
         has_containers=system.needs_docker,

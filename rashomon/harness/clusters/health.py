@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import time
-
+from rashomon.faults import timing
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.replicas import ReplicaSet
 from rashomon.harness.clusters.waiting import POLL_SECONDS
@@ -21,13 +20,13 @@ def assemble(replicas: ReplicaSet, deadline: float) -> None:
     place, command = replicas.places[replicas.names[0]], replicas.system.assemble_command
     variables = replicas.system.environment(place)
     while command and (
-        reason := replicas.host.execute(place, command, variables, max(0.0, deadline - time.monotonic()))
+        reason := replicas.host.execute(place, command, variables, max(0.0, deadline - timing.monotonic()))
     ):
         if deaths := replicas.deaths():
             raise ClusterError(deaths[0].sentence, replica=deaths[0].replica)
-        if time.monotonic() > deadline:
+        if timing.monotonic() > deadline:
             raise ClusterError(f"`assemble` did not succeed within {replicas.ready_seconds:g} s: {reason}")
-        time.sleep(0.2)
+        timing.sleep(0.2)
 
 
 def wait_until_healthy(replicas: ReplicaSet, deadline: float) -> None:
@@ -59,11 +58,11 @@ def wait_until_healthy(replicas: ReplicaSet, deadline: float) -> None:
             raise ClusterError(deaths[0].sentence, replica=deaths[0].replica)
         if not unreadable:
             unreadable_since = None
-        elif time.monotonic() - (unreadable_since := unreadable_since or time.monotonic()) > tolerance_seconds:
+        elif timing.monotonic() - (unreadable_since := unreadable_since or timing.monotonic()) > tolerance_seconds:
             raise ClusterError(
                 f"the client cannot parse the responses of {', '.join(unreadable)}: {errors[unreadable[0]]}"
             )
-        if time.monotonic() > deadline:
+        if timing.monotonic() > deadline:
             if preparing and not missing:
                 raise replicas.slow_preparation(preparing[0])
             problem = f"no replica became {replicas.leader_role}, only {', '.join(sorted(set(map(str, roles))))}"
@@ -74,7 +73,7 @@ def wait_until_healthy(replicas: ReplicaSet, deadline: float) -> None:
             if (count := len(replicas.names)) > _MANY_REPLICAS:
                 problem += f"; this machine may be too slow for {count} replicas: use fewer, or raise their timeouts"
             raise ClusterError(f"the cluster was not healthy within {replicas.ready_seconds:.0f} s: {problem}")
-        time.sleep(POLL_SECONDS)
+        timing.sleep(POLL_SECONDS)
 
 
 def _is_permanent(error: OperationError) -> bool:

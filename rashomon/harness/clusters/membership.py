@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import threading
-import time
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Literal
 
+from rashomon.faults import timing
 from rashomon.faults.cluster import MemberChange
 from rashomon.harness.clusters.replicas import ReplicaSet
 from rashomon.harness.systems.member_changes import CHANGE_REQUEST_TIMEOUT_SECONDS, request_until_confirmed
@@ -49,7 +49,7 @@ class ClusterMembership:
         """Add or remove a member. Changes are serialized, because a joining replica may have to be started with the
         full member list.
         """
-        deadline = time.monotonic() + timeout_seconds
+        deadline = timing.monotonic() + timeout_seconds
         if not self._changing_members.acquire(timeout=timeout_seconds):
             return MemberChange(f, replica, "failed", "another replica is joining or leaving")
         try:
@@ -64,8 +64,8 @@ class ClusterMembership:
         request = next(requests)
         with self._replicas.changing_membership(replica):
             with suppress(StopIteration):
-                while (seconds := deadline - time.monotonic() - request.delay_seconds) > 0:
-                    time.sleep(request.delay_seconds)
+                while (seconds := deadline - timing.monotonic() - request.delay_seconds) > 0:
+                    timing.sleep(request.delay_seconds)
                     place, other = self._replicas.places[request.replica], self._replicas.places[replica]
                     outcome = self._replicas.system.change_members(
                         place, f, other, min(seconds, CHANGE_REQUEST_TIMEOUT_SECONDS)

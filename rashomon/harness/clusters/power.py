@@ -24,7 +24,7 @@ import shutil
 import stat
 import subprocess
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache
 from itertools import combinations, islice
@@ -117,14 +117,20 @@ def lose_unsynced(
 def _roll_back(
     replay: Replay, directory: Path, record: Path, only_failed: bool, mount_points: Collection[Path]
 ) -> Loss:
-    """Roll back the files that have unsynced changes. All files are first compared with the replay, before any file is
-    modified.
-    """
     paths_by_file: defaultdict[File, list[Path]] = defaultdict(list)
     for path in regular_files(directory, mount_points):
         entry = replay.names.find(f"{replay.home_path}/{path.relative_to(directory)}")
         unexpected = File(unknown=replay.names.doubtful.get(path.name, NOT_CREATED))
         paths_by_file[entry if isinstance(entry, File) else unexpected].append(path)
+    return roll_back_files(paths_by_file, directory, record, only_failed)
+
+
+def roll_back_files(
+    paths_by_file: Mapping[File, Sequence[Path]], directory: Path, record: Path, only_failed: bool
+) -> Loss:
+    """Roll back the files that have unsynced changes. All files are first compared with their models, before any file is
+    modified.
+    """
     kept: dict[str, str] = {}
     lost_files, rollbacks = [], []
     for file, paths in paths_by_file.items():

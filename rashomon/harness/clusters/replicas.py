@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import signal
 import threading
-import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from typing import Any, Protocol
 
+from rashomon.faults import timing
 from rashomon.faults.cluster import ClockReading, ClusterError, DiskState, ReplicaState, WipeResult
 from rashomon.faults.restarts import Shutdown
 from rashomon.faults.targets import AUXILIARY
@@ -164,7 +164,7 @@ class ReplicaSet:
             if self.state(replica) != "up" or replica in self._down_on_purpose:
                 return None
             self._down_on_purpose.add(replica)
-        began, was_sent = time.monotonic(), False
+        began, was_sent = timing.monotonic(), False
 
         def has_exited() -> bool:
             nonlocal was_sent
@@ -173,7 +173,7 @@ class ReplicaSet:
 
         # The lock is not held, so that other faults can kill or pause the replica during its shutdown.
         in_time = wait_until(has_exited, timeout_seconds)
-        seconds = round(time.monotonic() - began, 3)
+        seconds = round(timing.monotonic() - began, 3)
         self.kill(replica)
         return Shutdown(seconds, self.host.exit_code(replica), was_killed=not in_time)
 

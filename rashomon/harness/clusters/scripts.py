@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import itertools
 import threading
-import time
 from collections.abc import Generator, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import replace
 
+from rashomon.faults import timing
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.scripts import ScriptResult
 from rashomon.harness.clusters.replicas import ReplicaSet
@@ -50,7 +50,7 @@ class ClusterScripts:
         def wait(seconds: float) -> None:
             if deaths := self._replicas.deaths():
                 raise ClusterError(deaths[0].sentence, replica=deaths[0].replica)
-            time.sleep(seconds)
+            timing.sleep(seconds)
 
         if (problem := run_steps(self.repeat("ready"), wait)) and not self.interrupt.is_set():
             raise ClusterError(problem)
@@ -59,11 +59,11 @@ class ClusterScripts:
         if not self.has(name):
             return ""
         replicas, system = self._replicas, self._replicas.system
-        place, deadline = replicas.places[replicas.names[0]], time.monotonic() + replicas.ready_seconds
+        place, deadline = replicas.places[replicas.names[0]], timing.monotonic() + replicas.ready_seconds
         programs = replace(self._programs(place, system.cluster_scripts[name]), folder=place.folder.parent, user="")
         reported: ScriptResult | None = None
-        while reported is None or time.monotonic() < deadline:
-            result = yield from self._run(name, place, programs, deadline - time.monotonic())
+        while reported is None or timing.monotonic() < deadline:
+            result = yield from self._run(name, place, programs, deadline - timing.monotonic())
             if result.exit_code == 0:
                 return ""
             if name == "ready" and any(map(replicas.is_left_out, replicas.names)):
@@ -93,9 +93,9 @@ class ClusterScripts:
     def _run(
         self, name: str, place: Place, programs: Programs, seconds: float, is_interruptible: bool = True
     ) -> Generator[float, None, ScriptResult]:
-        deadline, host = time.monotonic() + seconds, self._replicas.host
+        deadline, host = timing.monotonic() + seconds, self._replicas.host
         with self._unique(name) as unique, closing(host.start_script(unique, place, programs)) as process:
-            while (code := process.exit_code()) is None and time.monotonic() < deadline:
+            while (code := process.exit_code()) is None and timing.monotonic() < deadline:
                 if is_interruptible and self.interrupt.is_set():
                     return ScriptResult(None, process.output(), is_interrupted=True)
                 yield _POLL_SECONDS

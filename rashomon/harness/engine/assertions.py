@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 import re
 import shlex
-import time
 from collections.abc import Mapping
 
+from rashomon.faults import timing
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.scripts import ScriptResult, ScriptRunner
 from rashomon.harness.checkers.result import Verdict
@@ -42,11 +42,11 @@ def check_assertions(
     assertions: Mapping[str, Assertion], scripts: ScriptRunner, history: History, seconds: float, doubt: str
 ) -> Task[None]:
     """Repeat each assertion until it holds or `seconds` end. `doubt` says why a failure would not prove a bug."""
-    pending, deadline = dict(assertions), time.monotonic() + seconds
+    pending, deadline = dict(assertions), timing.monotonic() + seconds
     while pending:
-        is_last = time.monotonic() >= deadline
+        is_last = timing.monotonic() >= deadline
         for name, assertion in list(pending.items()):
-            limit = max(deadline - time.monotonic(), _MIN_ATTEMPT_SECONDS)
+            limit = max(deadline - timing.monotonic(), _MIN_ATTEMPT_SECONDS)
             script = _SEPARATE_STREAMS % shlex.quote(assertion.run)
             try:
                 result = scripts.run_on(assertion.service, script, limit, is_interruptible=True)

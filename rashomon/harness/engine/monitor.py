@@ -121,6 +121,14 @@ def simultaneous_leaders(samples: Iterable[Sample]) -> list[str]:
     return list(max(several, key=lambda names: len(names))) if 2 * sum(several.values()) > together.total() else []
 
 
+def record_deaths(cluster: RunCluster, history: History) -> None:
+    for death in cluster.deaths():
+        if death.by_fault:
+            history.note(death.sentence)
+        else:
+            history.append(observation(DIED, death.sentence, [death.replica], death.doubt))
+
+
 def monitor_replicas(
     cluster: RunCluster,
     history: History,
@@ -138,11 +146,7 @@ def monitor_replicas(
     members: Collection[str] | None = cluster.known_members if cluster.changes_members else None
     while True:
         with suppress(ClusterError):
-            for death in cluster.deaths():
-                if death.by_fault:
-                    history.note(death.sentence)
-                else:
-                    history.append(observation(DIED, death.sentence, [death.replica], death.doubt))
+            record_deaths(cluster, history)
         if write is not None or leaders is not None:
             try:
                 began = history.now()

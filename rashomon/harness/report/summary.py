@@ -148,8 +148,12 @@ def shrink_command(result: RunResult) -> str:
         or result.cluster not in CLUSTER_KINDS
     ):
         return ""
-    is_deterministic = result.system.cluster_kind(result.cluster).is_deterministic
-    return shlex.join(["rashomon", "shrink", str(result.directory)]) if is_deterministic else ""
+    kind = result.system.cluster_kind(result.cluster)
+    return (
+        shlex.join(["rashomon", "shrink", str(result.directory)])
+        if kind.is_deterministic and not kind.runs_servers
+        else ""
+    )
 
 
 def silent_sentence(result: RunResult) -> str:

@@ -12,7 +12,7 @@ A run has these steps, which write these files to the run directory:
     save the trace (simulated runs with findings or a scenario)     trace.jsonl
     write the report                                                report.html, junit.xml
 
-`real.py`, `simulated.py` and `programs.py` contain the steps that depend on the kind of cluster. `directories.py`
+`real.py`, `simulated.py`, `programs.py` and `servers.py` contain the steps that depend on the kind of cluster. `directories.py`
 creates the directory, and the harness writes its own log to `harness.log`.
 
 Even after an exception, a full disk or Ctrl-C, all faults are healed, the cluster is stopped, and the recorded part of
@@ -50,6 +50,7 @@ from rashomon.harness.runs.kept_data import keep_data_if_failed
 from rashomon.harness.runs.programs import ProgramRun
 from rashomon.harness.runs.real import CreateCluster, MakePhases, Observe, RealRun, create_cluster
 from rashomon.harness.runs.results import RunRecord, write_results
+from rashomon.harness.runs.servers import ServerRun
 from rashomon.harness.runs.simulated import Simulate, SimulatedRun, simulate_here
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS, make_workload
@@ -164,7 +165,8 @@ class _Run:
             workload = self._workload()
             checkers, options = make_checkers(self.spec), check_options(self.spec)
             if self.spec.cluster_kind.is_simulated:
-                steps = ProgramRun if self.spec.cluster_kind.runs_programs else SimulatedRun
+                kind = self.spec.cluster_kind
+                steps = ProgramRun if kind.runs_programs else ServerRun if kind.runs_servers else SimulatedRun
                 simulated = steps(self._record, self.progress, self.interrupt, self._simulate)
                 simulated.execute()
             else:

@@ -10,6 +10,7 @@ seed.
 Each module imports only modules that are listed below it.
 
     run             `simulate`; for a protocol, also checks liveness after the faults are healed
+    servers/        hosts the servers of a system description as the replicas, with sockets and files
     programs/       hosts programs that speak Maelstrom's protocol as the replicas, in place of a protocol
     simulation      the course of every run: setup, phases, and result
     recording       the history of a run

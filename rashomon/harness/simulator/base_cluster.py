@@ -77,8 +77,9 @@ class BaseCluster(ABC):
             self._reported_deaths[replica] = len(deaths)
         return unreported
 
-    def lose_unsynced(self, replica: str) -> None:  # noqa: B027
+    def lose_unsynced(self, replica: str) -> int | None:
         """Do nothing, because a simulated disk already loses its unsynced data whenever the replica is killed."""
+        return None
 
     def part(self, replica: str) -> str:
         return self.world.parts[replica]

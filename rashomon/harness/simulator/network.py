@@ -199,6 +199,8 @@ class VirtualNetwork:
         self._holder: MessageHolder | None = None
         self._lost_responses = LostResponses(seed)
         self._loses_responses = False
+        self.carries_packets = False
+        """Whether the messages are packets, whose senders have to ask `response_loss` for each response."""
         self._conditions = dict.fromkeys(all_links(replicas), CLEAR)
         self.requests = {link: LinkDirection(link, "requests", settings) for link in self._conditions}
         self.responses = {link: LinkDirection(link, "responses", settings) for link in self._conditions}
@@ -239,7 +241,7 @@ class VirtualNetwork:
                 raise NetworkError(f"there is no link {link}")
             self._conditions[link] = condition
             self._lost_responses.apply(link, condition)
-            self._loses_responses = bool(self._lost_responses.conditions)
+            self._loses_responses = bool(self._lost_responses.conditions) and not self.carries_packets
             is_clear = link in self._lost_responses.conditions
             both = condition.streams == "both" or condition.mode in (Mode.RESET, Mode.REFUSE)
             for direction in (self.requests[link], self.responses[link]):
@@ -292,6 +294,10 @@ class VirtualNetwork:
             copies.clear()
         for link, direction in self.requests.items():
             self._set_packet_faults(link, direction.packet_faults)
+
+    def response_loss(self, link: Link, name: str) -> Mode | None:
+        """Return how a link loses the response with the given name, or None if the response arrives."""
+        return self._lost_responses.choose(link, name)
 
     def allow_holding(self) -> MessageHolder:
         """Return an object that can hold back the messages that replicas send from now on."""

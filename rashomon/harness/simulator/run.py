@@ -8,6 +8,7 @@ usual phases (`rashomon.harness.engine.phases`), and a liveness test after the f
 majority must keep serving requests while the other replicas are down or cut off.
 
 If the replicas are programs, `rashomon.harness.simulator.programs` hosts them. In real time, such a run does not repeat.
+`rashomon.harness.simulator.servers` hosts the servers of a system description.
 """
 
 from __future__ import annotations
@@ -76,8 +77,8 @@ def simulate(
     run ends early at the first invariant violation if `stop_at_violation` is set, at the time `until_ns`, or when
     `interrupt` is set. None of these options changes anything else about the run.
 
-    A run of programs writes its history, statuses, logs and trace to `directory` as they happen, if that is given. The
-    result then has no logs. `on_output` receives everything that the programs print.
+    A run of programs or servers writes its history, statuses, logs and trace to `directory` as they happen, if that is
+    given. The result then has no logs. `on_output` receives everything that the programs print.
 
     Raises `BadInput` if the spec cannot be simulated, and `RunFailed` if the cluster does not start.
     """
@@ -92,8 +93,12 @@ def simulate(
         on_output=on_output,
     )
     with _attribute_protocol_bugs(spec), sequentially(), _rare_garbage_collection():
-        if not spec.cluster_kind.runs_programs:
+        if not spec.cluster_kind.simulates_executables:
             return _simulate_protocol(spec, controls)
+        if spec.cluster_kind.runs_servers:
+            from rashomon.harness.simulator.servers.run import simulate_servers  # cannot be imported on Windows
+
+            return simulate_servers(spec, controls, directory)
         from rashomon.harness.simulator.programs.run import simulate_programs  # cannot be imported on Windows
 
         return simulate_programs(spec, controls, directory)

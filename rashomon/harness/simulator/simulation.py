@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 from rashomon.faults.schedule import PlannedInjection
-from rashomon.harness.engine.monitor import Sample, monitor_replicas
+from rashomon.harness.engine.monitor import Leaders, Sample, monitor_replicas
 from rashomon.harness.engine.phases import Phases, ProgressDisplay
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.history.events import Event
@@ -108,6 +108,7 @@ class Simulation(ABC):
         history: InMemoryHistory,
         send: SendOperation,
         phases_class: type[Phases] = Phases,
+        leaders: Leaders | None = None,
     ) -> None:
         self.spec = spec
         self.controls = controls
@@ -118,7 +119,7 @@ class Simulation(ABC):
         self.samples: list[Sample] = []
         self.setup_seconds: float | None = None
         monitoring = monitor_replicas(
-            cluster, history, self.samples.extend if controls.statuses else None, controls.sample_seconds
+            cluster, history, self.samples.extend if controls.statuses else None, controls.sample_seconds, leaders
         )
         self.workload = make_workload(spec)
         self.phases = phases_class(
@@ -130,6 +131,7 @@ class Simulation(ABC):
             monitoring,
             controls.progress,
             after_healing=self.after_healing,
+            leaders=leaders,
         )
         self.triggers = Triggers(
             spec.nemesis.streams if spec.scenario is None else (), spec.duration_seconds, spec.seed

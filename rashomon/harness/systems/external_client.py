@@ -31,25 +31,48 @@ _MAX_ERROR_LENGTH = 300
 """Error messages are truncated to this length."""
 
 
+class OperationFormat:
+    """Converts operations to requests for the client process, and its responses to outcomes.
+
+    `run` identifies the run, so that its request IDs and records differ from those of earlier runs.
+    """
+
+    def __init__(self, key_prefix: str, run: str) -> None:
+        self._key_prefix = key_prefix
+        self._run = run
+        self._record_suffix = run and f"-{zlib.crc32(run.encode()):08x}"
+
+    def request(self, operation: Operation, request: RequestId) -> dict[str, Any]:
+        request_id = str(uuid.uuid5(uuid.NAMESPACE_OID, f"{self._run} {request.client} {request.sequence}"))
+        if operation["f"] == TRANSACTION:
+            steps = [[f, self._key_prefix + key, value] for f, key, value in operation["value"]]
+            return {"f": TRANSACTION, "value": steps, "request_id": request_id}
+        sent = with_run_suffix(operation, self._record_suffix)
+        return {**sent, "key": self._key_prefix + operation["key"], "request_id": request_id}
+
+    def outcome(self, operation: Operation, response: Mapping[str, Any]) -> Outcome:
+        if "ok" in response and operation["f"] == TRANSACTION:
+            return Outcome.ok([[f, key.removeprefix(self._key_prefix), value] for f, key, value in response["ok"]])
+        if "ok" in response:
+            return Outcome.ok(without_run_suffix(operation, response["ok"], self._record_suffix))
+        return Outcome.fail(response["fail"]) if "fail" in response else Outcome.info(response["info"])
+
+
 class ExternalClient(Client):
     """A proxy for one instance of the user's client class, which runs in a separate process (`executables/clients.py`)."""
 
     def __init__(
         self, path: Path, key_prefix: str = "", options: Mapping[str, Any] | None = None, run: str = ""
     ) -> None:
-        """`options` are added to the options of the client class. Unlike those, they appear in no command line.
-
-        `run` identifies the run, so that its request IDs and records differ from those of earlier runs.
-        """
-        self._run = run
-        self._record_suffix = run and f"-{zlib.crc32(run.encode()):08x}"
+        """`options` are added to the options of the client class. Unlike those, they appear in no command line."""
+        self._key_prefix = key_prefix
+        self._format = OperationFormat(key_prefix, run)
         self._options = {**(options or {})}
         self._socket = socket.socket(socket.AF_UNIX)
         self._path = path
-        self._key_prefix = key_prefix
 
     def open(self, address: str, timeout_seconds: float) -> None:
-        self._response_timeout_seconds = max(timeout_seconds + _GRACE_SECONDS, timeout_seconds * _TIMEOUT_FACTOR)
+        self._response_timeout_seconds = response_seconds(timeout_seconds)
         self._connect_to_process(self._response_timeout_seconds)
         response = self._request({"connect": [address, timeout_seconds], "options": self._options})
         if "ok" not in response:
@@ -77,21 +100,9 @@ class ExternalClient(Client):
         self._stream = self._socket.makefile("rwb")
 
     def invoke(self, operation: Operation, request: RequestId) -> Outcome:
-        request_id = str(uuid.uuid5(uuid.NAMESPACE_OID, f"{self._run} {request.client} {request.sequence}"))
-        if operation["f"] == TRANSACTION:
-            self._socket.settimeout(
-                2 * self._response_timeout_seconds
-            )  # after an error, the client has to reconnect first
-            steps = [[f, self._key_prefix + key, value] for f, key, value in operation["value"]]
-            response = self._request({"f": TRANSACTION, "value": steps, "request_id": request_id})
-        else:
-            sent = with_run_suffix(operation, self._record_suffix)
-            response = self._request({**sent, "key": self._key_prefix + operation["key"], "request_id": request_id})
-        if "ok" in response and operation["f"] == TRANSACTION:
-            return Outcome.ok([[f, key.removeprefix(self._key_prefix), value] for f, key, value in response["ok"]])
-        if "ok" in response:
-            return Outcome.ok(without_run_suffix(operation, response["ok"], self._record_suffix))
-        return Outcome.fail(response["fail"]) if "fail" in response else Outcome.info(response["info"])
+        if operation["f"] == TRANSACTION:  # after an error, the client has to reconnect first
+            self._socket.settimeout(2 * self._response_timeout_seconds)
+        return self._format.outcome(operation, self._request(self._format.request(operation, request)))
 
     def role(self) -> str | None:
         """Return the result of the client class's `role` method, or None if it has no such method.
@@ -129,6 +140,14 @@ class ExternalClient(Client):
             raise TimeoutError(OVERRUN) from error
         if not line:
             raise ConnectionError(ENDED)
-        return {
-            key: value if key == "ok" else redact(value)[:_MAX_ERROR_LENGTH] for key, value in json.loads(line).items()
-        }
+        return parse_response(line)
+
+
+def response_seconds(timeout_seconds: float) -> float:
+    """Return how long the harness waits for the client process, if operations have the given timeout."""
+    return max(timeout_seconds + _GRACE_SECONDS, timeout_seconds * _TIMEOUT_FACTOR)
+
+
+def parse_response(line: bytes) -> dict[str, Any]:
+    """Parse a response of the client process. An error message is redacted and truncated."""
+    return {key: value if key == "ok" else redact(value)[:_MAX_ERROR_LENGTH] for key, value in json.loads(line).items()}

@@ -89,6 +89,8 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     members["survived_faults"] = parse_survived_faults(description.survives)
     members["is_embedded"] = description.is_embedded
     members["needs_docker"] = bool(description.compose)
+    if description.starts_replicas:
+        members["clusters"] = ("local", "simulated")
     if description.kinds:
         members["default_parts"] = {name: kind.replicas for name, kind in description.kinds.items()}
         members["known_parts"] = tuple(description.kinds)

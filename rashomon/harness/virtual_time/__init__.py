@@ -13,6 +13,10 @@ clock to the next event. docs/concepts/simulation.md describes the behavior; thi
 | affinity    | keeps the tracer and its programs on one CPU, for speed |
 | dispatcher  | runs threads, and passes their system calls and signals to the handlers |
 | calls/      | one module of handlers for each family of system calls |
+| server/     | `ServerProcess`, and the additional handlers for programs with sockets and files |
+| audit       | hashes everything that programs do, to test that a run repeats |
+| host        | the interface between a server and its simulated machine |
+| file_view   | the private paths and the inode numbers of such a machine |
 | go_runtime  | lengthens the waits after which Go's runtime would wake in vain, for speed |
 | startup     | starts a program under the tracer, and prepares each new address space |
 | program     | the state of one program: its processes, their IDs and its random bytes |

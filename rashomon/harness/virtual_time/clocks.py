@@ -68,6 +68,10 @@ class ProgramClock:
     def monotonic_ns(self) -> int:
         return self._words[MONOTONIC]
 
+    @property
+    def wall_ns(self) -> int:
+        return self._words[MONOTONIC] + self._words[WALL_OFFSET]
+
     def read(self, *, wall_clock: bool) -> int:
         """Read a clock on behalf of the program, with the same effect as a reading through the vDSO."""
         now = self._words[MONOTONIC]
@@ -109,6 +113,16 @@ class ProgramClock:
         # Linux cannot set the wall clock to a time before 1970 either.
         wall_ns = min(max(0, EPOCH_NS + self._lead_ns + loop_ns + round(offset_seconds * SECOND)), NEVER)
         self._words[WALL_OFFSET] = wall_ns - self._base_monotonic_ns
+
+    def skip(self, duration_ns: int) -> None:
+        """Move the monotonic clock ahead, without changing the wall clock."""
+        self._base_monotonic_ns += duration_ns
+        self._words[MONOTONIC] += duration_ns
+        self._words[WALL_OFFSET] -= duration_ns
+
+    def monotonic_offset_at(self, loop_ns: int) -> int:
+        """Return by how much the monotonic clock is ahead of the true time, at a time of the event loop."""
+        return self._monotonic_at(loop_ns) - UPTIME_NS - self._lead_ns - loop_ns
 
     def wall_clock_at(self, loop_ns: int) -> int:
         """Return the wall clock at a time of the event loop, in nanoseconds since `EPOCH_NS`, without the lead."""

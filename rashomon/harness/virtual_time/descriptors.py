@@ -10,8 +10,10 @@ import errno
 import os
 import select
 import stat
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from enum import Enum, auto
+from functools import cached_property
 from pathlib import Path
 
 from rashomon.harness.virtual_time import linux
@@ -42,6 +44,21 @@ class DescriptorCopy:
         """The real path of the file, if it is a named pipe."""
         if stat.S_ISFIFO(status.st_mode) and (path := Path(f"/proc/self/fd/{descriptor}").readlink()).is_absolute():
             self.fifo_path = bytes(path)
+
+    @cached_property
+    def path(self) -> bytes:
+        """The real path of the file, as of the first use of this property."""
+        return bytes(Path(f"/proc/self/fd/{self.descriptor}").readlink())
+
+
+@contextmanager
+def opened_by_tracer(path: bytes) -> Iterator[DescriptorCopy]:
+    """Open an existing file, for which the program may have no descriptor, without reading or changing it."""
+    descriptor = os.open(path, linux.O_PATH)
+    try:
+        yield DescriptorCopy(descriptor)
+    finally:
+        os.close(descriptor)
 
 
 def _kind_of(status: os.stat_result) -> OpenFileKind:

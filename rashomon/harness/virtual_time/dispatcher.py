@@ -7,11 +7,12 @@ from contextlib import suppress
 
 from rashomon.harness.node_processes.process import VirtualTimeUnavailable
 from rashomon.harness.virtual_time import go_runtime, linux
+from rashomon.harness.virtual_time.audit import Audit
 from rashomon.harness.virtual_time.calls.call import SystemCall
 from rashomon.harness.virtual_time.calls.exits import ThreadEnded, end_process
 from rashomon.harness.virtual_time.calls.machine import emulate_rdtsc
 from rashomon.harness.virtual_time.calls.signals import SI_KERNEL, SIGINFO_HEADER, virtual_siginfo
-from rashomon.harness.virtual_time.calls.table import HANDLERS
+from rashomon.harness.virtual_time.calls.table import CallTable
 from rashomon.harness.virtual_time.clocks import NEVER
 from rashomon.harness.virtual_time.program import TracedProgram
 from rashomon.harness.virtual_time.tasks import TracedThread
@@ -30,8 +31,10 @@ _ENDED = object()
 
 
 class ThreadDispatcher:
-    def __init__(self, program: TracedProgram) -> None:
+    def __init__(self, program: TracedProgram, calls: CallTable, audit: Audit | None) -> None:
         self._program = program
+        self._handlers = calls.handlers
+        self._audit = audit
         self._stops_left = _STOPS_PER_SLICE
         self._preemption_ns = _FIRST_PREEMPTION_NS
         self._slice_end_ns = 0
@@ -68,13 +71,13 @@ class ThreadDispatcher:
                             go_runtime.notice_parked(monitor, thread, program.clock.monotonic_ns)
                         return
                     thread.suspended_call = None
-                stop = tracee.resume(signal)
+                stop = tracee.resume(signal) if self._audit is None else self._audit.resume(program, thread, signal)
                 self._stops_left -= 1
                 signal = 0
                 if stop == SECCOMP_STOP:
                     call = SystemCall(program, thread)
                     thread.suspended_call = (
-                        call.start(HANDLERS[call.number]) if self._stops_left > 0 else self._preempt(call)
+                        call.start(self._handlers[call.number]) if self._stops_left > 0 else self._preempt(call)
                     )
                 elif stop <= linux.LAST_SIGNAL:
                     signal = self._inspect_signal(thread, stop)
@@ -87,7 +90,7 @@ class ThreadDispatcher:
 
     def _preempt(self, call: SystemCall) -> Iterator[None]:
         yield from self._wait_for_next_slice(call.thread)
-        yield from call.start(HANDLERS[call.number]) or ()
+        yield from call.start(self._handlers[call.number]) or ()
 
     def _wait_for_next_slice(self, thread: TracedThread) -> Iterator[None]:
         """Park a thread for a moment. The moment grows while the program stays busy, so that it costs little real time."""

@@ -19,9 +19,10 @@ MILLISECOND = 1_000_000
 MICROSECOND = 1_000
 
 POLLIN, POLLPRI, POLLOUT, POLLERR, POLLHUP = 0x1, 0x2, 0x4, 0x8, 0x10
-O_CLOEXEC = 0o2000000
+O_NONBLOCK, O_CLOEXEC, O_PATH = 0o4000, 0o2000000, 0o10000000
 MFD_CLOEXEC = 1
 PATH_MAX = 4096
+_F_GETFL = 3
 
 SIGKILL, SIGSEGV, SIGALRM, SIGCHLD, SIGCONT, SIGSTOP, SIGTSTP, SIGTTIN, SIGTTOU = 9, 11, 14, 17, 18, 19, 20, 21, 22
 SIGURG, SIGWINCH, LAST_SIGNAL = 23, 28, 64
@@ -64,6 +65,11 @@ def open_process(pid: int) -> int:
 def copy_descriptor(pidfd: int, descriptor: int) -> int:
     """Duplicate another process's descriptor. The copy shares the file's offset and status flags; see pidfd_getfd(2)."""
     return _call(Syscall.PIDFD_GETFD, pidfd, descriptor)
+
+
+def status_flags(descriptor: int) -> int:
+    """Return the flags of an open file, such as O_APPEND; see F_GETFL in fcntl(2)."""
+    return _call(Syscall.FCNTL, descriptor, _F_GETFL)
 
 
 def set_timer_file(descriptor: int, flags: int, setting: Sequence[int]) -> list[int]:

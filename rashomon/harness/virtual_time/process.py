@@ -10,11 +10,13 @@ from contextlib import ExitStack
 
 from rashomon.harness.node_processes.process import Launch, NodeProcess, VirtualTimeUnavailable
 from rashomon.harness.virtual_time import linux, startup
-from rashomon.harness.virtual_time.calls.table import FILTER
+from rashomon.harness.virtual_time.audit import Audit
+from rashomon.harness.virtual_time.calls.table import PROGRAM_CALLS
 from rashomon.harness.virtual_time.calls.waiting import end_delays
 from rashomon.harness.virtual_time.clocks import NEVER
 from rashomon.harness.virtual_time.descriptors import DescriptorTable
 from rashomon.harness.virtual_time.dispatcher import ThreadDispatcher
+from rashomon.harness.virtual_time.host import ProgramHost
 from rashomon.harness.virtual_time.program import TracedProgram
 from rashomon.harness.virtual_time.tasks import TracedProcess
 from rashomon.harness.virtual_time.tracing import Tracee, TraceeDied, TraceeMemory, Tracer
@@ -32,11 +34,16 @@ class VirtualProcess(NodeProcess):
     receive the output may call `send`. To end the program, they must raise an exception instead of calling `kill`.
     """
 
-    def __init__(self, launch: Launch, now_ns: int) -> None:
+    _calls = PROGRAM_CALLS
+    _patience = 1
+
+    def __init__(
+        self, launch: Launch, now_ns: int, host: ProgramHost | None = None, audit: Audit | None = None
+    ) -> None:
         self._owner = threading.get_ident()
         self._paused = False
-        self._program = TracedProgram(launch, now_ns)
-        self._dispatcher = ThreadDispatcher(self._program)
+        self._program = TracedProgram(launch, now_ns, host)
+        self._dispatcher = ThreadDispatcher(self._program, self._calls, audit)
         self._tracer: Tracer | None = None
         self._watchdog: StallWatchdog | None = None
         try:
@@ -57,11 +64,17 @@ class VirtualProcess(NodeProcess):
         }
         try:
             tracee = startup.attach(self._tracer, pid)
-            startup.replace_placeholder(tracee, FILTER, _candidate_paths(launch, program), command, environment)
+            self._configure(tracee)
+            startup.replace_placeholder(
+                tracee, self._calls.filter, _candidate_paths(launch, program), command, environment
+            )
             self._register(tracee)
         except TraceeDied:
             raise VirtualTimeUnavailable("the program was killed while tracing was set up") from None
-        self._watchdog = StallWatchdog(self._tracer, program.cpu_seconds)
+        self._watchdog = StallWatchdog(self._tracer, program.cpu_seconds, self._patience)
+
+    def _configure(self, placeholder: Tracee) -> None:
+        """Change more settings of the stopped process that is about to become the program."""
 
     def _register(self, tracee: Tracee) -> None:
         program = self._program
@@ -71,7 +84,7 @@ class VirtualProcess(NodeProcess):
             descriptors = DescriptorTable(tracee.pid)
             on_error.callback(descriptors.close)
             random_bytes = program.random.randbytes(startup.RANDOM_BYTES_AT_EXEC)
-            address_space = startup.prepare_address_space(tracee, memory, descriptors, random_bytes)
+            address_space = startup.prepare_address_space(tracee, memory, descriptors, random_bytes, program.host)
             on_error.pop_all()
         virtual_id = program.new_id()
         process = TracedProcess(

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import os
 import random
+import socket
 from collections.abc import Hashable
 from dataclasses import dataclass
 
 from rashomon.harness.node_processes.process import Launch
 from rashomon.harness.virtual_time.clocks import ProgramClock
+from rashomon.harness.virtual_time.host import ProgramHost
 from rashomon.harness.virtual_time.linux import MICROSECOND, MILLISECOND, process_cpu_seconds
 from rashomon.harness.virtual_time.scheduler import ThreadScheduler
 from rashomon.harness.virtual_time.streams import StandardPipes
@@ -49,7 +51,8 @@ class TimerFile:
 class TracedProgram:
     """A program with all its processes."""
 
-    def __init__(self, launch: Launch, now_ns: int) -> None:
+    def __init__(self, launch: Launch, now_ns: int, host: ProgramHost | None = None) -> None:
+        self.host = host
         self.directory = os.fsencode(launch.directory.resolve())
         self.random = random.Random(f"bytes {launch.seed}")
         self.start_ns = now_ns + self.random.randrange(MAX_START_DELAY_NS)
@@ -72,6 +75,12 @@ class TracedProgram:
         self.futex_waiters: list[FutexWaiter] = []
         self.timer_files: dict[int, TimerFile] = {}
         """By the ID that the kernel gave to the eventfd."""
+        self.netlink_ends: dict[tuple[int, int], socket.socket] = {}
+        """The far ends of the pairs that stand in for netlink sockets, by the device and inode of the program's end."""
+
+    @property
+    def user_id(self) -> int:
+        return os.getuid() if self.host is None else self.host.user_id
 
     def new_id(self) -> int:
         self._last_id += 1
@@ -115,7 +124,9 @@ class TracedProgram:
         return self.processes[virtual_id].pid if virtual_id in self.processes else None
 
     def hide_directory(self, text: bytes) -> bytes:
-        """Replace the real path of the program's directory at the start of a text."""
+        """Replace the real path of the program's directory, or of a private directory of its host, at the start of a text."""
+        if self.host is not None:
+            text = self.host.files.visible_path(text)
         if text == self.directory or text.startswith(self.directory + b"/"):
             return VIRTUAL_DIRECTORY + text[len(self.directory) :]
         return text
@@ -128,8 +139,9 @@ class TracedProgram:
             self.remove_thread(thread)
         while self.processes:
             _, process = self.processes.popitem()
-            process.memory.close()
-            process.descriptors.close()
+            process.close()
             process.address_space.clock_words.release()
+        while self.netlink_ends:
+            self.netlink_ends.popitem()[1].close()
         while self.timer_files:
             os.close(self.timer_files.popitem()[1].descriptor)

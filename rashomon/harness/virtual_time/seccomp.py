@@ -41,23 +41,6 @@ def _unless_equal(value: int, body: bytes) -> bytes:
     return _instruction(_JUMP_IF_EQUAL, value, skip_if_true=len(body) // INSTRUCTION_SIZE) + body
 
 
-def build_filter(traced: Iterable[int], absent: Iterable[int], traced_by_first_argument: Mapping[int, int]) -> bytes:
-    """Return a filter that stops at the calls in `traced`, and fails those in `absent` as an older kernel would.
-
-    A call in `traced_by_first_argument` stops only if its first argument has the given value. Calls in the 32-bit convention
-    have other numbers, and fail.
-    """
-    allow, trace, fail = (_instruction(_RETURN, action) for action in (_ALLOW, _TRACE, _FAIL_WITH_ENOSYS))
-    program = _instruction(_LOAD_WORD, _ARCHITECTURE)
-    program += _unless_equal(AUDIT_ARCH, fail)
-    program += _instruction(_LOAD_WORD, _NUMBER)
-    for number, value in traced_by_first_argument.items():
-        program += _if_equal(number, _instruction(_LOAD_WORD, _FIRST_ARGUMENT) + _if_equal(value, trace) + allow)
-    program += b"".join(_if_equal(number, trace) for number in traced)
-    program += b"".join(_if_equal(number, fail) for number in absent)
-    return program + allow
-
-
 class ArgumentTest(NamedTuple):
     """Compares the bits `mask` in the lower half of a call's argument with a value."""
 
@@ -65,6 +48,32 @@ class ArgumentTest(NamedTuple):
     value: int
     mask: int = 0xFFFFFFFF
     is_equal: bool = True
+
+
+def _masked_argument(test: ArgumentTest) -> bytes:
+    return _instruction(_LOAD_WORD, _FIRST_ARGUMENT + 8 * test.position) + _instruction(_AND, test.mask)
+
+
+def build_filter(
+    traced: Iterable[int], absent: Iterable[int], traced_if: Mapping[int, Sequence[ArgumentTest]]
+) -> bytes:
+    """Return a filter that stops at the calls in `traced`, and fails those in `absent` as an older kernel would.
+
+    A call in `traced_if` stops only if one of its tests succeeds. Calls in the 32-bit convention have other numbers, and fail.
+    """
+    allow, trace, fail = (_instruction(_RETURN, action) for action in (_ALLOW, _TRACE, _FAIL_WITH_ENOSYS))
+    program = _instruction(_LOAD_WORD, _ARCHITECTURE)
+    program += _unless_equal(AUDIT_ARCH, fail)
+    program += _instruction(_LOAD_WORD, _NUMBER)
+    for number, tests in traced_if.items():
+        checks = (
+            _masked_argument(test) + (_if_equal if test.is_equal else _unless_equal)(test.value, trace)
+            for test in tests
+        )
+        program += _if_equal(number, b"".join(checks) + allow)
+    program += b"".join(_if_equal(number, fail) for number in absent)
+    program += b"".join(_if_equal(number, trace) for number in traced)
+    return program + allow
 
 
 def build_notifying_filter(tests_by_call: Mapping[int, Sequence[ArgumentTest]]) -> bytes:
@@ -75,7 +84,6 @@ def build_notifying_filter(tests_by_call: Mapping[int, Sequence[ArgumentTest]]) 
     for number, tests in tests_by_call.items():
         body = b""
         for test in tests:
-            body += _instruction(_LOAD_WORD, _FIRST_ARGUMENT + 8 * test.position) + _instruction(_AND, test.mask)
-            body += (_unless_equal if test.is_equal else _if_equal)(test.value, allow)
+            body += _masked_argument(test) + (_unless_equal if test.is_equal else _if_equal)(test.value, allow)
         program += _if_equal(number, body + _instruction(_RETURN, _NOTIFY))
     return program + allow

@@ -20,6 +20,7 @@ from pathlib import Path
 from rashomon.harness.node_processes.process import VirtualTimeUnavailable
 from rashomon.harness.virtual_time import linux, seccomp, x86_64
 from rashomon.harness.virtual_time.descriptors import DescriptorTable
+from rashomon.harness.virtual_time.host import ProgramHost
 from rashomon.harness.virtual_time.tasks import AddressSpace
 from rashomon.harness.virtual_time.tracing import Tracee, TraceeMemory, Tracer
 from rashomon.harness.virtual_time.vdso import AT_RANDOM, AT_SYSINFO_EHDR, Vdso, auxiliary_vector
@@ -37,6 +38,7 @@ _RLIMIT_CORE = 4  # getrlimit(2)
 _PROT_READ_WRITE, _PROT_READ_EXEC = 0x3, 0x5  # mmap(2)
 _MAP_SHARED, _MAP_PRIVATE_ANONYMOUS, _MAP_FIXED_NOREPLACE = 0x1, 0x22, 0x100000
 _SIGACTION_SIZE = 32
+_USER_KEYS = range(11, 15)  # AT_UID, AT_EUID, AT_GID and AT_EGID; see getauxval(3)
 
 _BUILD_TOOLS = frozenset({b"go", b"cargo", b"gradle", b"gradlew", b"mvn", b"mvnw", b"sbt", b"bazel"})
 _GO_COMMANDS = frozenset({b"run", b"build", b"install", b"tool", b"generate", b"-C"})
@@ -153,12 +155,26 @@ def _configure(tracee: Tracee, injector: CallInjector, seccomp_filter: bytes) ->
     injector.call(Syscall.PRCTL, _PR_SET_SECCOMP, _SECCOMP_MODE_FILTER, injector.store(sock_fprog))
 
 
+def _replace_user(tracee: Tracee, memory: TraceeMemory, user_id: int) -> None:
+    """Change the IDs in the auxiliary vector, which follows the arguments and the environment on a new stack."""
+    address = tracee.registers[x86_64.RSP]
+    address += 8 * (memory.unpack("Q", address)[0] + 2)
+    while memory.unpack("Q", address)[0]:
+        address += 8
+    while key := memory.unpack("Q", address + 8)[0]:
+        if key in _USER_KEYS:
+            memory.pack("Q", address + 16, user_id)
+        address += 16
+
+
 def prepare_address_space(
-    tracee: Tracee, memory: TraceeMemory, descriptors: DescriptorTable, random_bytes: bytes
+    tracee: Tracee, memory: TraceeMemory, descriptors: DescriptorTable, random_bytes: bytes, host: ProgramHost | None
 ) -> AddressSpace:
     """Replace the clocks and the initial random bytes of a process that is stopped at the exit from a successful exec."""
     injector = CallInjector(tracee, memory)
     memory.write(injector.auxiliary_vector[AT_RANDOM], random_bytes)
+    if host is not None:
+        _replace_user(tracee, memory, host.user_id)
 
     code_flags = _MAP_PRIVATE_ANONYMOUS | _MAP_FIXED_NOREPLACE
     injector.call(Syscall.MMAP, x86_64.CODE_ADDRESS, x86_64.CODE_SIZE, _PROT_READ_EXEC, code_flags, -1)

@@ -5,11 +5,15 @@ Each thread and process has two IDs. The kernel's ID is called `tid` or `pid`. T
 
 from __future__ import annotations
 
+import socket
+import struct
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 from rashomon.harness.virtual_time.clocks import NEVER, ClockDeadline
 from rashomon.harness.virtual_time.descriptors import DescriptorTable, WatchedFiles
+from rashomon.harness.virtual_time.linux import SIGINFO_SIZE, signal_bit
 from rashomon.harness.virtual_time.tracing import Tracee, TraceeMemory
 
 
@@ -43,6 +47,14 @@ class GoMonitor:
 
 
 @dataclass(eq=False, slots=True)
+class SignalFile:
+    """The socket pair that stands in for a signalfd."""
+
+    mask: int
+    far_end: socket.socket
+
+
+@dataclass(eq=False, slots=True)
 class TracedProcess:
     pid: int
     virtual_id: int
@@ -65,6 +77,26 @@ class TracedProcess:
     denied_call: int = 0
     """The last call that failed with ENOSYS although the kernel may have it."""
     denied_at_ns: int = 0
+    signal_files: dict[tuple[int, int], SignalFile] = field(default_factory=dict)
+    """By the device and inode of the program's end."""
+
+    def write_to_signal_file(self, number: int, code: int, sender: bytes) -> bool:
+        """Deliver a signal through a signalfd, if the process has one for it and blocks it. `sender` has a PID and a UID."""
+        bit = signal_bit(number)
+        for signal_file in self.signal_files.values():
+            if signal_file.mask & bit and all(thread.tracee.blocked_signals() & bit for thread in self.threads):
+                # `struct signalfd_siginfo`. If the buffer is full, the signal merges with those that are waiting.
+                with suppress(ConnectionError), suppress(BlockingIOError):
+                    signal_file.far_end.send((struct.pack("Iii", number, 0, code) + sender).ljust(SIGINFO_SIZE, b"\0"))
+                    return True
+        return False
+
+    def close(self) -> None:
+        """Release the tracer's descriptors, after the process has ended."""
+        self.memory.close()
+        self.descriptors.close()
+        while self.signal_files:
+            self.signal_files.popitem()[1].far_end.close()
 
 
 @dataclass(eq=False, slots=True)

@@ -191,9 +191,9 @@ class Tracee:
         self._request(PTRACE_CONT, 0, signal)
         return self.wait_for_stop()
 
-    def step(self) -> int:
+    def step(self, signal: int = 0) -> int:
         """Like `resume`, but also stop at the next entry to or exit from a system call."""
-        self._request(PTRACE_SYSCALL, 0, 0)
+        self._request(PTRACE_SYSCALL, 0, signal)
         stop = self.wait_for_stop()
         if stop == EXEC_STOP:
             self.tid = self.pid

@@ -32,7 +32,10 @@ SAMPLE_INTERVAL_SECONDS = 0.25
 class StallWatchdog:
     """Watches the threads of one tracer until `close` is called."""
 
-    def __init__(self, tracer: Tracer, program_cpu_seconds: Callable[[], float]) -> None:
+    def __init__(self, tracer: Tracer, program_cpu_seconds: Callable[[], float], patience: int = 1) -> None:
+        """`patience` multiplies the limits on CPU time."""
+        self._spin_limit_seconds = patience * SPIN_LIMIT_SECONDS
+        self._slowdown_limit_seconds = patience * SLOWDOWN_LIMIT_SECONDS
         self.reason: str | None = None
         """Why the watchdog killed the program, if it did."""
         self.virtual_second = 0
@@ -69,9 +72,11 @@ class StallWatchdog:
         cpu_seconds = self.tracer_cpu_seconds + self._program_cpu_seconds()
         if self._first_cpu_seconds is None:
             self._first_cpu_seconds = cpu_seconds
-        if cpu_seconds - self._first_cpu_seconds < SLOWDOWN_LIMIT_SECONDS:
+        if cpu_seconds - self._first_cpu_seconds < self._slowdown_limit_seconds:
             return None
-        return f"the program needed more than {SLOWDOWN_LIMIT_SECONDS:g} CPU-seconds for one second of virtual time"
+        return (
+            f"the program needed more than {self._slowdown_limit_seconds:g} CPU-seconds for one second of virtual time"
+        )
 
     def _follow(self, tid: int, stop_count: int) -> str | None:
         """Sample a running thread until it stops or exceeds a limit. In the second case, return the reason."""
@@ -81,8 +86,8 @@ class StallWatchdog:
             state, cpu_seconds = linux.thread_state(tid)
             if self._tracer.stop_count != stop_count:
                 break
-            if cpu_seconds - first_cpu_seconds >= SPIN_LIMIT_SECONDS:
-                return f"a thread of the program computed for {SPIN_LIMIT_SECONDS:g} seconds without waiting"
+            if cpu_seconds - first_cpu_seconds >= self._spin_limit_seconds:
+                return f"a thread of the program computed for {self._spin_limit_seconds:g} seconds without waiting"
             blocked_samples = blocked_samples + 1 if state == "S" and cpu_seconds == last_cpu_seconds else 0
             if blocked_samples >= BLOCKED_SAMPLE_LIMIT:
                 return f"a thread of the program blocked in {_current_call(tid)}, which virtual time does not support"

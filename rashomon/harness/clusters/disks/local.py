@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import math
 import threading
-import time
 from collections import Counter
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from rashomon.faults import timing
 from rashomon.faults.cluster import HEALTHY_DISK, ClusterError, DiskState
 from rashomon.faults.real_disks import DamagedFile, DiskCalls, FileDamage
 from rashomon.harness.clusters import power
@@ -92,7 +92,7 @@ class LocalDisks:
         if disk.damaged_file:
             disk.is_left_out = True
             return death._replace(by_fault=True, circumstance=f"after its file {disk.damaged_file} was damaged")
-        if disk.calls.state != HEALTHY_DISK or time.monotonic() < disk.changed_at + _EXIT_SECONDS:
+        if disk.calls.state != HEALTHY_DISK or timing.monotonic() < disk.changed_at + _EXIT_SECONDS:
             return death._replace(by_fault=True, circumstance="during a disk fault")
         if disk.calls.errors > disk.calls_at_start.errors:
             return death._replace(doubt="it may have reacted late to an injected disk error")
@@ -109,11 +109,13 @@ class LocalDisks:
     # Failing and slow calls
 
     def set_state(self, replica: str, state: DiskState) -> None:
+        self._disks[replica].changed_at = timing.monotonic()
+        self._change_state(replica, state)
+
+    def _change_state(self, replica: str, state: DiskState) -> None:
         if self.server is None:
             raise ClusterError(f"{replica} was started without intercepting its writes: list the fault in a campaign")
-        disk = self._disks[replica]
-        location, disk.changed_at = disk.files.location(), time.monotonic()
-        self._request(replica, **location, **vars(state))
+        self._request(replica, **self._disks[replica].files.location(), **vars(state))
 
     def calls(self, replica: str) -> DiskCalls:
         if self._disks[replica].calls.state != HEALTHY_DISK:  # otherwise the counters cannot have changed

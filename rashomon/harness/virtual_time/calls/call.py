@@ -18,6 +18,8 @@ from typing import TypeAlias
 
 from rashomon.harness.node_processes.process import VirtualTimeUnavailable
 from rashomon.harness.virtual_time import x86_64
+from rashomon.harness.virtual_time.host import CallFailed as CallFailed
+from rashomon.harness.virtual_time.host import ProgramHost
 from rashomon.harness.virtual_time.linux import SECOND
 from rashomon.harness.virtual_time.program import TracedProgram
 from rashomon.harness.virtual_time.tasks import TracedThread
@@ -27,13 +29,6 @@ WaitingResult: TypeAlias = Generator[None, None, int | None]
 CallHandler: TypeAlias = Callable[["SystemCall"], "int | WaitingResult | None"]
 
 _arguments_of = itemgetter(*x86_64.ARGUMENT_REGISTERS)
-
-
-class CallFailed(Exception):
-    """Ends a handler, and makes its call fail with an error number."""
-
-    def __init__(self, error_number: int) -> None:
-        self.error_number = error_number
 
 
 def unsupported_call(number: int) -> VirtualTimeUnavailable:
@@ -58,6 +53,12 @@ class SystemCall:
         """All six argument registers, as signed 64-bit numbers. Use `linux.int32` for an argument of type `int`."""
         self.entered = False
         """True once the thread has left the seccomp stop. From then on, the handler must return a number."""
+
+    @property
+    def host(self) -> ProgramHost:
+        """The machine of a server. Only the handlers in `server/` may use it."""
+        assert self.program.host is not None
+        return self.program.host
 
     def execute(self, *arguments: int, number: int | None = None) -> int:
         """Run the call in the kernel, with its first arguments or its number replaced, and return the result.

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import os
+import struct
 
 from rashomon.harness.virtual_time.calls.call import CallHandler, SystemCall, unsupported_call
 from rashomon.harness.virtual_time.calls.futexes import wake_joiner
 from rashomon.harness.virtual_time.calls.timer_files import release_closed_timers
-from rashomon.harness.virtual_time.linux import MILLISECOND
+from rashomon.harness.virtual_time.linux import MILLISECOND, SIGCHLD
 from rashomon.harness.virtual_time.program import TracedProgram
 from rashomon.harness.virtual_time.tasks import TracedProcess
 from rashomon.harness.virtual_time.x86_64 import Syscall
 
+_CLD_EXITED = 1
 _FAILURE_NS = 10 * MILLISECOND
 """A process that fails within this time after a call was denied has probably failed for that reason."""
 
@@ -51,13 +53,14 @@ def end_process(program: TracedProgram, process: TracedProcess) -> None:
         program.remove_thread(thread)
     for timer in (*process.interval_timers.values(), *process.posix_timers.values()):
         program.scheduler.set_timer(timer, None)
-    process.memory.close()
-    process.descriptors.close()
+    process.close()
     release_closed_timers(program)
     resume_vfork_caller(program, process)
     if process.parent is None:
         program.exit_code = os.waitstatus_to_exitcode(status)
     else:
+        sender = struct.pack("iI", process.virtual_id, program.user_id)
+        process.parent.write_to_signal_file(SIGCHLD, _CLD_EXITED, sender)
         notice_signals(program, process.parent)  # SIGCHLD; this also wakes the threads in wait4 and waitid
 
 

@@ -39,37 +39,48 @@ _SYMLINK_CALLS = (Syscall.SYMLINK, Syscall.SYMLINKAT)
 _AT_FDCWD = -100
 
 
-def _real_path(program: TracedProgram, path: bytes) -> bytes:
+def real_path(program: TracedProgram, path: bytes) -> bytes:
     if path == VIRTUAL_DIRECTORY or path.startswith(VIRTUAL_DIRECTORY + b"/"):
         return program.directory + path[len(VIRTUAL_DIRECTORY) :]
     if path.startswith(HIDDEN_PATHS):
         raise CallFailed(errno.ENOENT)
     if path.startswith(b"/proc/"):
         return _NUMERIC_COMPONENT.sub(lambda match: b"%d" % (program.real_id(int(match[0])) or int(match[0])), path)
-    return path
+    return program.host.files.real_path(path) if program.host else path
+
+
+def path_index(call: SystemCall) -> int:
+    """Return the index of the call's last argument that is a path."""
+    return _PATH_ARGUMENTS[call.number][-1]
+
+
+def path_for_tracer(call: SystemCall, path: bytes, index: int = 0) -> bytes:
+    """Return an absolute path for a real path that the call has in the argument `index`, and that may be relative."""
+    has_descriptor = index > 0 and call.number not in _WITHOUT_DIRECTORY_DESCRIPTOR
+    descriptor = linux.int32(call.arguments[index - 1]) if has_descriptor else _AT_FDCWD
+    link = b"cwd" if descriptor == _AT_FDCWD else b"fd/%d" % descriptor
+    return path if path.startswith(b"/") else b"/proc/%d/%b/%b" % (call.tracee.tid, link, path)
 
 
 def _starts_at_root(call: SystemCall, index: int) -> bool:
     """Say whether a relative path is resolved from the root directory, as when `mkdir -p` descends one name at a time."""
-    has_descriptor = index > 0 and call.number not in _WITHOUT_DIRECTORY_DESCRIPTOR
-    descriptor = linux.int32(call.arguments[index - 1]) if has_descriptor else _AT_FDCWD
-    link = "cwd" if descriptor == _AT_FDCWD else f"fd/{descriptor}"
-    return os.path.realpath(f"/proc/{call.tracee.tid}/{link}") == "/"
+    return os.path.realpath(path_for_tracer(call, b"", index)) == b"/"
 
 
 def translate_paths(call: SystemCall) -> list[int]:
     """Return the call's arguments with real paths, or an empty list if the paths are real already."""
-    arguments = list(call.arguments)
+    arguments, host = list(call.arguments), call.program.host
     changed = False
     for slot, index in enumerate(_PATH_ARGUMENTS[call.number]):
         if arguments[index]:
             path = call.memory.read_path(arguments[index])
             if slot == 0 and call.number in _SYMLINK_CALLS and not path.startswith(VIRTUAL_DIRECTORY):
                 continue  # the target of a link is stored without being looked up
-            if path.startswith(VIRTUAL_DIRECTORY[1:]) and _starts_at_root(call, index):
+            may_be_mounted = path.startswith(VIRTUAL_DIRECTORY[1:]) or (host and host.files.may_be_mounted(b"/" + path))
+            if may_be_mounted and _starts_at_root(call, index):
                 path = b"/" + path
-            if (real_path := _real_path(call.program, path)) != path:
-                arguments[index], changed = call.store_path(real_path, slot), True
+            if (real := real_path(call.program, path)) != path:
+                arguments[index], changed = call.store_path(real, slot), True
     return arguments if changed else []
 
 
@@ -78,17 +89,19 @@ def _use_path(call: SystemCall) -> int | None:
     return call.execute(*arguments) if arguments else None
 
 
-def _open(call: SystemCall) -> int | None:
-    (index,) = _PATH_ARGUMENTS[call.number]
-    path_address, flags = call.arguments[index : index + 2]
-    generate = REPLACED_FILES.get(call.memory.read_path(path_address))
-    if generate is None:
-        return _use_path(call)
+def open_file(call: SystemCall) -> int | None:
+    generate = REPLACED_FILES.get(call.memory.read_path(call.arguments[path_index(call)]))
+    return _use_path(call) if generate is None else open_generated(call, generate(call.program))
+
+
+def open_generated(call: SystemCall, text: str) -> int:
+    """Handle open or openat by creating a file in memory with the given content."""
+    path_address, flags = call.arguments[path_index(call) :][:2]
     number = call.execute(
         path_address, linux.MFD_CLOEXEC if flags & linux.O_CLOEXEC else 0, number=Syscall.MEMFD_CREATE
     )
     if copy := call.process.descriptors.get(number):
-        os.pwrite(copy.descriptor, generate(call.program).encode(), 0)
+        os.pwrite(copy.descriptor, os.fsencode(text), 0)
     return number
 
 
@@ -128,8 +141,8 @@ def _getcwd(call: SystemCall) -> int:
 
 HANDLERS: dict[int, CallHandler] = {
     **dict.fromkeys(_PATH_ARGUMENTS, _use_path),
-    Syscall.OPEN: _open,
-    Syscall.OPENAT: _open,
+    Syscall.OPEN: open_file,
+    Syscall.OPENAT: open_file,
     Syscall.READLINK: _readlink,
     Syscall.READLINKAT: _readlink,
     Syscall.GETCWD: _getcwd,

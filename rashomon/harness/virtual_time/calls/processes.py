@@ -112,7 +112,7 @@ def _exec(call: SystemCall) -> int | None:
     process.memory = TraceeMemory(process.pid)
     random_bytes = program.random.randbytes(startup.RANDOM_BYTES_AT_EXEC)
     process.address_space = startup.prepare_address_space(
-        call.tracee, process.memory, process.descriptors, random_bytes
+        call.tracee, process.memory, process.descriptors, random_bytes, program.host
     )
     program.clock.move_to(process.address_space.clock_words)
     resume_vfork_caller(program, process)

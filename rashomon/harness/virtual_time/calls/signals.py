@@ -41,6 +41,9 @@ def post_signal(
     program: TracedProgram, target: TracedProcess | TracedThread, number: int, code: int, details: bytes
 ) -> None:
     """Make a signal pending. `details` is the part of the `siginfo_t` that depends on the code."""
+    process = target if isinstance(target, TracedProcess) else target.process
+    if process.signal_files and process.write_to_signal_file(number, code, details[:8]):
+        return
     if isinstance(target, TracedProcess):
         # The kernel never chooses a stopped thread as the receiver, so choose as it would: the main thread if possible.
         bit = linux.signal_bit(number)
@@ -65,6 +68,8 @@ def virtual_siginfo(program: TracedProgram, siginfo: bytes) -> bytes:
     elif number == linux.SIGCHLD or code == SI_USER:  # the kernel sends SIGPIPE in the name of the process itself
         (pid,) = struct.unpack_from("i", siginfo, _SENDER_OFFSET)
         struct.pack_into("i", changed, _SENDER_OFFSET, program.virtual_ids_by_pid.get(pid, 0))
+        if program.host is not None:
+            struct.pack_into("I", changed, _SENDER_OFFSET + 4, program.user_id)
         struct.pack_into("qq", changed, _CHILD_TIMES_OFFSET, 0, 0)
     return bytes(changed)
 
@@ -100,7 +105,11 @@ def _send(
         if number in _STOP_SIGNALS and _has_default_action(process, number):
             raise VirtualTimeUnavailable("the program stops one of its processes with a signal")
         post_signal(
-            call.program, target, number, code, details or struct.pack("iI", call.process.virtual_id, os.getuid())
+            call.program,
+            target,
+            number,
+            code,
+            details or struct.pack("iI", call.process.virtual_id, call.program.user_id),
         )
     if number == linux.SIGKILL and (
         call.process in targets or any(thread in targets for thread in call.process.threads)

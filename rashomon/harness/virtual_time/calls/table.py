@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import errno
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
 
 from rashomon.harness.virtual_time import linux, seccomp
 from rashomon.harness.virtual_time.calls import (
@@ -54,11 +57,11 @@ _UNSUPPORTED = (
 """Calls that are not emulated. Letting them fail would make a correct program look broken."""
 
 
-def _unsupported(call: SystemCall) -> None:
+def unsupported(call: SystemCall) -> None:
     raise unsupported_call(call.number)
 
 
-def _deny(call: SystemCall) -> int:
+def deny(call: SystemCall) -> int:
     call.process.denied_call, call.process.denied_at_ns = call.number, call.program.clock.monotonic_ns
     return -errno.ENOSYS
 
@@ -76,10 +79,41 @@ _ALWAYS_TRACED: dict[int, CallHandler] = {
     **sleeping.HANDLERS,
     **timers.HANDLERS,
     **transfers.HANDLERS,
-    **dict.fromkeys(_DENIED, _deny),
-    **dict.fromkeys(_UNSUPPORTED, _unsupported),
+    **dict.fromkeys(_DENIED, deny),
+    **dict.fromkeys(_UNSUPPORTED, unsupported),
 }
 
-HANDLERS: dict[int, CallHandler] = {**_ALWAYS_TRACED, Syscall.RT_SIGACTION: machine.remember_segv_action}
+ConditionalHandlers = Mapping[int, tuple[CallHandler, Sequence[seccomp.ArgumentTest]]]
+"""The handlers of calls that stop a thread only if one of the tests of their arguments succeeds."""
 
-FILTER = seccomp.build_filter(_ALWAYS_TRACED, _ABSENT, traced_by_first_argument={Syscall.RT_SIGACTION: linux.SIGSEGV})
+
+@dataclass(frozen=True)
+class CallTable:
+    """The treatment of all system calls of a program."""
+
+    always_traced: Mapping[int, CallHandler]
+    absent: Sequence[int]
+    conditional: ConditionalHandlers
+
+    def extended(
+        self, handlers: Mapping[int, CallHandler], absent: Sequence[int], conditional: ConditionalHandlers
+    ) -> CallTable:
+        return CallTable(
+            {**self.always_traced, **handlers}, (*self.absent, *absent), {**self.conditional, **conditional}
+        )
+
+    @cached_property
+    def handlers(self) -> dict[int, CallHandler]:
+        return {**self.always_traced, **{number: handler for number, (handler, _) in self.conditional.items()}}
+
+    @cached_property
+    def filter(self) -> bytes:
+        tests_by_call = {number: tests for number, (_, tests) in self.conditional.items()}
+        return seccomp.build_filter(self.always_traced, self.absent, tests_by_call)
+
+
+PROGRAM_CALLS = CallTable(
+    _ALWAYS_TRACED,
+    _ABSENT,
+    {Syscall.RT_SIGACTION: (machine.remember_segv_action, [seccomp.ArgumentTest(0, linux.SIGSEGV)])},
+)

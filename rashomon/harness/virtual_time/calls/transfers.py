@@ -10,7 +10,7 @@ import errno
 import os
 import socket
 import struct
-from collections.abc import Generator, Iterator
+from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
 
 from rashomon.harness.node_processes.process import OnOutput, VirtualTimeUnavailable
@@ -31,21 +31,21 @@ _AF_UNIX, _AF_NETLINK = 1, 16
 _SOCKADDR_UN_SIZE = 110
 _CHUNK_SIZE = 1 << 20
 
-_READABLE = POLLIN | POLLHUP | POLLERR
-_WRITABLE = POLLOUT | POLLHUP | POLLERR
+READABLE = POLLIN | POLLHUP | POLLERR
+WRITABLE = POLLOUT | POLLHUP | POLLERR
 _FLAGS_ARGUMENT: dict[int, int] = {Syscall.RECVFROM: 3, Syscall.SENDTO: 3, Syscall.RECVMSG: 2, Syscall.SENDMSG: 2}
 _SOCKET_READS = frozenset({Syscall.RECVFROM, Syscall.RECVMSG, Syscall.ACCEPT, Syscall.ACCEPT4})
 _SPLICE_F_NONBLOCK = 0x2
 _USES_NETWORK = "the program uses a network socket, or a socket to something outside itself"
 
 
-def _flags(call: SystemCall) -> int:
+def flags_of(call: SystemCall) -> int:
     index = _FLAGS_ARGUMENT.get(call.number)
     return 0 if index is None else call.arguments[index]
 
 
-def _may_block(call: SystemCall, file: DescriptorCopy) -> bool:
-    return os.get_blocking(file.descriptor) and not _flags(call) & _MSG_DONTWAIT
+def may_block(call: SystemCall, file: DescriptorCopy) -> bool:
+    return os.get_blocking(file.descriptor) and not flags_of(call) & _MSG_DONTWAIT
 
 
 def _buffers(call: SystemCall) -> list[tuple[int, int]]:
@@ -53,14 +53,14 @@ def _buffers(call: SystemCall) -> list[tuple[int, int]]:
     _, address, count, *_ = call.arguments
     if call.number == Syscall.SENDMSG:
         _, address, count, _ = call.memory.unpack(_MSGHDR, address)
-    elif call.number not in (Syscall.READV, Syscall.WRITEV):
+    elif call.number not in (Syscall.READV, Syscall.WRITEV, Syscall.PWRITEV2):
         return [(address, count)]
     if not 0 <= count <= _IOV_MAX:
         raise CallFailed(errno.EINVAL)
     return list(_IOVEC.iter_unpack(call.memory.read(address, count * _IOVEC.size)))
 
 
-def _chunks(call: SystemCall) -> Iterator[bytes]:
+def chunks(call: SystemCall) -> Iterator[bytes]:
     """Yield the bytes that the call writes, in pieces of limited size. Small buffers are joined, to keep a write atomic."""
     chunk = b""
     for address, size in _buffers(call):
@@ -73,7 +73,7 @@ def _chunks(call: SystemCall) -> Iterator[bytes]:
 
 
 @contextmanager
-def _as_socket(file: DescriptorCopy) -> Iterator[socket.socket]:
+def as_socket(file: DescriptorCopy) -> Iterator[socket.socket]:
     blocking = os.get_blocking(file.descriptor)
     wrapper = socket.socket(fileno=file.descriptor)
     try:
@@ -83,11 +83,11 @@ def _as_socket(file: DescriptorCopy) -> Iterator[socket.socket]:
         os.set_blocking(file.descriptor, blocking)  # Python changes the mode if the harness has set a default timeout
 
 
-def _socket_deadline(call: SystemCall, file: DescriptorCopy, option: int) -> ClockDeadline | None:
+def socket_deadline(call: SystemCall, file: DescriptorCopy, option: int) -> ClockDeadline | None:
     """Return the deadline that SO_RCVTIMEO or SO_SNDTIMEO sets for a blocking call; see socket(7)."""
     if file.kind is not OpenFileKind.SOCKET:
         return None
-    with _as_socket(file) as wrapper:
+    with as_socket(file) as wrapper:
         seconds, microseconds = struct.unpack("qq", wrapper.getsockopt(socket.SOL_SOCKET, option, 16))
     timeout_ns = seconds * linux.SECOND + microseconds * linux.MICROSECOND
     return call.program.clock.after(timeout_ns) if timeout_ns else None
@@ -107,7 +107,7 @@ def _reject_outside_fifo(call: SystemCall, file: DescriptorCopy) -> None:
         raise VirtualTimeUnavailable("the program uses a named pipe outside its working directory")
 
 
-def _read(call: SystemCall) -> int | WaitingResult | None:
+def read(call: SystemCall) -> int | WaitingResult | None:
     file = call.process.descriptors.get(int32(call.arguments[0]))
     if file is None or file.kind is OpenFileKind.STORAGE:
         return None
@@ -120,22 +120,41 @@ def _read(call: SystemCall) -> int | WaitingResult | None:
     if call.number == Syscall.READV and not any(size for _, size in _buffers(call)):
         return None
     _reject_outside_fifo(call, file)
-    return _read_when_ready(call, file)
+    return read_when_ready(call, file)
 
 
-def _read_when_ready(call: SystemCall, file: DescriptorCopy) -> WaitingResult:
-    files = {int32(call.arguments[0]): _READABLE}
-    if not _may_block(call, file):
+def read_when_ready(call: SystemCall, file: DescriptorCopy) -> WaitingResult:
+    files = {int32(call.arguments[0]): READABLE}
+    if not may_block(call, file):
         yield from wait_until(call, call.program.clock.after(0), files=files)  # counts as a poll
         return None
-    deadline = _socket_deadline(call, file, socket.SO_RCVTIMEO)
-    if call.number == Syscall.RECVFROM and _flags(call) & (_MSG_WAITALL | _MSG_PEEK) == _MSG_WAITALL:
-        with _as_socket(file) as wrapper:
+    deadline = socket_deadline(call, file, socket.SO_RCVTIMEO)
+    if call.number == Syscall.RECVFROM and flags_of(call) & (_MSG_WAITALL | _MSG_PEEK) == _MSG_WAITALL:
+        with as_socket(file) as wrapper:
             is_stream = wrapper.type == socket.SOCK_STREAM
         if is_stream:
             return (yield from _receive_all(call, files, deadline))
     end = yield from wait_until(call, deadline, files=files)
     return -errno.EAGAIN if end is WaitEnd.TIMED_OUT else None
+
+
+def is_readable(call: SystemCall) -> bool:
+    """Return whether a read from the call's descriptor would return without waiting."""
+    return call.process.descriptors.watch({int32(call.arguments[0]): READABLE}).ready()
+
+
+def receive_from(call: SystemCall, sender: Callable[[], bytes]) -> int:
+    """Execute a read that does not wait, and report the socket address that `sender` then returns as its origin."""
+    address, size_address = call.arguments[4:6] if call.number == Syscall.RECVFROM else (0, 0)
+    if call.number == Syscall.RECVMSG:
+        address, size_address = call.memory.unpack("Q", call.arguments[1])[0], call.arguments[1] + 8
+    size = call.memory.unpack("I", size_address)[0] if address else 0  # the kernel overwrites it
+    if (result := call.execute()) >= 0:
+        name = sender()
+        if address:
+            call.memory.write(address, name[:size])
+            call.memory.pack("i", size_address, len(name))
+    return result
 
 
 def _receive_all(call: SystemCall, files: dict[int, int], deadline: ClockDeadline | None) -> WaitingResult:
@@ -145,7 +164,7 @@ def _receive_all(call: SystemCall, files: dict[int, int], deadline: ClockDeadlin
     while received < size:
         end = yield from wait_until(call, deadline, files=files)
         if end is not WaitEnd.READY:
-            return received or _unfinished(call, end, deadline)
+            return received or unfinished(call, end, deadline)
         result = call.execute(number, address + received, size - received, flags | _MSG_DONTWAIT)
         if result <= 0:
             return received or result
@@ -153,33 +172,33 @@ def _receive_all(call: SystemCall, files: dict[int, int], deadline: ClockDeadlin
     return received
 
 
-def _unfinished(call: SystemCall, end: WaitEnd, deadline: ClockDeadline | None) -> int:
+def unfinished(call: SystemCall, end: WaitEnd, deadline: ClockDeadline | None) -> int:
     if end is WaitEnd.TIMED_OUT:
         return -errno.EAGAIN
     # A call on a socket with a timeout is never restarted; see signal(7).
     return -errno.EINTR if deadline else call.fail_with_restart(linux.ERESTARTSYS)
 
 
-def _write(call: SystemCall) -> int | WaitingResult | None:
+def write(call: SystemCall) -> int | WaitingResult | None:
     file = call.process.descriptors.get(int32(call.arguments[0]))
     if file is None or file.kind in (OpenFileKind.STORAGE, OpenFileKind.RANDOM):
         return None
     call.thread.polls_since_progress = 0
     if file.kind is OpenFileKind.SOCKET:
-        with _as_socket(file) as wrapper:
+        with as_socket(file) as wrapper:
             if wrapper.family not in (_AF_UNIX, _AF_NETLINK):  # the kernel responds to netlink requests at once
                 raise VirtualTimeUnavailable(_USES_NETWORK)
-        if _destination(call)[2:].startswith(VIRTUAL_DIRECTORY + b"/"):
+        if destination(call)[2:].startswith(VIRTUAL_DIRECTORY + b"/"):
             raise VirtualTimeUnavailable("the program sends a datagram to a Unix socket by its absolute path")
     elif call.number in _FLAGS_ARGUMENT:
         return -errno.ENOTSOCK
     if receiver := call.program.pipes.receivers_by_file.get(file.identity):
         return _deliver(call, receiver)
     _reject_outside_fifo(call, file)
-    return _write_all(call, file) if _may_block(call, file) else None
+    return _write_all(call, file) if may_block(call, file) else None
 
 
-def _destination(call: SystemCall) -> bytes:
+def destination(call: SystemCall) -> bytes:
     """Return the socket address that a call sends to, which is empty if the call names none."""
     address, size = call.arguments[4:6] if call.number == Syscall.SENDTO else (0, 0)
     if call.number == Syscall.SENDMSG:
@@ -191,7 +210,7 @@ def _deliver(call: SystemCall, receiver: OnOutput) -> int:
     """Pass standard output or standard error to the harness, without going through the pipe."""
     call.program.pipes.drain_if_used()
     written = 0
-    for chunk in _chunks(call):
+    for chunk in chunks(call):
         if chunk:
             receiver(chunk)
         written += len(chunk)
@@ -199,18 +218,39 @@ def _deliver(call: SystemCall, receiver: OnOutput) -> int:
 
 
 def _write_all(call: SystemCall, file: DescriptorCopy) -> WaitingResult:
-    deadline = _socket_deadline(call, file, socket.SO_SNDTIMEO)
+    deadline = socket_deadline(call, file, socket.SO_SNDTIMEO)
     if _has_address_or_control_data(call):
-        files = {int32(call.arguments[0]): _WRITABLE}
+        files = {int32(call.arguments[0]): WRITABLE}
         return -errno.EAGAIN if (yield from wait_until(call, deadline, files=files)) is WaitEnd.TIMED_OUT else None
+    return (yield from _write_chunks(call, deadline))
+
+
+def write_stream(call: SystemCall, file: DescriptorCopy) -> WaitingResult:
+    """Write to a connected socket, ignoring any address and control data. Returns None after an error."""
+    is_blocking = may_block(call, file)
+    deadline = socket_deadline(call, file, socket.SO_SNDTIMEO) if is_blocking else call.program.clock.after(0)
+    if call.number != Syscall.SENDFILE:
+        return (yield from _write_chunks(call, deadline))
+    number = int32(call.arguments[0])
+    if (end := (yield from wait_until(call, deadline, files={number: WRITABLE}))) is not WaitEnd.READY:
+        return unfinished(call, end, deadline)
+    if call.process.descriptors.get(number) is not file:
+        return -errno.EBADF
+    os.set_blocking(file.descriptor, False)  # sendfile may always write fewer bytes than requested
+    result = call.execute()
+    os.set_blocking(file.descriptor, is_blocking)
+    return result
+
+
+def _write_chunks(call: SystemCall, deadline: ClockDeadline | None) -> WaitingResult:
     written = 0
-    for chunk in _chunks(call):
+    for chunk in chunks(call):
         count, end = yield from _write_chunk(call, chunk, deadline)
         written += count
         if end is None:
             return written or None  # the kernel repeats the error, and raises SIGPIPE where that is due
         if end is not WaitEnd.READY:
-            return written or _unfinished(call, end, deadline)
+            return written or unfinished(call, end, deadline)
     return written
 
 
@@ -243,12 +283,12 @@ def _write_chunk(
             return written, WaitEnd.READY
         # An eventfd that is too full for this value still counts as writable, so let time pass before the next attempt.
         yield from wait_until(call, call.program.clock.after(0), minimum_delay_ns=1)
-        if (end := (yield from wait_until(call, deadline, files={number: _WRITABLE}))) is not WaitEnd.READY:
+        if (end := (yield from wait_until(call, deadline, files={number: WRITABLE}))) is not WaitEnd.READY:
             return written, end
     return written, None
 
 
-def _splice(call: SystemCall) -> WaitingResult:
+def splice(call: SystemCall) -> WaitingResult:
     """Handle the rarer calls that can put bytes into the output pipes."""
     call.program.pipes.is_used = True
     call.program.pipes.drain_if_used()
@@ -257,7 +297,7 @@ def _splice(call: SystemCall) -> WaitingResult:
         if (file := call.process.descriptors.get(number)) and os.get_blocking(file.descriptor):
             flags = call.arguments[5 if call.number == Syscall.SPLICE else 3]
             is_poll = flags & _SPLICE_F_NONBLOCK and file.kind is not OpenFileKind.SOCKET
-            yield from wait_until(call, call.program.clock.after(0) if is_poll else None, files={number: _READABLE})
+            yield from wait_until(call, call.program.clock.after(0) if is_poll else None, files={number: READABLE})
     return None
 
 
@@ -281,7 +321,7 @@ def _connect(call: SystemCall) -> int:
         raise VirtualTimeUnavailable(_USES_NETWORK)
     result = _use_socket_address(call)
     if result == 0 and (file := call.process.descriptors.get(int32(number))):
-        with _as_socket(file) as wrapper:
+        with as_socket(file) as wrapper:
             peer_pid = struct.unpack("i8x", wrapper.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))[0]
         if peer_pid not in call.program.virtual_ids_by_pid:
             raise VirtualTimeUnavailable(_USES_NETWORK)
@@ -289,11 +329,11 @@ def _connect(call: SystemCall) -> int:
 
 
 HANDLERS: dict[int, CallHandler] = {
-    **dict.fromkeys((Syscall.READ, Syscall.READV, Syscall.PREAD64, Syscall.RECVFROM, Syscall.RECVMSG), _read),
+    **dict.fromkeys((Syscall.READ, Syscall.READV, Syscall.PREAD64, Syscall.RECVFROM, Syscall.RECVMSG), read),
     # A listening socket is readable if a connection is waiting.
-    **dict.fromkeys((Syscall.ACCEPT, Syscall.ACCEPT4), _read),
-    **dict.fromkeys((Syscall.WRITE, Syscall.WRITEV, Syscall.SENDTO, Syscall.SENDMSG), _write),
-    **dict.fromkeys((Syscall.SENDFILE, Syscall.SPLICE, Syscall.TEE, Syscall.VMSPLICE, Syscall.PWRITEV2), _splice),
+    **dict.fromkeys((Syscall.ACCEPT, Syscall.ACCEPT4), read),
+    **dict.fromkeys((Syscall.WRITE, Syscall.WRITEV, Syscall.SENDTO, Syscall.SENDMSG), write),
+    **dict.fromkeys((Syscall.SENDFILE, Syscall.SPLICE, Syscall.TEE, Syscall.VMSPLICE, Syscall.PWRITEV2), splice),
     Syscall.BIND: _use_socket_address,
     Syscall.CONNECT: _connect,
 }

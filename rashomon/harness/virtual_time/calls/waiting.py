@@ -73,6 +73,15 @@ def wait_until(
         yield
 
 
+def sleep_uninterrupted(call: SystemCall, duration_ns: int) -> Generator[None, None, None]:
+    """Park the thread for a time that no signal shortens, as when it waits for a disk."""
+    thread, clock = call.thread, call.program.clock
+    end_ns = clock.monotonic_ns + duration_ns
+    while clock.monotonic_ns < end_ns:
+        thread.wake_at_ns, thread.watched_files, thread.added_delay_ns = end_ns, None, 0
+        yield
+
+
 def end_delays(program: TracedProgram) -> None:
     """End the delays of busy waiting, because the program has received input that the polling threads may be waiting for."""
     for thread in program.scheduler.parked:

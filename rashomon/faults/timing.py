@@ -1,0 +1,34 @@
+"""The clock of faults and clusters that wait for replicas: the machine's clock, unless a simulation has replaced it."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+
+_replacement: ContextVar[tuple[Callable[[], float], Callable[[float], object]] | None] = ContextVar(
+    "clock", default=None
+)
+
+
+def monotonic() -> float:
+    """Return the current time in seconds, like `time.monotonic`."""
+    replacement = _replacement.get()
+    return time.monotonic() if replacement is None else replacement[0]()
+
+
+def sleep(seconds: float) -> None:
+    """Let time pass, like `time.sleep`. In a simulation, other events happen meanwhile, so hold no lock that they need."""
+    replacement = _replacement.get()
+    (time.sleep if replacement is None else replacement[1])(seconds)
+
+
+@contextmanager
+def using_clock(now: Callable[[], float], wait: Callable[[float], object]) -> Iterator[None]:
+    """Within the block, make `monotonic` and `sleep` call these functions in the current thread."""
+    token = _replacement.set((now, wait))
+    try:
+        yield
+    finally:
+        _replacement.reset(token)

@@ -1,0 +1,109 @@
+"""Polls the roles of the replicas. Faults ask for a status in the middle of an event, when no time can pass."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+from typing import Any, Literal
+
+from rashomon.harness.clusters.waiting import wait_until
+from rashomon.harness.history.operation_errors import connect_failure
+from rashomon.harness.simulator.event_loop import MILLISECOND, EventLoop
+from rashomon.harness.simulator.servers.clients import ClientRunner, Response
+from rashomon.harness.simulator.servers.host import ServerReplica
+from rashomon.harness.systems.external import ExternalSystem
+from rashomon.harness.systems.place import PING_SECONDS, Place
+from rashomon.harness.systems.system import System
+from rashomon.node.protocol import Outcome
+
+POLL_NS = 250 * MILLISECOND
+_CLIENT = "status"
+_CONNECT_FAILURE = connect_failure("ConnectionError: ")
+
+
+class StatusPoller:
+    """Keeps the last status that each replica has reported since it was started or resumed."""
+
+    def __init__(
+        self, loop: EventLoop, runner: ClientRunner, system: ExternalSystem, replicas: Mapping[str, ServerReplica]
+    ) -> None:
+        self.runner = runner
+        self.errors: dict[str, str] = {}
+        """Why the last request to each replica has failed."""
+        self._loop = loop
+        self._system = system
+        self._replicas = replicas
+        self._statuses: dict[str, tuple[int, dict[str, Any] | None]] = {}
+        """The last status of each replica, with its number of wakings at the time of the request."""
+        self._responded_at: dict[str, int] = {}
+
+    def start(self) -> None:
+        for name in filter(self._system.serves_clients, self._replicas):
+            self._poll(name)
+
+    def status(self, name: str) -> dict[str, Any] | None:
+        replica, (wakings, status) = self._replicas[name], self._statuses.get(name, (0, None))
+        return status if replica.state == "up" and replica.wakings == wakings else None
+
+    def has_responded(self, name: str) -> bool:
+        """Return whether a replica has responded since it was last started or resumed."""
+        return self._responded_at.get(name) == self._replicas[name].wakings
+
+    def _poll(self, name: str) -> None:
+        replica = self._replicas[name]
+        if replica.state != "up" or replica.is_preparing:
+            self._loop.call_later(POLL_NS, self._poll, name)
+            return
+        if self.status(name) is None:
+            self.runner.close_sessions(_CLIENT, name)  # the connection may be broken
+        self.runner.request(_CLIENT, name, {"role": True}, PING_SECONDS, partial(self._on_role, name, replica.wakings))
+
+    def _on_role(self, name: str, wakings: int, response: Response) -> None:
+        role = None if response.get("ok") is None else str(response["ok"])
+        status = {"role": role, "leader": name if role == self._system.leader_role is not None else None}
+
+        def on_members(members: Response) -> None:
+            self._finish(name, wakings, {**status, "members": list(map(str, members.get("ok", ())))}, members)
+
+        if "ok" in response and self._system.changes_members:
+            self.runner.request(_CLIENT, name, {"members": True}, PING_SECONDS, on_members)
+        else:
+            self._finish(name, wakings, status, response)
+
+    def _finish(self, name: str, wakings: int, status: dict[str, Any], response: Response) -> None:
+        self._statuses[name] = wakings, status if "ok" in response else None
+        if "ok" in response:
+            self._responded_at[name] = wakings
+        else:
+            self.errors[name] = next(iter(response.values())).removeprefix(_CONNECT_FAILURE)
+        self._loop.call_later(POLL_NS, self._poll, name)
+
+
+class PolledSystem(ExternalSystem):
+    """The changes to a described system in virtual time. `polled` combines this class with that of a description."""
+
+    poller: StatusPoller
+
+    def status(self, place: Place) -> dict[str, Any] | None:
+        if self._is_idle(place.replica) or not self.serves_clients(place.replica):
+            return {"role": None, "leader": None}
+        if (status := self.poller.status(place.replica)) is None:
+            self.last_error = self.poller.errors.get(place.replica, "")
+        return status
+
+    def change_members(
+        self, place: Place, f: Literal["join", "leave"], other: Place, timeout_seconds: float
+    ) -> Outcome:
+        if self._is_idle(place.replica):
+            return Outcome.fail(f"{place.replica} is no member")
+        responses: list[Response] = []
+        self.poller.runner.request(f, place.replica, {"change": [f, other.replica]}, timeout_seconds, responses.append)
+        wait_until(lambda: bool(responses), float("inf"))
+        self.poller.runner.close_sessions(f)
+        return Outcome.ok(None) if "ok" in responses[0] else Outcome.info(next(iter(responses[0].values())))
+
+
+def polled(system: System) -> PolledSystem:
+    """Return a copy of a described system that takes its statuses from a `StatusPoller`, which the caller has to set."""
+    combined: type[PolledSystem] = type(type(system).__name__, (PolledSystem, type(system)), {})
+    return combined(system.options)

@@ -1,0 +1,230 @@
+"""Whole runs of system descriptions in virtual time."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+import signal
+import threading
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+from inline_snapshot import snapshot
+
+from rashomon.harness.campaign.load import Overrides, load_campaign
+from rashomon.harness.errors import BadInput, RunFailed
+from rashomon.harness.run_result import RunResult
+from rashomon.harness.runs.run import NoProgress, run
+from rashomon.harness.simulator.run import simulate
+from rashomon.harness.simulator.servers.run import AUDIT_VARIABLE
+from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.virtual_time import watchdog
+from tests.simulator.servers.support import PYTHON
+from tests.support.snapshots import wording
+from tests.support.trial import Trial
+from tests.support.waiting import wait_for
+from tests.virtual_time.support import processes_in
+
+pytestmark = pytest.mark.slow
+
+STORE = {
+    "run": f"exec {PYTHON} -S $HERE/store.py $syncs",
+    "options": {"syncs": True},
+    "leader_role": "leader",
+    "http": {
+        "port": 8000,
+        "operations": {
+            "read": {"request": "GET /kv/{key}", "result": ""},
+            "write": {"request": "PUT /kv/{key}", "body": "{value}"},
+            "role": {"request": "GET /role", "result": ""},
+        },
+    },
+}
+CAMPAIGN = {
+    "systems": "system.yaml",
+    "workloads": "register",
+    "replicas": 2,
+    "duration_seconds": 4,
+    "recovery_seconds": 10,
+    "clients": {"concurrency": 2, "rate_per_second": 15, "timeout_seconds": 0.5},
+    "minimum_operations": 10,
+}
+
+
+def write_campaign(directory: Path, description: dict[str, Any] | None = None, **keys: Any) -> Path:
+    shutil.copy(Path(__file__).with_name("store.py"), directory)
+    merged = {key: value for key, value in {**STORE, **(description or {})}.items() if value is not None}
+    (directory / "system.yaml").write_text(yaml.safe_dump(merged, sort_keys=False))
+    (directory / "campaign.yaml").write_text(yaml.safe_dump({**CAMPAIGN, **keys}))
+    return directory / "campaign.yaml"
+
+
+def load(directory: Path, description: dict[str, Any] | None = None, **keys: Any) -> RunSpec:
+    return load_campaign(write_campaign(directory, description, **keys), Overrides(cluster="simulated"))[0]
+
+
+def execute(directory: Path, description: dict[str, Any] | None = None, **keys: Any) -> RunResult:
+    return run(load(directory, description, **keys), directory / "run", NoProgress(), threading.Event())
+
+
+def in_turn(*faults: dict[str, Any], seconds: float = 1.0) -> dict[str, Any]:
+    """Return the keys of a campaign in which each fault is active for a while, with a healthy half second in between."""
+    streams = [
+        {name: {"at_seconds": [0.5 + number * (seconds + 0.5)], "for_seconds": seconds, **options}}
+        for number, fault in enumerate(faults)
+        for name, options in fault.items()
+    ]
+    return {"faults": {"all": streams}, "duration_seconds": 1 + len(faults) * (seconds + 0.5)}
+
+
+def assert_valid_with_evidence(result: RunResult, faults: int) -> None:
+    assert result.verdict == "valid", result.reason
+    assert (result.faults.injected, result.faults.verified) == (faults, faults)
+    events = map(json.loads, (result.directory / "history.jsonl").read_text().splitlines())
+    assert [event for event in events if event["process"] == "nemesis" and event["type"] in ("info", "fail")] == []
+
+
+def test_real_time_stays_the_default_and_virtual_time_limits_the_rate(tmp_path: Path) -> None:
+    (real,) = load_campaign(write_campaign(tmp_path, clients={}), Overrides())
+    assert (real.cluster, real.clients.rate_per_second) == ("local", 0)
+    assert load(tmp_path, clients={}).clients.rate_per_second == 30
+
+
+@pytest.mark.parametrize(
+    ("keys", "message"),
+    [
+        ({"clients": {"rate_per_second": 0}}, snapshot("servers in virtual time need a limit on the rate")),
+        ({"faults": ["message-loss"]}, snapshot("sends packets, not messages: use the fault packet-loss")),
+    ],
+)
+def test_what_cannot_work_is_rejected_before_the_run(tmp_path: Path, keys: dict[str, Any], message: str) -> None:
+    with pytest.raises(BadInput) as raised:
+        load(tmp_path, **keys)
+    assert message in wording(str(raised.value))
+
+
+@pytest.mark.long
+def test_faults_of_links_and_processes_take_effect(tmp_path: Path) -> None:
+    leader = {"target": "n1"}
+    names = ("latency", "reset", "lose-response", "packet-loss", "kill", "pause")
+    faults = [{"partition": {"shape": "isolate", **leader}}, *({name: leader} for name in names)]
+    assert_valid_with_evidence(execute(tmp_path, **in_turn(*faults, seconds=0.5)), len(faults))
+
+
+@pytest.mark.long
+def test_faults_of_disks_clocks_and_operators_take_effect(tmp_path: Path) -> None:
+    leader = {"target": "n1"}
+    faults = [
+        *({name: leader} for name in ("disk-slow", "disk-full", "sync-fails", "restart")),
+        {"kill": {**leader, "power": True}},
+        {"clock": {**leader, "offset_seconds": 0.1, "monotonic": True}},
+        {"script": {**leader, "inject": "touch flag", "verify": "test -e flag", "heal": "sleep 0.1; rm flag"}},
+        {"restart": {"rolling": True, "between_seconds": 0}},
+    ]
+    assert_valid_with_evidence(execute(tmp_path, **in_turn(*faults)), len(faults))
+
+
+def test_a_power_loss_reveals_a_missing_sync(tmp_path: Path) -> None:
+    keys = in_turn({"kill": {"target": "n1", "power": True}})
+    result = execute(tmp_path, {"options": {"syncs": False}}, **keys)
+    assert result.verdict == "violation"
+    assert re.search(r"n1 lost \d+ bytes that were not synced", (result.directory / "history.jsonl").read_text())
+
+
+def test_scripts_and_kinds_run_on_the_simulated_machines(tmp_path: Path) -> None:
+    description = {
+        "run": None,
+        "kinds": {
+            "store": {"replicas": 1, "run": f"test $(cat prepared) = shared; {STORE['run']}"},
+            "helper": {"replicas": 1, "clients": False, "run": "exec sleep 1000"},
+        },
+        "setup": "echo shared > template",
+        "prepare": "cp $SHARED/template prepared",
+        "assemble": "touch $SHARED/assembled; test -e n1/journal",
+        "ready": "test -e $SHARED/assembled",
+        "recover": "touch $SHARED/recovered",
+        "assertions": {"recovered": {"run": "ls $SHARED/recovered", "output": "/rashomon-shared/recovered"}},
+    }
+    assert_valid_with_evidence(execute(tmp_path, description, **in_turn({"kill": {"target": "n1"}})), 1)
+
+
+def test_an_unsupported_call_gives_unknown(tmp_path: Path) -> None:
+    program = f"{PYTHON} -Sc 'import ctypes; ctypes.CDLL(None).semget(0, 1, 0o600)'"
+    result = execute(tmp_path, {"run": f"(sleep 2; {program}) & {STORE['run']}"})
+    assert result.verdict == "unknown"
+    assert snapshot("uses the system call semget, which virtual time does not support") in wording(result.reason)
+    assert result.reason.endswith(f"rashomon replay {result.directory} --cluster local")
+
+
+def test_a_server_that_needs_io_uring_gives_unknown(tmp_path: Path) -> None:
+    result = execute(
+        tmp_path, {"run": f"exec {PYTHON} -Sc 'import ctypes, os; os._exit(ctypes.CDLL(None).syscall(425, 8, 0))'"}
+    )
+    assert result.verdict == "unknown" and "io_uring_setup" in result.reason
+
+
+def test_a_server_that_spins_gives_unknown(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(watchdog, "SPIN_LIMIT_SECONDS", 0.2)
+    result = execute(tmp_path, {"run": "while :; do :; done"}, replicas=1)
+    assert result.verdict == "unknown" and snapshot("seconds without waiting") in wording(result.reason)
+
+
+@pytest.mark.parametrize(
+    ("script", "message"),
+    [
+        (
+            f"{PYTHON} -S $HERE/store.py true &",
+            snapshot("left processes in the background: make it run in the foreground"),
+        ),
+        (
+            f"exec {PYTHON} -Sc 'import socket, time; s = socket.create_server((\"::\", 8000), family=10); time.sleep(99)'",
+            snapshot("n1 listens on port 8000; the program must listen on all addresses (0.0.0.0)"),
+        ),
+    ],
+    ids=["daemonizes", "listens on IPv6 only"],
+)
+def test_a_server_that_cannot_start_is_explained(tmp_path: Path, script: str, message: str) -> None:
+    with pytest.raises(RunFailed) as raised:
+        execute(tmp_path, {"run": script, "ready_seconds": 2}, replicas=1)
+    assert message in wording(str(raised.value))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
+def test_no_traced_process_survives_the_harness(tmp_path: Path, number: signal.Signals) -> None:
+    trial = Trial(tmp_path)
+    campaign = write_campaign(tmp_path, {"run": f"setsid sleep 9999 & {STORE['run']}"}, duration_seconds=3000)
+    with trial.start(campaign.read_text(), "--cluster", "simulated") as process:
+        try:
+            wait_for(lambda: any(log.stat().st_size for log in trial.results.glob("trial/*/logs/n1.log")), 200)
+            assert len(processes_in(trial.state)) == 6
+        finally:
+            process.send_signal(number)
+            process.communicate(timeout=120)
+    wait_for(lambda: not processes_in(trial.state), 60)
+
+
+@pytest.mark.long
+@pytest.mark.every_commit
+@pytest.mark.parametrize(("system", "program"), [("etcd", "etcd"), ("redis", "redis-sentinel")])
+def test_a_built_in_system_repeats_down_to_registers_and_memory(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, system: str, program: str
+) -> None:
+    if shutil.which(program) is None:
+        pytest.skip(f"{program} is not installed")
+    monkeypatch.setenv(AUDIT_VARIABLE, "1")
+    faults = (
+        {"partition": {"shape": "isolate", "target": "follower"}},
+        {"kill": {"power": True}},
+        {"clock": {}},
+        {"pause": {}},
+    )
+    spec = load(tmp_path, systems=system, replicas=3, **in_turn(*faults, seconds=0.3))
+    first = simulate(spec).events
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("UNRELATED", "setting")
+    assert first[-1]["value"].startswith("audit: calls ")
+    assert simulate(spec).events == first
