@@ -209,6 +209,11 @@ def test_the_choice_of_replicas(services: str, replicas: str) -> None:
     assert (replicas_of(guess), guess.is_certain) == (replicas, True)
 
 
+def test_the_campaign_names_only_a_database_that_the_application_can_reach() -> None:
+    said("api: {build: ., networks: [shop]}\nother: {image: postgres}\ncache: {image: redis, networks: {shop: null}}")
+    assert "{from: api, to: cache}" in Path("break-store.yaml").read_text()
+
+
 def test_replicas_can_be_found_without_a_file() -> None:
     assert find_replicas({"a1": {"build": "."}, "a2": {"build": "."}, "db": {"image": "redis"}}) == ["a1", "a2"]
 

@@ -68,8 +68,9 @@ class Guess:
         ]
 
     def databases_of(self, application: ComposeService) -> list[ComposeService]:
-        """Return the databases that an application uses, with caches last. If it names none, return all of them."""
-        used = [database for database in self.databases if application.uses(database)] or self.databases
+        """Return the databases that an application uses, with caches last. If it names none, return all that it can reach."""
+        reachable = [database for database in self.databases if database.networks & application.networks]
+        used = [database for database in reachable if application.uses(database)] or reachable
         return sorted(used, key=lambda used: (_is_cache(used), _is_standby(used)))
 
     def port_of(self, service: ComposeService) -> int | None:

@@ -87,6 +87,10 @@ class ComposeService:
         return [port for port in dict.fromkeys(ports) if 0 < port < 2**16]
 
     @property
+    def networks(self) -> set[str]:
+        return set() if self.keys.get("network_mode") else set(as_mapping(self.keys.get("networks") or "default"))
+
+    @property
     def settings(self) -> str:
         """The command and the variables as one text."""
         return " ".join([*self.command, *(f"{name}={value}" for name, value in self.environment.items())])
