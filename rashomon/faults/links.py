@@ -265,7 +265,9 @@ class Reset(LinkFault):
     summary = "resets the connections on a target's links, so that requests fail with a TCP RST"
     Options = ResetOptions
     options: ResetOptions
-    traits = FaultTraits(category="link", option_values={"target": EXPLORED_TARGETS, "links": EXPLORED_LINKS})
+    traits = FaultTraits(
+        category="link", loses_step="request", option_values={"target": EXPLORED_TARGETS, "links": EXPLORED_LINKS}
+    )
 
     def unsupported_reason(self, run: RunContext) -> str | None:
         if self.options.share < 1 and not run.hits_packets:

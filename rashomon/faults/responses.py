@@ -55,6 +55,7 @@ class LoseResponse(LinkFault):
     options: LoseResponseOptions
     traits = FaultTraits(
         category="link",
+        loses_step="response",
         option_values={"target": ("all", *EXPLORED_TARGETS), "links": EXPLORED_LINKS, "connection": ("reset", "hang")},
     )
 

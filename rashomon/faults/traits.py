@@ -138,6 +138,8 @@ class FaultTraits:
     """If true, `rashomon explore` triggers the fault only on the events that the campaign lists in `explore.triggers`."""
     hits_triggering_replica: bool = True
     """Whether a trigger in a real run may set the option `target` to the replica in which the event occurred."""
+    loses_step: Literal["request", "response"] | None = None
+    """The `step` of a trigger at which the fault loses only the one message, instead of affecting whole links."""
     shrink_rank: int | None = None
     """If set, the shrinker tries to replace other faults with this fault, lowest rank first. The fault must have a
     `target` option.

@@ -12,14 +12,17 @@ import stat
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from rashomon.faults.cluster import CLEAR, Condition, Link, Mode
+from rashomon.harness.clusters.executables.exchanges import quote
 from rashomon.harness.clusters.executables.wire import ECHO_PORT
 from rashomon.harness.clusters.networks.wire_process import EXECUTABLES_DIRECTORY, WireNetwork
+from tests.support.waiting import wait_for
 from tests.support.wired import require_networks
 
 WIRE = EXECUTABLES_DIRECTORY / "wire.py"
@@ -135,6 +138,51 @@ def test_a_request_arrives_and_its_response_never_does(wire: WireNetwork, mode: 
                 end.recv(100)
     wire.clear()
     assert wire.packets_hit()["n1->n2"]["responses lost"] == before + 1
+
+
+@pytest.mark.parametrize("how", ["deliver", "reset"])
+@pytest.mark.parametrize("part", ["request", "response"])
+def test_the_chosen_message_is_held_back_until_it_is_delivered_or_lost(wire: WireNetwork, part: str, how: Any) -> None:
+    ping, get = b"*1\r\n$4\r\nPING\r\n", b"*2\r\n$3\r\nGET\r\n$6\r\nsecret\r\n"
+    with connected(wire) as (caller, callee), closing(wire.watch_exchanges()) as watch:
+        watch.restart([THERE], part, "GET", 2)
+        transfers = [(caller, callee, get), (callee, caller, b"1"), (caller, callee, ping), (callee, caller, b"2")]
+        transfers += [(caller, callee, get), (callee, caller, b"3")][: 1 + (part == "response")]
+        for sender, receiver, data in transfers[:-1]:
+            sender.sendall(data)
+            assert receiver.recv(100) == data
+        sender, receiver, data = transfers[-1]
+        sender.sendall(data)
+        assert select.select([receiver], [], [], 0.05)[0] == []
+        wait_for(lambda: watch.exchanges()[-1].is_held)
+        assert [seen.text for seen in watch.exchanges()] == ["GET", "PING", "GET"]
+        assert watch.release(how) == len(data)
+        if how == "deliver":
+            assert receiver.recv(100) == data
+        else:
+            for end in (caller, callee):
+                with pytest.raises(ConnectionResetError):
+                    end.recv(100)
+
+
+@pytest.mark.parametrize(
+    ("data", "text"),
+    [
+        (b"Q\0\0\0\x0bCOMMIT\0", "COMMIT"),
+        (b"Q\0\0\0\x30insert  into orders (item) VALUES ('secret')\0", "INSERT INTO orders"),
+        (b'P\0\0\0\x30s1\0UPDATE "users" SET password = $1\0', "UPDATE users"),
+        (b"\x20\0\0\0\x03SELECT 'secret'", "SELECT"),
+        (b"Q\0\0\0\x30ALTER ROLE shop PASSWORD 'update secret'\0", ""),
+        (b"p\0\0\0\x12update secret\0", ""),
+        (b"*2\r\n$4\r\nauth\r\n$6\r\nsecret\r\n", "AUTH"),
+        (b"POST /v1/orders/17/pay?token=secret HTTP/1.1\r\nAuthorization: secret", "POST /v1/orders/*/pay"),
+        (b"GET /hooks/Xy7secret;key=secret HTTP/1.1\r\n", "GET /hooks/*"),
+        (b"GET http://user:secret@host/ HTTP/1.1\r\n", ""),
+        (b"\x17\x03\x03\0\x20COMMIT\x1b[2J", ""),
+    ],
+)
+def test_a_message_is_quoted_without_its_values(data: bytes, text: str) -> None:
+    assert quote(data) == text
 
 
 def test_a_share_of_the_responses_is_lost(wire: WireNetwork) -> None:

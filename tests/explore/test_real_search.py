@@ -18,7 +18,8 @@ from rashomon.harness.explore.real import subject as subject_module
 from rashomon.harness.explore.real.playbook import SHAPES
 from rashomon.harness.explore.real.reduce import smaller_versions
 from rashomon.harness.explore.real.resume import campaign_path, find_resumption, new_state, save_state
-from rashomon.harness.explore.real.search import REPETITIONS, RunOutcome, Search
+from rashomon.harness.explore.real.search import RunOutcome, Search
+from rashomon.harness.explore.real.state import REPETITIONS
 from rashomon.harness.explore.real.subject import load_entry, subjects_of
 from rashomon.harness.explore.real.trigger_events import file_pattern, line_pattern
 from rashomon.harness.runs.triggers import contains

@@ -14,7 +14,7 @@ from click.testing import CliRunner
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.cli.main import main
 from rashomon.harness.explore.real.resume import save_state
-from rashomon.harness.explore.real.search import RealFinding, Run, SearchState, Version
+from rashomon.harness.explore.real.state import RealFinding, Run, SearchState, Version
 from rashomon.harness.home import catalog
 from rashomon.harness.home.catalog import CACHE_FILE, Catalog
 from tests.support.stored_results import backdate

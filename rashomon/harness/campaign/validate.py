@@ -20,6 +20,7 @@ from rashomon.faults.fault import Fault
 from rashomon.faults.targets import TARGETS
 from rashomon.harness.campaign.check_traits import explored_targets_problem, traits_problem
 from rashomon.harness.campaign.defaults import called_functions, can_serve, functions_of, workload_options
+from rashomon.harness.campaign.request_steps import step_problem
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker
 from rashomon.harness.checkers.options import CheckerOptions
@@ -411,7 +412,10 @@ def _check_trigger(case: RunSpec, system: System, trigger: Trigger | None, *key_
     if trigger is None or not trigger.watches_real_replicas:
         return
     name = short_name(case.system.name)
-    if not system.can_be_watched:
+    if trigger.step:
+        if not (problem := step_problem(case, system, trigger)):
+            return
+    elif not system.can_be_watched:
         problem = (
             f"logs and files of {name} can't be watched: add a `run` script to its description, or use `at_seconds`"
         )

@@ -127,8 +127,8 @@ def explore_command(
     `rashomon maelstrom test` saves. Kills, duplicated messages and clock faults occur only if the campaign names them.
 
     An external system is explored on real replicas, with every workload that its client supports. Some faults are
-    triggered by log lines and file changes that earlier runs revealed. Each finding is reproduced, reduced, and saved
-    as a campaign.
+    triggered by log lines and file changes that earlier runs revealed. In an application, a fault is also tried at
+    every step of a request. Each finding is reproduced, reduced, and saved as a campaign.
 
     Unless you pass --seed, the seeds that failed in earlier explorations with the same --results run first. The search
     then resumes with new seeds, or starts again if the campaign or the system's files have changed.

@@ -8,6 +8,7 @@ import time
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
+from dataclasses import replace
 from itertools import chain, count, islice
 from pathlib import Path
 
@@ -37,11 +38,15 @@ from rashomon.harness.explore.real.resume import (
     new_state,
     save_state,
 )
-from rashomon.harness.explore.real.search import RealFinding, RunOutcome, Search, SearchState, Trial
+from rashomon.harness.explore.real.search import RunOutcome, Search, Trial
+from rashomon.harness.explore.real.state import RealFinding, SearchState
+from rashomon.harness.explore.real.steps import explain_findings
 from rashomon.harness.explore.real.subject import Subject, load_entry, subjects_of
 from rashomon.harness.explore.real.trigger_events import TriggerEventCounter
 from rashomon.harness.explore.saved_searches import describe_retried_seeds
 from rashomon.harness.files import locked
+from rashomon.harness.history.events import SavedHistory
+from rashomon.harness.history.request_steps import describe_request, find_steps
 from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummarySection
 from rashomon.harness.runs.directories import campaign_directory, make_results_directory, make_run_directory
 from rashomon.harness.runs.run import NoProgress, run
@@ -72,7 +77,7 @@ def explore_real(
     if dry_run:
         search = Search(subjects, new_state(subjects, first.seed if seed is None else seed))
         fields["planned"] = []
-        trials = chain(search.first_pass(), map(search.shape, count(1)))
+        trials = chain(search.step_trials(), search.first_pass(), map(search.shape, count(1)))
         for number, entry in enumerate(trial.entry for trial in islice(trials, budget.runs or _PLANNED_RUNS)):
             fields["planned"].append(entry)
             text = yaml.safe_dump(entry, explicit_start=number > 0, sort_keys=False, default_flow_style=None, width=120)
@@ -225,13 +230,26 @@ def _run(
     except RashomonError as error:
         return RunOutcome("failed", str(error), str(directory))
     overhead = round(max(0.0, (result.seconds.total or 0.0) - case.duration_seconds), 1)
-    return RunOutcome(result.verdict, result.reason, str(directory), result.anomalies, trigger_events.counts, overhead)
+    outcome = RunOutcome(
+        result.verdict, result.reason, str(directory), result.anomalies, trigger_events.counts, overhead
+    )
+    if not case.has_request_steps:
+        return outcome
+    history = SavedHistory(directory / "history.jsonl")
+    found = explain_findings(result.findings if result.verdict == "violation" else (), history)
+    exchanges, steps = find_steps(history)
+    reason = found[0].sentence if found else result.reason
+    if result.verdict == "valid" and (missed := len(case.nemesis.streams) - len(steps)):
+        reason += f"; no request reached {missed} of the steps"
+    # The duration of such a run is only an estimate, so its overhead is unknown.
+    return replace(outcome, reason=reason, overhead_seconds=None, exchanges=exchanges, step_findings=found)
 
 
 def _describe(trial: Trial) -> str:
     (case,) = load_entry(trial.entry)
     size = f"{counted(case.replicas, 'replica')}, {counted(case.clients.concurrency, 'client')}"
-    size = f"({size}, {case.duration_seconds:g} s)"
+    length = counted(len(case.nemesis.streams), "step") if case.has_request_steps else f"{case.duration_seconds:g} s"
+    size = f"({size}, {length})"
     if trial.purpose == "regression":
         return f"{case.case}, which showed {trial.words} before {size}"
     if trial.purpose == "repetition":
@@ -276,6 +294,10 @@ def _print_estimate(out: Console, search: Search, budget: ExplorationBudget, lab
 def _describe_coverage(search: Search) -> Iterator[str]:
     """Yield a sentence for each system that says which of its fault patterns have not been tried."""
     for number, plan in enumerate(search.plans):
+        if steps := [
+            trial.words for trial in search.step_trials() if (trial.purpose, trial.subject) == ("step", number)
+        ]:
+            yield f"Not tried yet on {plan.subject.name}: the steps of a request ({', '.join(steps)})."
         if untried := [shape for subject, shape in search.untried_shapes() if subject == number]:
             share = f"{len(untried)} of {counted(len(plan.shapes), 'fault pattern')}"
             yield f"Not tried yet on {plan.subject.name}: {share} ({', '.join(untried)})."
@@ -291,13 +313,19 @@ def _print_outcome(
         out.print(f"  {verdict}: {escape(', '.join(outcome.anomalies))}")
     else:
         print_indented(out, f"  {verdict}: {escape(first_line(outcome.reason))}", "    ")
+    if (
+        trial.purpose == "step"
+        and outcome.exchanges
+        and sum(run.purpose == "step" for run in state.runs if run.subject == trial.subject) == 1
+    ):
+        print_indented(out, f"    {escape(describe_request(outcome.exchanges))}", "      ")
     if trial.purpose == "first try" and outcome.verdict in ("violation", "unknown"):
         out.print(
             f"    {trial.words} is skipped, because the client's methods may not do what this workload expects. To use it "
             f"anyway, name it in a campaign: `workloads: {trial.words}`",
             markup=False,
         )
-    if trial.purpose in ("shape", "moment", "regression") and outcome.verdict == "violation":
+    if trial.purpose in ("shape", "moment", "step", "regression") and outcome.verdict == "violation":
         new = f"[bold red]finding {len(state.findings)}[/]: {escape(', '.join(outcome.anomalies))}"
         out.print(f"    {new if finding else 'same as an earlier finding'}")
     if outcome.verdict != "valid" and trial.purpose not in ("repetition", "reduction"):

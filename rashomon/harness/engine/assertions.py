@@ -46,12 +46,7 @@ def check_assertions(
     while pending:
         is_last = timing.monotonic() >= deadline
         for name, assertion in list(pending.items()):
-            limit = max(deadline - timing.monotonic(), _MIN_ATTEMPT_SECONDS)
-            script = _SEPARATE_STREAMS % shlex.quote(assertion.run)
-            try:
-                result = scripts.run_on(assertion.service, script, limit, is_interruptible=True)
-            except ClusterError as error:
-                result = ScriptResult(1, str(error), text=str(error))
+            result = _attempt(assertion, scripts, max(deadline - timing.monotonic(), _MIN_ATTEMPT_SECONDS))
             if result.is_interrupted:
                 return
             verdict, text = _outcome(name, assertion, result, seconds)
@@ -62,6 +57,19 @@ def check_assertions(
                 del pending[name]
         if pending and (yield Wait(_RETRY_SECONDS)):
             return
+
+
+def fails_now(name: str, assertion: Assertion, scripts: ScriptRunner) -> bool:
+    """Run an assertion once, and return whether its output is wrong."""
+    return _outcome(name, assertion, _attempt(assertion, scripts, _MIN_ATTEMPT_SECONDS), 0.0)[0] == "violation"
+
+
+def _attempt(assertion: Assertion, scripts: ScriptRunner, seconds: float) -> ScriptResult:
+    script = _SEPARATE_STREAMS % shlex.quote(assertion.run)
+    try:
+        return scripts.run_on(assertion.service, script, seconds, is_interruptible=True)
+    except ClusterError as error:
+        return ScriptResult(1, str(error), text=str(error))
 
 
 def _outcome(name: str, assertion: Assertion, result: ScriptResult, seconds: float) -> tuple[Verdict, str]:

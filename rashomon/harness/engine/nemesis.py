@@ -112,15 +112,16 @@ class Nemesis(InjectionListener):
         for number, task in enumerate(triggered, 1):
             self._tasks.start(f"triggered fault {number}", task(self))
 
-    def inject_after(self, planned: PlannedInjection, cause: Cause | None) -> Task[None]:
+    def inject_after(self, planned: PlannedInjection, cause: Cause | None, fault: Fault | None = None) -> Task[None]:
         """Return a task that injects a triggered fault immediately and heals it at its planned end. The injection gets
-        the next free number.
+        the next free number. `fault` replaces the fault that `planned` names.
         """
         with self._lock:
             planned = replace(planned, number=len(self.plan) + 1)
             self.plan.append(planned)
             self._running += 1
-        return self._inject_and_heal(planned, make_fault(planned.fault, planned.options), planned.until_seconds, cause)
+        fault = fault or make_fault(planned.fault, planned.options)
+        return self._inject_and_heal(planned, fault, planned.until_seconds, cause)
 
     def inject_now(self, planned: PlannedInjection) -> None:
         """Inject a fault that was not scheduled. Its number must be new. Raises `UnknownName` if there is no such fault."""

@@ -15,12 +15,12 @@ from rashomon.faults.cluster import Cluster
 from rashomon.faults.scripts import scripts_of
 from rashomon.faults.services import services_of
 from rashomon.harness.checkers.run.liveness import SCRIPT_FAILED, UNREAD, observation
-from rashomon.harness.engine.assertions import check_assertions
+from rashomon.harness.engine.assertions import check_assertions, fails_now
 from rashomon.harness.engine.nemesis import Nemesis
 from rashomon.harness.engine.runtime import History, TaskRuntime, Tick
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.systems.assertion import place_of
+from rashomon.harness.systems.assertion import Assertion, place_of
 from rashomon.harness.systems.system import System
 from rashomon.harness.workloads.client_process import Task, Wait
 
@@ -71,22 +71,29 @@ class ScriptSteps:
 
     def check_assertions(self, spec: RunSpec, unhealed: Sequence[str], tick: Tick) -> None:
         """Run the assertions that `spec` names. `unhealed` has a message for each fault that could not be healed."""
-        system: System | None = getattr(self._cluster, "system", None)
-        if self._scripts is None or system is None:
+        if self._scripts is None or not (assertions := self._assertions(spec)):
             return
-        names = spec.checks.assertions or ()
-        replicas, services = self._cluster.replicas, services_of(self._cluster)
-        assertions = {
-            name: assertion.model_copy(update={"service": place})
-            for name, assertion in system.assertions.items()
-            if name in names and (place := place_of(assertion, replicas, services))
-        }
         down = [f"{name} was not running" for name in self._cluster.replicas if self._cluster.state(name) != "up"]
         doubt = f"not everything was healed: {unhealed[0]}" if unhealed else "".join(down[:1])
         self._tasks.start(
             "assertions", check_assertions(assertions, self._scripts, self._history, spec.recovery_seconds, doubt)
         )
         self._wait(tick)
+
+    def failing_assertions(self, spec: RunSpec) -> list[str]:
+        """Run each assertion once, and return the names of those that do not hold. The history is not affected."""
+        assertions = self._assertions(spec)
+        return [name for name in assertions if self._scripts and fails_now(name, assertions[name], self._scripts)]
+
+    def _assertions(self, spec: RunSpec) -> dict[str, Assertion]:
+        system: System | None = getattr(self._cluster, "system", None)
+        names = spec.checks.assertions or ()
+        replicas, services = self._cluster.replicas, services_of(self._cluster)
+        return {
+            name: assertion.model_copy(update={"service": place})
+            for name, assertion in (system.assertions.items() if system else ())
+            if name in names and (place := place_of(assertion, replicas, services))
+        }
 
     def _wait(self, tick: Tick) -> None:
         while self._tasks.running() and tick(0.0):

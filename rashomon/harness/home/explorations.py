@@ -15,7 +15,7 @@ from rashomon.harness.checkers.result import Verdict, worst
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.errors import EXIT_AS_EXPECTED
 from rashomon.harness.explore.real.resume import STATE
-from rashomon.harness.explore.real.search import SearchState
+from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.selftest import table as selftest
 from rashomon.harness.files import is_locked
 from rashomon.harness.home.entry import ExploredCase, ResultEntry, start_time

@@ -30,6 +30,7 @@ from rashomon.harness.engine.monitor import (
 )
 from rashomon.harness.engine.ordering import step_order
 from rashomon.harness.engine.phases import Phases, ProgressDisplay, show_phase
+from rashomon.harness.engine.request_steps import RequestStepPhases
 from rashomon.harness.engine.runtime import ThreadRuntime
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.history.events import HARNESS, HistoryWriter
@@ -151,7 +152,7 @@ class RealRun:
             # violation therefore ends only the work phase early, and the later phases run in full.
             return watch.found.is_set() and not (spec.expected_anomalies and phases.seconds["work"] is not None)
 
-        phases = self._make_phases(
+        phases = (RequestStepPhases if spec.has_request_steps else self._make_phases)(
             spec,
             workload,
             cluster,

@@ -51,7 +51,7 @@ def triggered_streams(spec: RunSpec, cluster: RealCluster, history: History) -> 
     return [
         _TriggeredStream(name, stream, spec, cluster, history).run
         for name, stream in named_streams(spec.nemesis.streams)
-        if stream.trigger is not None and stream.trigger.watches_real_replicas and spec.scenario is None
+        if stream.trigger is not None and (stream.trigger.log or stream.trigger.file) and spec.scenario is None
     ]
 
 

@@ -116,13 +116,14 @@ class FaultChoice(Spec):
 
 TriggerEvent = Literal["send", "deliver", "append"]
 _REAL_TRIGGER_KEYS = {"log", "file", "is_", "of"}
+_STEP_KEYS = {"step", "from_", "to", "message"}
 
 
 class Trigger(Spec):
     """An event on a replica that causes a fault to be injected.
 
-    On a local cluster, the trigger event is a line in the replica's log (`log`) or a change to one of its files
-    (`file`). On a simulated cluster, it is a message or a journal record (`event` and `kind`).
+    On a local cluster, the trigger event is a line in the replica's log (`log`), a change to one of its files (`file`),
+    or a step of a client's request (`step`). On a simulated cluster, it is a message or a journal record (`event` and `kind`).
     """
 
     log: str = Field(
@@ -146,6 +147,23 @@ class Trigger(Spec):
     of: Literal["any", "leader"] = Field(
         default="any",
         description="Which replicas can trigger the fault through `log` or `file`: `any` replica, or only the `leader`.",
+    )
+    step: Literal["request", "response", "acknowledgment"] | None = Field(
+        default=None,
+        description="Inject the fault once, during a request that a client sends alone: before a message arrives (`request`), "
+        "before the `response` to that message arrives, or just after the client's `acknowledgment`. `reset` then loses only "
+        "that request, and `lose-response` only that response. Such faults take turns, and the run lasts until all are done.",
+    )
+    from_: str = Field(
+        default="",
+        alias="from",
+        description="With `step`, the sender of the message: `client` or a service. By default, the fault's own `from`.",
+    )
+    to: str = Field(
+        default="", description="With `step`, the receiver of the message. By default, the fault's own `to`."
+    )
+    message: int = Field(
+        default=1, ge=1, description="With `step`, the position of the message among those from `from` to `to`."
     )
     event: TriggerEvent = Field(
         default="send",
@@ -196,12 +214,17 @@ class Trigger(Spec):
 
     @property
     def watches_real_replicas(self) -> bool:
-        return bool(self.log or self.file)
+        return bool(self.log or self.file or self.step)
 
     @model_validator(mode="after")
     def _check_event(self) -> Trigger:
         given = self.model_fields_set
-        if self.log and self.file:
+        others = [key for key in sorted(given - _STEP_KEYS) if getattr(self, key) != Trigger.model_fields[key].default]
+        if self.step:
+            problem = f"a trigger with `step` cannot have `{others[0].rstrip('_')}`: remove it" if others else ""
+        elif given & _STEP_KEYS:
+            problem = "`from`, `to` and `message` describe a step of a request: add `step: request` or `step: response`"
+        elif self.log and self.file:
             problem = "a trigger cannot have both `log` and `file`: keep one, or write two faults"
         elif self.is_ and not self.file:
             problem = 'the key `is` describes a change to a file: name the file, as in `file: "*.dump"`'
@@ -230,7 +253,9 @@ class Trigger(Spec):
         """Serialize only the keys that apply to this kind of trigger: `event` and `kind` for a simulated cluster, or
         `log`, `file`, `is` and `of` for a real cluster. Keys that both kinds use are always included.
         """
-        unused = {"event", "kind"} if self.watches_real_replicas else _REAL_TRIGGER_KEYS
+        if self.step:
+            return {key.rstrip("_"): value for key, value in serialize(self).items() if key in {*_STEP_KEYS, "from"}}
+        unused = {*_STEP_KEYS, "from"} | ({"event", "kind"} if self.watches_real_replicas else _REAL_TRIGGER_KEYS)
         unused = unused | {key for key in ("leader_event", "per_replica") if not getattr(self, key)}
         return {key.rstrip("_"): value for key, value in serialize(self).items() if key not in unused}
 
@@ -921,6 +946,11 @@ class RunSpec(ExtensibleSpec):
     def needs_sync_tracing(self) -> bool:
         """Whether a fault of the run has to know which writes real replicas have synced."""
         return self.loses_power or any(fault_traits(name).needs_sync_tracing for name in self.allowed_faults)
+
+    @property
+    def has_request_steps(self) -> bool:
+        """Whether the run's faults are triggered by the steps of a request."""
+        return any(stream.trigger is not None and stream.trigger.step for stream in self.nemesis.streams)
 
     @property
     def loses_power(self) -> bool:

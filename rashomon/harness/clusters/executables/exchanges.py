@@ -1,4 +1,4 @@
-"""Finds requests and responses in the TCP connections that `wire.py` forwards, and loses single responses.
+"""Finds requests and responses in the TCP connections that `wire.py` forwards, and withholds single messages.
 
 No knowledge of the protocol is needed. A request begins when the side that opened the connection sends new data, first
 or after data from the other side. The other side's next data is the response. Together, they are an exchange.
@@ -8,11 +8,12 @@ This file imports only the standard library.
 
 from __future__ import annotations
 
+import re
 import struct
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Literal
+from typing import Any, Literal
 
 _FIN, _SYN, _RST = 0x01, 0x02, 0x04
 _QUIET_SECONDS = 0.02
@@ -21,6 +22,18 @@ request early, could otherwise cancel the request.
 """
 _MAX_WAIT_SECONDS = 0.5
 _MAX_CONNECTIONS = 100_000
+_MAX_EXCHANGES = 200
+_MAX_SEARCHED = 300
+_HTTP_REQUEST = re.compile(r"([A-Z]{3,7}) (/[^ ?#;]*)\S* HTTP/1")
+_PATH_WORD = re.compile(r"|v\d|[a-z]{1,14}(?:[-_][a-z]{1,14})?")
+_REDIS_COMMAND = re.compile(r"\*\d+\r\n\$\d+\r\n([A-Za-z]{2,20})\r\n")
+# A statement counts only at the start of a query of PostgreSQL (simple or parsed) or MySQL, never within a value.
+_STATEMENT = re.compile(
+    r"(?:Q.{4}|P.{4}[^\0]*\0|.{3}\0[\x03\x16](?:\0\x01)?)\s*"
+    r"(?i:(BEGIN|START\s+TRANSACTION|COMMIT|ROLLBACK|SAVEPOINT|SELECT|INSERT\s+INTO|UPDATE|DELETE\s+FROM))\b(.*)",
+    re.DOTALL | re.ASCII,
+)
+_TABLE = re.compile(r"\s+[\"`]?([A-Za-z_][\w.]{0,39})", re.ASCII)
 
 Part = Literal["request", "response"]
 
@@ -40,6 +53,8 @@ class TrackedConnection:
     """The packets with new data that were not delivered."""
     withheld_at: float = 0.0
     hangs: bool = False
+    exchange: list[Any] | None = None
+    """The entry of an `ExchangeRecorder` for the newest request."""
 
 
 class ExchangeTracker:
@@ -91,14 +106,14 @@ class ExchangeTracker:
 
         check()
 
-    def keep_hanging(self, is_kept: Callable[[str], bool]) -> None:
-        """Reset the connections with a lost response, except for those that hang on a link for which `is_kept` is true.
+    def keep_only(self, is_kept: Callable[[TrackedConnection], bool]) -> None:
+        """Reset the connections with a lost response, except for those for which `is_kept` is true.
 
         TCP would otherwise retransmit the response as soon as the link is healed. Other connections are forgotten,
         because their next packets may not be followed.
         """
         for key, connection in list(self.connections.items()):
-            if not (connection.hangs and is_kept(connection.link)):
+            if not is_kept(connection):
                 self._end(connection)
                 del self.connections[key]
 
@@ -116,3 +131,56 @@ def is_withheld(connection: TrackedConnection, part: Part, packet: bytes, start:
 def payload(packet: bytes, start: int) -> bytes:
     """Return the data of a TCP packet whose header begins at `start`."""
     return packet[start + (packet[start + 12] >> 4) * 4 :]
+
+
+class ExchangeRecorder:
+    """Lists the exchanges that begin on any link, and holds back the request or the response of one of them.
+
+    The arguments select that exchange, as in `rashomon.harness.clusters.networks.exchange_watch`.
+    """
+
+    def __init__(self, links: list[str], part: Part | None, text: str, occurrence: int) -> None:
+        self.exchanges: list[list[Any]] = []
+        """For each exchange: its link, its text, whether it has a response, and whether it was held."""
+        self.held: TrackedConnection | None = None
+        self.part = part
+        """The part to hold back, or None if nothing is to be held any more."""
+        self._links, self._text, self._left = links, text, occurrence
+        self._chosen: list[Any] | None = None
+
+    def should_hold(self, connection: TrackedConnection, part: Part, data: bytes) -> bool:
+        """Record that a request or a response begins with `data`, and return whether it is the one to hold back."""
+        if part == "request":
+            connection.exchange = [connection.link, quote(data), False, False]
+            if len(self.exchanges) < _MAX_EXCHANGES:
+                self.exchanges.append(connection.exchange)
+                if connection.link in self._links and connection.exchange[1] == self._text:
+                    self._left -= 1
+                    self._chosen = self._chosen if self._left else connection.exchange
+        elif connection.exchange:
+            connection.exchange[2] = True
+        if part != self.part or self._chosen is None or connection.exchange is not self._chosen:
+            return False
+        self.held, self.part, self._chosen[3] = connection, None, True
+        return True
+
+
+def quote(data: bytes) -> str:
+    """Return the beginning of an HTTP request line, an SQL statement or a Redis command, or "" for any other message.
+
+    Only keywords, the name of a table, and the words of a path are kept, so the result contains no value or credential.
+    """
+    text = data[:_MAX_SEARCHED].decode("latin-1")
+    if request := _HTTP_REQUEST.match(text):
+        words = [word if _PATH_WORD.fullmatch(word) else "*" for word in request[2].split("/")[1:5]]
+        return f"{request[1]} /{'/'.join(words)}"
+    if command := _REDIS_COMMAND.match(text):
+        return command[1].upper()
+    if statement := _STATEMENT.match(text):
+        return " ".join(filter(None, (" ".join(statement[1].upper().split()), _table(statement[1], statement[2]))))
+    return ""
+
+
+def _table(keywords: str, rest: str) -> str:
+    has_table = keywords.upper().startswith(("INSERT", "UPDATE", "DELETE"))
+    return name[1] if has_table and (name := _TABLE.match(rest)) else ""

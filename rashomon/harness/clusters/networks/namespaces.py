@@ -35,6 +35,7 @@ from rashomon.faults.cluster import (
     all_links,
 )
 from rashomon.harness.clusters.children import Children
+from rashomon.harness.clusters.networks.exchange_watch import ExchangeWatch
 from rashomon.harness.clusters.networks.network import ClusterNetwork
 from rashomon.harness.clusters.networks.wire_process import EXECUTABLES_DIRECTORY, WireNetwork, inside_command
 from rashomon.harness.files import python_path
@@ -187,6 +188,9 @@ class Namespaces(ClusterNetwork):
 
     def ping(self, link: Link, timeout_seconds: float, system: System, source: Place | None) -> Ping:
         return self.wire.ping(link, timeout_seconds)
+
+    def watch_exchanges(self) -> ExchangeWatch:
+        return self.wire.watch_exchanges()
 
     def max_requests(self) -> Mapping[str, int] | None:
         if self._port is not None:  # the built-in client does not need this check

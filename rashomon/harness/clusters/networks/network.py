@@ -33,6 +33,7 @@ from rashomon.faults.cluster import (
     PacketsHit,
     Ping,
 )
+from rashomon.harness.clusters.networks.exchange_watch import ExchangeWatch
 from rashomon.harness.errors import root_cause_message
 from rashomon.harness.systems.place import Connect
 from rashomon.harness.systems.system import Place, System
@@ -151,6 +152,10 @@ class ClusterNetwork(ABC):
         not counted.
         """
         return None
+
+    def watch_exchanges(self) -> ExchangeWatch:
+        """Return an object that lists the requests on all links, and can hold one back."""
+        raise ClusterError("this cluster has no network namespaces, so it cannot watch requests: see `rashomon doctor`")
 
     # Packet faults
 

@@ -31,6 +31,7 @@ from rashomon.faults.cluster import (
     PacketsHit,
     Ping,
 )
+from rashomon.harness.clusters.networks.exchange_watch import ExchangeWatch
 from rashomon.harness.systems.death import last_line
 
 EXECUTABLES_DIRECTORY = Path(__file__).parents[1] / "executables"
@@ -180,6 +181,9 @@ class WireNetwork:
             link, _, effect = name.partition(" ")
             hit.setdefault(link, {})[effect] = packets
         return hit
+
+    def watch_exchanges(self) -> ExchangeWatch:
+        return ExchangeWatch(self._request)
 
     def client_packets(self) -> Mapping[str, int]:
         """Return the number of data packets that the clients have sent to each replica, excluding pings and probe

@@ -10,9 +10,11 @@ The modules:
     subject          a system, with the workloads and faults that its campaign allows
     playbook         the fault patterns ("shapes"), and the faults that follow trigger events
     plan             the runs that are generated from the playbook
+    steps            the runs that try every step of an application's request
     trigger_events   patterns of log lines and file changes, learned while replicas run
     reduce           smaller versions of a run
     search           decides which run is next, and collects findings
+    state            the runs and findings so far, as they are stored
     estimate         how many fault patterns fit into the budget
     resume           saves a search, and decides which one is resumed and which earlier findings are tried first
     stored_entries   rebuilds the runs of a saved search for the current checkout

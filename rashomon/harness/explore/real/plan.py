@@ -145,6 +145,17 @@ class Plan:
         """Return a short run without faults, which tests whether the system's client works correctly with this workload."""
         return self._entry(workload, False, rng_for(self._seed, self.subject.name, workload), _QUIET_SECONDS, "", [])
 
+    def with_steps(self, workload: str, name: str, faults: list[FaultItem]) -> Entry:
+        """Return a run whose faults are triggered by the steps of a request. Its duration is only an estimate."""
+        seconds = _QUIET_SECONDS + sum(
+            _QUIET_SECONDS if "for_seconds" in options else 1 for item in faults for options in item.values()
+        )
+        entry = self._entry(workload, False, rng_for(self._seed, self.subject.name, name), seconds, name, faults)
+        clients = {"concurrency": self.subject.cases[0].replicas} | (
+            {"resend": True} if self.subject.has_request_ids else {}
+        )
+        return {**entry, "clients": {**clients, **self.subject.fixed_keys.get("clients", {})}}
+
     def with_triggered_fault(
         self, trigger: Mapping[str, Any], reaction: Reaction, seen_in: Entry, keep: bool
     ) -> Entry | None:
@@ -249,6 +260,16 @@ def _workload_options(workload: str, rng: random.Random) -> dict[str, Any]:
 def faults_of(entry: Entry) -> list[FaultItem]:
     """Return the list of faults in a generated campaign entry."""
     return [] if entry["faults"] == "none" else list(*entry["faults"].values())
+
+
+def has_steps(entry: Entry) -> bool:
+    """Return whether the faults of a generated run are triggered by the steps of a request."""
+    return any(
+        "step" in options.get("trigger", ())
+        for item in faults_of(entry)
+        if "mix" not in item
+        for options in item.values()
+    )
 
 
 def with_faults(entry: Entry, name: str, faults: list[FaultItem]) -> Entry:

@@ -38,7 +38,11 @@ class Reaction(NamedTuple):
 
 SHAPES = {name: FaultPattern(faults) for name, faults in _PLAYBOOK["shapes"].items()}
 OPTIONAL_SHAPES = {name: FaultPattern(**fields) for name, fields in _PLAYBOOK["optional_shapes"].items()}
-DEFAULT_FAULTS = frozenset(fault for pattern in SHAPES.values() for fault in pattern.faults)
+FAULT_BY_STEP: Mapping[str, str] = _PLAYBOOK["steps"]
+"""The fault that loses a `request`, and the fault that loses a `response`."""
+DEFAULT_FAULTS = frozenset(
+    [*(fault for pattern in SHAPES.values() for fault in pattern.faults), *FAULT_BY_STEP.values()]
+)
 """The faults that a search tries even if neither the campaign nor the description names them."""
 REACTIONS = {kind: [Reaction(**fields) for fields in listed] for kind, listed in _PLAYBOOK["reactions"].items()}
 """The faults to try for each kind of trigger event (`file` or `log`), in order."""

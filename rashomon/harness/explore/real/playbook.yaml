@@ -68,6 +68,9 @@ optional_shapes:
   the holder of a lock is paused:
     faults: {pause-client: {}}
 
+# The faults that lose a single message of a request. See `steps.py`.
+steps: {request: reset, response: lose-response}
+
 # The faults to inject when a replica changes a file or logs a line. The keys are the fields of `Reaction`.
 reactions:
   file:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from rashomon.harness.explore.real.plan import faults_of, with_faults
+from rashomon.harness.explore.real.plan import faults_of, has_steps, with_faults
 from rashomon.harness.explore.real.subject import Entry, FaultItem
 
 _MIN_CLIENTS = 2
@@ -21,6 +21,11 @@ def smaller_versions(entry: Entry) -> Iterator[tuple[str, Entry]]:
     """Yield each smaller version of a run with a description of the change, starting with the largest reductions."""
     faults = faults_of(entry)
     name = next(iter(entry["faults"])) if faults else ""
+    if has_steps(entry):  # only the number of steps matters
+        middle = len(faults) // 2
+        for which, half in (("first", faults[:middle]), ("last", faults[middle:])) if middle else ():
+            yield f"the {which} {len(half)} of {len(faults)} steps", with_faults(entry, "steps of a request", half)
+        return
     for number, item in enumerate(faults):
         others = faults[:number] + faults[number + 1 :]
         yield f"without {_describe(item)}", with_faults(entry, " and ".join(map(_describe, others)), others)

@@ -4,6 +4,7 @@
 Each run has one of these purposes, in order of priority:
 
 - `regression`: repeats a run that failed in an earlier invocation, with the same seed.
+- `step`: tries the steps of an application's request (`steps.py`). A finding is then repeated with its step alone.
 - `first try`: runs a workload that the campaign does not name, without faults, to see whether the client supports it.
 - `repetition`: repeats a new finding with another seed, to measure in how many of `REPETITIONS` runs it occurs.
 - `reduction`: tries a smaller version of a finding, in every second run. The version is kept if it reproduces the
@@ -20,27 +21,32 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import chain, zip_longest
 from typing import Literal
 
-from pydantic import BaseModel, Field
-
-from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.explore.real.plan import Plan, faults_of
 from rashomon.harness.explore.real.playbook import REACTIONS
 from rashomon.harness.explore.real.reduce import smaller_versions
+from rashomon.harness.explore.real.state import (
+    REPETITIONS,
+    Purpose,
+    RealFinding,
+    Run,
+    SavedTrigger,
+    SearchState,
+    Version,
+)
+from rashomon.harness.explore.real.steps import StepFinding, step_runs, with_single_step
 from rashomon.harness.explore.real.subject import Entry, Subject, load_entry, why_impossible
 from rashomon.harness.explore.real.trigger_events import MAX_TRIGGER_EVENTS, TriggerKey, is_from_harness
-from rashomon.harness.text import counted
+from rashomon.harness.history.request_steps import Exchange
 
-REPETITIONS = 4
 SHAPES_PER_TRIGGER = 6
+_TRIES_OF_SINGLE_STEP = 2
 _MIN_SIGHTINGS = 2  # an event that was seen only once may contain a random name, and never occur again
 _MAX_SKIPPED = 100  # consecutive planned runs that may be skipped because their shape already has a finding
-
-Purpose = Literal["shape", "moment", "first try", "repetition", "reduction", "regression"]
 
 
 @dataclass(frozen=True)
@@ -76,134 +82,9 @@ class RunOutcome:
     anomalies: Sequence[str] = ()
     moments: Mapping[TriggerKey, int] = field(default_factory=dict)
     overhead_seconds: float | None = None
-
-
-class Run(BaseModel):
-    """The record of one completed run in `explore-real.json`."""
-
-    subject: int
-    purpose: Purpose
-    case: str
-    verdict: Verdict | Literal["failed"]
-    reason: str
-    folder: str
-    anomalies: list[str] = []
-    has_limits: bool = False
-    overhead_seconds: float | None = Field(default=None, ge=0, le=1e9)
-    """The time that the run took outside its working phase: for the start, the final reads and the checks."""
-
-
-class SavedTrigger(BaseModel):
-    """A trigger event that the search has observed, with how often it occurred and how often it was used to trigger a
-    fault.
-    """
-
-    subject: int
-    trigger: dict[str, str]
-    count: int
-    seen_in: Entry
-    """The first run in which the event occurred. A run without a finding is preferred."""
-    keeps_faults: bool
-    """Whether runs that wait for this event may also inject the faults of `seen_in`. False if `seen_in` had a finding,
-    since its faults would only cause that finding again.
-    """
-    tried: int = 0
-    next_reaction: int = 0
-
-
-class Version(BaseModel):
-    """A candidate run for reproducing a finding, with the number of attempts and the seeds that reproduced the finding."""
-
-    entry: Entry
-    change: str = ""
-    tried: int = 0
-    showed: list[int] = []
-
-    @property
-    def next_entry(self) -> Entry:
-        return {**self.entry, "seeds": self.entry["seeds"] + self.tried + 1}
-
-
-class RealFinding(BaseModel):
-    """A violation that was found on real replicas, with the progress of reproducing and reducing it."""
-
-    subject: int
-    anomalies: list[str]
-    sentence: str
-    folder: str
-    """The directory of the run that first showed the finding, or later of the latest run of `best` that reproduced it."""
-    runs: int = 1
-    """The number of search runs that showed this finding, not counting repetitions and reductions."""
-    best: Version
-    smaller: Version | None = None
-    """The smaller version that is currently being tested, or None."""
-    changes: list[str] = []
-    refused: list[str] = []
-
-    @property
-    def is_repeated(self) -> bool:
-        return self.best.tried >= REPETITIONS
-
-    @property
-    def reproduction(self) -> str:
-        """A phrase that says how often the finding has recurred."""
-        showed, tried = len(self.best.showed), self.best.tried
-        return f"reproduced in {showed} of {counted(tried, 'run')}" if tried else "not repeated yet"
-
-    @property
-    def is_reduced(self) -> bool:
-        return self.is_repeated and self.smaller is None
-
-
-class SearchState(BaseModel):
-    """The content of `explore-real.json`."""
-
-    format: Literal[1] = 1
-    fingerprint: str
-    """A hash of the campaign and the files of its systems. A search is resumed only if the hash is unchanged."""
-    digests: dict[str, str] = {}
-    """The hashes that `fingerprint` combines, by file name. Earlier versions did not store them."""
-    seed: int
-    seconds: float = 0.0
-    draws: int = 0
-    runs: list[Run] = []
-    findings: list[RealFinding] = []
-    moments: list[SavedTrigger] = []
-    first_tries: dict[str, str] = {}
-    """The result of first running each workload without faults: why the workload is skipped, or "" if it passed.
-
-    The key is the index of the system and the name of the workload, such as `0 log`.
-    """
-    shapes_with_findings: list[str] = []
-    """The fault patterns that have produced a finding, each with the index of its system: `0 the leader is paused`."""
-    runs_by_shape: dict[str, int] = {}
-    """The number of runs of each fault pattern, with keys as in `shapes_with_findings`. Earlier versions did not store it."""
-    expectations: list[Expectation] = []
-    """The expected outcome for each system, for readers of the file. Earlier versions did not store it."""
-
-    def anomalies(self, subject: int) -> list[str]:
-        """Return the anomalies found in one system.
-
-        Runs that only test whether the client supports a workload are excluded, since their anomalies may come from
-        misusing the client.
-        """
-        names = [name for finding in self.findings if finding.subject == subject for name in finding.anomalies]
-        runs = [run for run in self.runs if run.subject == subject and run.purpose != "first try"]
-        return list(dict.fromkeys([*names, *(name for run in runs for name in run.anomalies)]))
-
-    def verdict(self, subject: int) -> Verdict:
-        """Return the verdict of the search for one system."""
-        if any(finding.subject == subject for finding in self.findings):
-            return "violation"
-        return "unknown" if self.is_undecided(subject) else "valid"
-
-    def is_undecided(self, subject: int) -> bool:
-        """Return whether a system has no finding, but at most half of its runs, or none of its runs with limits, were valid."""
-        runs = [run for run in self.runs if run.subject == subject and run.purpose in ("shape", "moment")]
-        verdicts, with_limits = [run.verdict for run in runs], [run.verdict for run in runs if run.has_limits]
-        are_limits_undecided = bool(with_limits) and "valid" not in with_limits
-        has_finding = any(finding.subject == subject for finding in self.findings)
-        return not has_finding and (are_limits_undecided or 2 * verdicts.count("valid") <= len(verdicts))
+    exchanges: Sequence[Exchange] = ()
+    """The exchanges of the request that the run watched, if its faults had steps."""
+    step_findings: Sequence[StepFinding] = ()
 
 
 class Search:
@@ -221,7 +102,7 @@ class Search:
         """
         if self.regressions:
             return self.regressions[0]
-        if trial := next(self.first_tries(), None):
+        if trial := next(chain(self.step_trials(), self.first_tries()), None):
             return trial
         purposes = [run.purpose for run in self.state.runs if run.purpose != "regression"]
         searches = [purpose for purpose in purposes if purpose in ("shape", "moment")]
@@ -254,11 +135,13 @@ class Search:
         )
         if trial.purpose == "regression":
             return self._count_regression(trial, outcome)
-        if outcome.verdict == "failed" and trial.purpose in ("first try", "repetition", "reduction"):
+        if outcome.verdict == "failed" and trial.purpose in ("step", "first try", "repetition", "reduction"):
             return None  # a failed run says nothing about the workload or finding, and is repeated
         if trial.purpose in ("repetition", "reduction"):
             self._count_version(state.findings[trial.number], trial, outcome)
             return state.findings[trial.number]
+        if trial.purpose == "step":
+            return self._count_steps(trial, outcome)
         if trial.purpose == "first try":
             state.first_tries[f"{trial.subject} {trial.words}"] = "" if outcome.verdict == "valid" else outcome.reason
             return None
@@ -313,6 +196,37 @@ class Search:
         shapes = [(number, shape) for number, plan in enumerate(self.plans) for shape in plan.shapes]
         tried = {*self.state.runs_by_shape, *self.state.shapes_with_findings}
         return [(number, shape) for number, shape in shapes if f"{number} {shape}" not in tried]
+
+    def step_trials(self) -> Iterator[Trial]:
+        """Yield the remaining runs that try the steps of a request, and then those that repeat a single step."""
+        for number, plan in enumerate(self.plans):
+            for name, entry in step_runs(plan, self.state.exchanges.get(number, ())).items():
+                if f"{number} {name}" not in self.state.step_runs:
+                    yield Trial("step", number, entry, name)
+        for number, finding in enumerate(self.state.findings):
+            if finding.step_run:
+                yield Trial("repetition", finding.subject, finding.best.next_entry, number=number)
+
+    def _count_steps(self, trial: Trial, outcome: RunOutcome) -> RealFinding | None:
+        """Record a run with steps. Each of its anomalies becomes a finding whose run has only the step that caused it."""
+        self.state.step_runs.append(trial.shape_key)
+        if outcome.exchanges:
+            self.state.exchanges.setdefault(trial.subject, list(outcome.exchanges))
+        new = None
+        for anomaly, sentence, step in outcome.step_findings:
+            entry = trial.entry if step is None else with_single_step(self.plans[trial.subject], trial.entry, step)
+            part = replace(outcome, anomalies=[anomaly], reason=sentence)
+            if finding := self._add_finding(replace(trial, entry=entry), part):
+                finding.step_run, new = trial.words if step else "", finding
+        return new
+
+    def _confirm_step(self, finding: RealFinding) -> None:
+        """Go back to the run with many steps if a finding's single step does not reproduce it."""
+        if finding.best.showed:
+            finding.step_run = ""
+        elif finding.best.tried >= _TRIES_OF_SINGLE_STEP:
+            runs = step_runs(self.plans[finding.subject], self.state.exchanges.get(finding.subject, ()))
+            finding.best, finding.step_run = Version(entry=runs.get(finding.step_run, finding.best.entry)), ""
 
     def first_tries(self) -> Iterator[Trial]:
         """Yield the remaining runs that test whether the client supports a workload."""
@@ -440,7 +354,10 @@ class Search:
                 finding.best = version
                 finding.changes.append(version.change)
         if has_shown and version is finding.best:
-            finding.folder, finding.sentence = outcome.folder, outcome.reason
+            sentences = (found.sentence for found in outcome.step_findings if found.anomaly in finding.anomalies)
+            finding.folder, finding.sentence = outcome.folder, next(sentences, outcome.reason)
+        if finding.step_run:
+            self._confirm_step(finding)
         finding.smaller = _next_version(finding) if finding.is_repeated and finding.best.showed else None
 
 

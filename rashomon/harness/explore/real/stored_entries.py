@@ -10,7 +10,7 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from rashomon.harness.explore.real.plan import SEPARATE_KEYS, faults_of, with_faults
+from rashomon.harness.explore.real.plan import SEPARATE_KEYS, faults_of, has_steps, with_faults
 from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS, OPTIONAL_SHAPES
 from rashomon.harness.explore.real.subject import Entry, FaultItem, Subject, named, why_impossible
 from rashomon.harness.sources import short_name
@@ -50,6 +50,8 @@ def _rebuild(saved: Entry, subject: Subject, has_campaign_changed: bool) -> Entr
     clients = {
         name: saved["clients"][name] for name in _CLIENT_NUMBERS if isinstance(saved["clients"].get(name), int | float)
     }
+    if saved["clients"].get("resend") is True and subject.has_request_ids:
+        clients["resend"] = True
     clients |= fixed.get("clients", {})
     clients["concurrency"] = min(clients["concurrency"], saved["clients"]["concurrency"])
     entry = {
@@ -64,7 +66,8 @@ def _rebuild(saved: Entry, subject: Subject, has_campaign_changed: bool) -> Entr
     if saved.get("simulation") in subject.networks:
         entry["simulation"] = saved["simulation"]
     faults = [_fault(item, subject, has_campaign_changed) for item in faults_of(saved)]
-    if has_campaign_changed and not subject.can_overlap([next(iter(item)) for item in faults if "mix" not in item]):
+    overlapping = [] if has_steps(saved) else [next(iter(item)) for item in faults if "mix" not in item]
+    if has_campaign_changed and not subject.can_overlap(overlapping):
         raise ValueError("the campaign does not combine these faults")
     are_own_faults = not has_campaign_changed or _plain(faults) in _plain([*subject.campaign_faults.values()])
     if "require" in saved and subject.require and are_own_faults:  # limits hold only for the campaign's own faults

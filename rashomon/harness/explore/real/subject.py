@@ -6,7 +6,7 @@ import json
 import math
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +17,7 @@ from rashomon.harness.clusters.power import why_no_tracing
 from rashomon.harness.errors import BadInput, MissingAbility
 from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS
 from rashomon.harness.fault_catalog import fault_traits
+from rashomon.harness.sources import files_of_system, source_of
 from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream, RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.yaml_document import DocumentError
@@ -108,6 +109,14 @@ class Subject:
             "require": self.require,
             "faults": {f"{case.nemesis.name} with limits": faults} if faults else "none",
         }
+
+    @cached_property
+    def has_request_ids(self) -> bool:
+        """Whether the description or its client uses request IDs. Otherwise a resent request may rightly take effect twice."""
+        description = source_of(self.cases[0].system.name).copied_file
+        return description is not None and any(
+            b"request_id" in file.read_bytes() for file in files_of_system(description)
+        )
 
     @property
     def can_be_alone(self) -> bool:

@@ -1,0 +1,344 @@
+"""Injects faults at the steps of a request, for the faults whose trigger has a `step`. One client sends one request at a time.
+
+    watch a few requests    for each fault:  warm up -- hold the message -- inject -- heal -- let the client resend
+
+The packet forwarder holds the message back until the fault is in effect, so no timing is involved. `reset` and
+`lose-response` then lose only that message. The warm-up refills connection pools, whose handshakes would change the
+numbers of the messages. Afterwards, the run continues like any other (see `phases.py`).
+"""
+
+from __future__ import annotations
+
+import random
+import threading
+from collections.abc import Callable, Sequence
+from contextlib import closing
+from dataclasses import replace
+from typing import Any
+
+from rashomon.faults.cluster import CLIENT, ClusterError, Link, NetworkError
+from rashomon.faults.context import FaultContext
+from rashomon.faults.fault import Evidence, Fault, FaultOptions, Injection
+from rashomon.faults.probing import expect_ok, measure_links
+from rashomon.faults.schedule import PlannedInjection, subseed
+from rashomon.faults.services import SERVICE_PREFIX, services_of
+from rashomon.harness.checkers.run.fault_evidence import never_triggered
+from rashomon.harness.clusters.cluster import RealCluster
+from rashomon.harness.clusters.networks.exchange_watch import ExchangeWatch, SeenExchange
+from rashomon.harness.engine.clients import Clients
+from rashomon.harness.engine.injector import Cause
+from rashomon.harness.engine.phases import Phases, show_phase
+from rashomon.harness.fault_catalog import fault_traits
+from rashomon.harness.history.request_steps import Exchange, TriedStep, describe_step, watched_request
+from rashomon.harness.spec.run import FaultChoice, FaultStream, Trigger
+from rashomon.harness.workloads.client_process import ClientProcess, Task, Wait
+from rashomon.node.machine import Operation
+from rashomon.node.protocol import Outcome
+
+_WATCHED_REQUESTS = 10
+"""The first half of them only warms up: many drivers prepare a statement when they execute it for the fifth time."""
+_MAX_WARM_UPS = 12
+_MAX_TRIES = 3
+_MAX_READS = 100
+_POLL_SECONDS = 0.005
+_RETRY_SECONDS = 0.2
+_QUIET_SECONDS = 0.04
+"""A request is over when no exchange has begun for this long. A worker may still be handling it after the response."""
+_MAX_QUIET_WAITS = 5
+_KEEP_SENDING_SECONDS = 1.5
+"""Killing a container takes a while. The client keeps sending meanwhile, so that an acknowledgment just precedes the kill."""
+
+
+class _Stopped(Exception):
+    """No more steps can be tried, because the run is ending or the system no longer serves requests."""
+
+
+class _SteppedClients(Clients):
+    """Clients that start only after the first of them has taken part in the steps."""
+
+    def start(self) -> None:
+        """Do nothing, because `start_after` starts the clients."""
+
+    def start_after(self, steps: Callable[[ClientProcess], Task[None]]) -> None:
+        def run() -> Task[None]:
+            yield from steps(self._clients[0])
+            if not (yield Wait(0.0)):
+                Clients.start(self)
+
+        self._context.delays_retries = False
+        self._tasks.start("request steps", run())
+
+
+class RequestStepPhases(Phases):
+    """The phases of a run whose working phase lasts until each fault has been injected at its step."""
+
+    clients_class = _SteppedClients
+    clients: _SteppedClients
+    _cluster: RealCluster
+
+    def _work(self) -> None:
+        show_phase(self._progress, "working")
+        began, spec, is_done = self._runtime.now(), self._spec, threading.Event()
+        self._faults = self._runtime.tasks()
+        self._usual: list[Exchange] = []
+        """The exchanges of an undisturbed request."""
+        self._function = ""
+        """The function of the watched request, which is the first that changes data."""
+
+        def steps(client: ClientProcess) -> Task[None]:
+            try:
+                with closing(self._cluster.network.watch_exchanges()) as self._watch:
+                    yield from self._try_steps(client)
+            except (_Stopped, ClusterError, NetworkError) as error:
+                if str(error):
+                    self._history.append(never_triggered(f"not every step of the request was tried: {error}"))
+            finally:
+                is_done.set()
+
+        self.clients.start_after(steps)
+        while not (self._runtime.wait(spec.duration_seconds, is_done.is_set, self._tick) or self._must_end()):
+            pass
+        self._faults.stop()
+        self._faults.join(self._healing_seconds)
+        outcomes = self.clients.outcomes
+        self._runtime.wait(
+            spec.duration_seconds, lambda: outcomes.counts()["ok"] >= spec.minimum_operations, self._tick
+        )
+        self.seconds["work"] = round(self._runtime.now() - began, 3)
+
+    def _try_steps(self, client: ClientProcess) -> Task[None]:
+        watched = []
+        for _ in range(_WATCHED_REQUESTS):
+            watched.append((yield from self._watch_request(client)))
+        # Background traffic, such as health checks, only adds exchanges.
+        self._usual = min(reversed(watched[_WATCHED_REQUESTS // 2 :]), key=len)
+        self._history.append(watched_request(self._usual))
+        for number, stream in enumerate(self._spec.nemesis.streams):
+            yield from self._try_step(client, number, stream)
+
+    def _watch_request(self, client: ClientProcess) -> Task[list[Exchange]]:
+        """Send requests until one succeeds, and return its exchanges."""
+        deadline = self._runtime.now() + self._spec.recovery_seconds
+        while self._runtime.now() < deadline:
+            operation = yield from self._next_request(client)
+            self._watch.restart()
+            outcome = yield from client.perform(operation)
+            if outcome is not None and outcome.type == "ok":
+                return self._by_service((yield from self._wait_until_quiet()))
+            yield from _wait(_RETRY_SECONDS)
+        raise _Stopped(f"no {self._function} succeeded for {self._spec.recovery_seconds:g} s")
+
+    def _next_request(self, client: ClientProcess) -> Task[Operation]:
+        """Return the workload's next operation with the watched function. Other operations are simply sent."""
+        for _ in range(_MAX_READS):
+            yield from _wait(0.0)
+            operation = client.next_operation()
+            if not (self._function or self._workload.is_read(operation)):
+                self._function = operation["f"]
+            if operation["f"] == self._function:
+                return operation
+            yield from client.perform(operation)
+        raise _Stopped("the workload does not change any data")
+
+    def _wait_until_quiet(self) -> Task[list[SeenExchange]]:
+        seen = self._watch.exchanges()
+        for _ in range(_MAX_QUIET_WAITS):
+            yield from _wait(_QUIET_SECONDS)
+            before, seen = seen, self._watch.exchanges()
+            if seen == before:
+                break
+        return seen
+
+    def _try_step(self, client: ClientProcess, number: int, stream: FaultStream) -> Task[None]:
+        trigger, choice = stream.trigger, stream.choices[0]
+        assert trigger is not None
+        exchange = None
+        if trigger.step != "acknowledgment":
+            source, target = trigger.from_ or choice.options.get("from"), trigger.to or choice.options.get("to")
+            matching = [
+                usual for usual in self._usual if self._is(usual.source, source) and self._is(usual.target, target)
+            ]
+            if len(matching) < trigger.message:
+                problem = f"a request has only {len(matching)} such messages, not {trigger.message}"
+                self._history.append(never_triggered(f"{choice.fault} was never triggered: {problem}"))
+                return
+            exchange = matching[trigger.message - 1]
+        for _ in range(_MAX_TRIES):
+            for _ in range(_MAX_WARM_UPS):
+                if (yield from self._watch_request(client)) == self._usual:
+                    break
+            if (yield from self._disturb_request(client, number, choice, trigger, exchange)):
+                return
+        missed = f"{_MAX_TRIES} requests did not reach the {trigger.step} {exchange or ''}".rstrip()
+        self._history.append(never_triggered(f"{choice.fault} was never triggered: {missed}"))
+
+    def _disturb_request(
+        self, client: ClientProcess, number: int, choice: FaultChoice, trigger: Trigger, exchange: Exchange | None
+    ) -> Task[bool]:
+        """Send a request, and inject the fault at its step. Returns whether the request reached that step."""
+        operation = yield from self._next_request(client)
+        began, injections = self._history.now(), len(self.nemesis.plan)
+        if exchange is None:
+            self._watch.restart()
+            outcome = yield from client.perform(operation)
+            if outcome is None or outcome.type != "ok":
+                return False
+            self._faults.start(choice.fault, self._inject(choice, trigger, None, self._watch.exchanges()))
+            deadline = self._runtime.now() + _KEEP_SENDING_SECONDS
+            while outcome and outcome.type == "ok" and self._runtime.now() < deadline and self._faults.running():
+                outcome = yield from _before_retries(client.perform((yield from self._next_request(client))), None)
+            yield from self._wait_for_healing()
+            retried_by = []
+        else:
+            same = [usual for usual in self._usual if usual[:3] == exchange[:3]]
+            links = [link for link in self._cluster.network.conditions() if self._names(link) == exchange[:2]]
+            self._watch.restart(links, trigger.step, exchange.text, same.index(exchange) + 1)
+            is_over = threading.Event()
+            self._faults.start(choice.fault, self._inject_when_held(choice, trigger, exchange, is_over))
+            try:
+                yield from _before_retries(client.perform(operation), lambda: self._wait_for_healing(is_over))
+                yield from self._wait_until_quiet()
+            finally:
+                is_over.set()
+            yield from self._wait_for_healing()
+            retried_by = self._retried_by(exchange, self._by_service((yield from self._wait_until_quiet())))
+        if len(self.nemesis.plan) == injections:
+            return False
+        description = describe_step(choice.fault, choice.options, trigger.step, exchange)
+        failed = self._scripts.failing_assertions(self._spec)
+        self._history.append(TriedStep(number, description, began, retried_by, failed).as_event())
+        return True
+
+    def _wait_for_healing(self, is_over: threading.Event | None = None) -> Task[None]:
+        if is_over is not None:
+            is_over.set()
+        while self._faults.running():
+            yield from _wait(_POLL_SECONDS)
+
+    def _inject_when_held(
+        self, choice: FaultChoice, trigger: Trigger, exchange: Exchange, is_over: threading.Event
+    ) -> Task[None]:
+        while not (yield Wait(_POLL_SECONDS)):
+            is_last = is_over.is_set()
+            if held := [seen for seen in self._watch.exchanges(disarm=is_last) if seen.is_held]:
+                yield from self._inject(choice, trigger, exchange, held)
+            if held or is_last:
+                return
+
+    def _inject(
+        self, choice: FaultChoice, trigger: Trigger, exchange: Exchange | None, seen: Sequence[SeenExchange]
+    ) -> Task[None]:
+        """Inject and heal a fault. If its target is a service, it hits the instance that took part in `seen`."""
+        options, now = dict(choice.options), self._history.now()
+        instances = services_of(self._cluster).resolve(options.get("target", ""))
+        if hit := next((end for one in seen for end in one.link if end in instances), None):
+            options["target"] = hit
+        seed = subseed(self._spec.seed, "step", len(self.nemesis.plan))
+        planned = PlannedInjection(now / 1e9, now / 1e9 + choice.for_seconds, choice.fault, options, 0, seed)
+        if exchange is not None and fault_traits(choice.fault).loses_step == trigger.step:
+            hangs = options.get("connection") == "hang"
+            description = describe_step(choice.fault, options, trigger.step, exchange)
+            fault = _LostMessage(choice.fault, self._watch, seen[0].link, description, hangs)
+            planned = planned if hangs else replace(planned, until_seconds=planned.at_seconds)
+            yield from self.nemesis.inject_after(planned, None, fault)
+            return
+        event = "the client's acknowledgment" if exchange is None else f"the {trigger.step} {exchange} was held back"
+        # The injection itself never waits, so the fault is in effect at the first wait.
+        yield from _after_first_step(
+            self.nemesis.inject_after(planned, Cause(event, now, self._cluster)), lambda: self._watch.release("deliver")
+        )
+
+    def _retried_by(self, exchange: Exchange, seen: Sequence[Exchange]) -> list[str]:
+        """Return who sent a message again: the caller in `exchange`, the client, or both."""
+        requests = [number for number, one in enumerate(seen) if one.source == CLIENT]
+        usual_requests = sum(usual.source == CLIENT for usual in self._usual)
+        end = requests[usual_requests] if len(requests) > usual_requests else len(seen)
+        repeats = sum(one[:3] == exchange[:3] for one in seen[:end]) > sum(
+            one[:3] == exchange[:3] for one in self._usual
+        )
+        return [exchange.source] * repeats + [CLIENT] * (end < len(seen))
+
+    def _by_service(self, seen: Sequence[SeenExchange]) -> list[Exchange]:
+        exchanges: list[Exchange] = []
+        for one in seen:
+            names = self._names(one.link)
+            exchanges.append(
+                Exchange(*names, one.text, 1 + sum(other[:2] == names for other in exchanges), one.has_response)
+            )
+        return exchanges
+
+    def _names(self, link: Link) -> tuple[str, str]:
+        """Return the targets that select the services at the ends of a link."""
+        services = services_of(self._cluster)
+
+        def name(end: str) -> str:
+            service = services.service_of(end)
+            return end if service is None else SERVICE_PREFIX * (service in services.reserved) + service
+
+        return name(link.source), name(link.target)
+
+    def _is(self, name: str, wanted: str | None) -> bool:
+        """Return whether the end of an exchange is the service or container that `from` or `to` names."""
+        services = services_of(self._cluster)
+        return not wanted or name == wanted or bool({*services.resolve(name)} & {wanted, *services.resolve(wanted)})
+
+
+class _LostMessage(Fault):
+    """Takes the place of `reset` or `lose-response` at a step, and loses only the message that is held back."""
+
+    def __init__(self, name: str, watch: ExchangeWatch, link: Link, description: str, hangs: bool) -> None:
+        super().__init__(FaultOptions())
+        self._injection = Injection(name, 0, (), description, (link,))
+        self._watch = watch
+        self._hangs = hangs
+        self._lost_bytes = 0
+
+    def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
+        self._lost_bytes = self._watch.release("hang" if self._hangs else "reset")
+        return replace(self._injection, number=number)
+
+    def verify(self, context: FaultContext, injection: Injection) -> Evidence:
+        measurement = {"link": str(injection.links[0]), "lost_bytes": self._lost_bytes}
+        return Evidence(self._lost_bytes > 0, f"{self._lost_bytes:,} bytes were not delivered", [measurement])
+
+    def heal(self, context: FaultContext, injection: Injection) -> None:
+        self._watch.release("reset")
+
+    def verify_healed(self, context: FaultContext, injection: Injection) -> Evidence:
+        measurements = measure_links(context, injection.links, injection.number, lambda link: expect_ok(), faulty=False)
+        return measurements.evidence("{} links let pings through again")
+
+
+def _wait(seconds: float) -> Task[None]:
+    if (yield Wait(seconds)):
+        raise _Stopped
+
+
+def _before_retries(attempts: Task[Outcome | None], prepare: Callable[[], Task[None]] | None) -> Task[Outcome | None]:
+    """Run the attempts of an operation, and call `prepare` before each retry. Without `prepare`, there is no retry."""
+    result: Any = None
+    while True:
+        try:
+            request = attempts.send(result)
+        except StopIteration as end:
+            outcome: Outcome | None = end.value
+            return outcome
+        try:
+            if isinstance(request, Wait) and prepare is not None:
+                yield from prepare()
+            result = True if isinstance(request, Wait) and prepare is None else (yield request)
+        except _Stopped:
+            result = True  # the operation still has to record its outcome
+
+
+def _after_first_step(task: Task[None], action: Callable[[], object]) -> Task[None]:
+    """Run a task, and call `action` before its first real wait, and again at its end."""
+    result: Any = None
+    try:
+        while True:
+            request = task.send(result)
+            if isinstance(request, Wait) and request.seconds > 0:
+                action()
+            result = yield request
+    except StopIteration:
+        action()

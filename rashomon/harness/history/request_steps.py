@@ -1,0 +1,103 @@
+"""The history events of a run that injects faults at the steps of a request, and the words that describe a step.
+
+{"process": "harness", "f": "watched request", "exchanges": [["api", "db", "COMMIT", 4, true], ...], "value": "..."}
+{"process": "harness", "f": "request step", "stream": 0, "began": 1200, "retried_by": ["api"], "value": "... was lost"}
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import groupby
+from typing import Any, NamedTuple
+
+from rashomon.faults.cluster import CLIENT
+from rashomon.faults.services import SERVICE_PREFIX
+from rashomon.harness.fault_catalog import recorded_fault_traits
+from rashomon.harness.history.events import HARNESS, Event
+
+_WATCHED, _STEP = "watched request", "request step"
+
+
+class Exchange(NamedTuple):
+    """A message that one service sends to another during a request, and its response."""
+
+    source: str
+    target: str
+    text: str
+    """The message's statement or request line without its values, such as `COMMIT`. Empty if it is not recognized."""
+    number: int
+    """The position among the request's messages from `source` to `target`, starting at 1."""
+    has_response: bool = True
+
+    def __str__(self) -> str:
+        return f"of {name_of(self.source)}'s {self.message} to {name_of(self.target)}"
+
+    @property
+    def message(self) -> str:
+        """A phrase such as "4th message (`COMMIT`)"."""
+        ending = "th" if self.number % 100 in (11, 12, 13) else {1: "st", 2: "nd", 3: "rd"}.get(self.number % 10, "th")
+        noun = "request" if (self.source, self.number) == (CLIENT, 1) else f"{self.number}{ending} message"
+        return f"{noun} (`{self.text}`)" if self.text else noun
+
+
+class TriedStep(NamedTuple):
+    """A fault that was injected at a step of a request."""
+
+    stream: int
+    """The position of the fault in the campaign, starting at 0."""
+    description: str
+    began: int
+    """The time just before the request was sent."""
+    retried_by: Sequence[str]
+    """The senders that sent a message again."""
+    failed_assertions: Sequence[str] = ()
+    """The assertions that did not hold just after the step."""
+    ended: int = 0
+
+    def as_event(self) -> Event:
+        fields = {name: getattr(self, name) for name in ("stream", "began", "retried_by", "failed_assertions")}
+        return {"type": "info", "process": HARNESS, "f": _STEP, "value": self.description, **fields}
+
+
+def watched_request(exchanges: Sequence[Exchange]) -> Event:
+    """Return the event that records the exchanges of an undisturbed request."""
+    event = {"type": "info", "process": HARNESS, "f": _WATCHED, "value": describe_request(exchanges)}
+    return {**event, "exchanges": [list(exchange) for exchange in exchanges]}
+
+
+def describe_request(exchanges: Sequence[Exchange]) -> str:
+    """List the messages of a request, as in `one request: client->api POST /orders; api->db BEGIN, message 2`."""
+    groups = [
+        f"{source}->{target} " + ", ".join(exchange.text or f"message {exchange.number}" for exchange in group)
+        for (source, target), group in groupby(exchanges, lambda exchange: exchange[:2])
+    ]
+    return f"one request: {'; '.join(groups)}"
+
+
+def find_steps(history: Iterable[Event]) -> tuple[list[Exchange], list[TriedStep]]:
+    """Return the exchanges of the request that a run watched, and the steps that it tried."""
+    exchanges, steps = list[Exchange](), list[TriedStep]()
+    for event in history:
+        if event.get("process") == HARNESS and event.get("f") == _WATCHED:
+            exchanges = [Exchange(*fields) for fields in event["exchanges"]]
+        elif event.get("process") == HARNESS and event.get("f") == _STEP:
+            names = ("stream", "value", "began", "retried_by", "failed_assertions", "time")
+            steps.append(TriedStep(*(event[name] for name in names)))
+    return exchanges, steps
+
+
+def describe_step(fault: str, options: Mapping[str, Any], step: str | None, exchange: Exchange | None) -> str:
+    """Describe a fault at a step, as in "db's response to api's 4th message (`COMMIT`) was lost"."""
+    traits, target = recorded_fault_traits(fault), name_of(str(options.get("target", "a replica")))
+    effect = f"{target} {'lost power' if options.get('power') else traits.outage_phrase or f'had the fault {fault}'}"
+    if exchange is None:
+        return f"{effect} just after the client's acknowledgment"
+    caller, callee = name_of(exchange.source), name_of(exchange.target)
+    owner = "its" if target == caller and traits.loses_step != step else f"{caller}'s"
+    message = f"{owner} {exchange.message}"
+    message = f"{message} to {callee}" if step == "request" else f"{callee}'s response to {message}"
+    return f"{message} was lost" if traits.loses_step == step else f"{effect} before {message} arrived"
+
+
+def name_of(end: str) -> str:
+    return "the client" if end == CLIENT else end.removeprefix(SERVICE_PREFIX)

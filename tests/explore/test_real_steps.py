@@ -1,0 +1,122 @@
+"""The runs that try the steps of a request, and the attribution of their findings."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+from inline_snapshot import snapshot
+
+from rashomon.harness.campaign.load import parse_campaign
+from rashomon.harness.checkers.result import Finding
+from rashomon.harness.errors import BadInput
+from rashomon.harness.explore.real.plan import faults_of
+from rashomon.harness.explore.real.resume import new_state
+from rashomon.harness.explore.real.search import RunOutcome, Search
+from rashomon.harness.explore.real.steps import StepFinding, explain_findings
+from rashomon.harness.explore.real.subject import subjects_of
+from rashomon.harness.history.request_steps import Exchange, TriedStep, describe_step, watched_request
+
+DESCRIPTION = """
+run: exec sleep 100
+http:
+  port: 8000
+  operations:
+    create: {request: "POST /orders", body: {item: "{value}", id: "%s"}}
+    list: {request: "GET /orders", result: "*"}
+"""
+EXCHANGES = [
+    Exchange("client", "n1", "POST /orders", 1),
+    Exchange("n1", "n2", "", 1),
+    Exchange("n1", "n2", "COMMIT", 2),
+]
+
+
+def search_of(directory: Path, key: str = "{request_id}") -> Search:
+    (directory / "shop.yaml").write_text(DESCRIPTION % key)
+    subjects = subjects_of(directory / "shop.yaml")
+    return Search(subjects, new_state(subjects, 1))
+
+
+@pytest.mark.slow
+def test_a_finding_whose_step_does_not_repeat_it_goes_back_to_all_steps_and_halves_them(tmp_path: Path) -> None:
+    search = search_of(tmp_path)
+
+    def run(*found: StepFinding) -> tuple[str, int]:
+        trial = search.next_trial()
+        assert trial is not None
+        anomalies = [finding.anomaly for finding in found]
+        search.record(
+            trial, RunOutcome("violation" if found else "valid", "", "", anomalies, {}, None, EXCHANGES, found)
+        )
+        return trial.purpose, len(faults_of(trial.entry))
+
+    twice = StepFinding("created twice", "sentence", TriedStep(1, "a step", 0, []))
+    assert [run(), run(twice)] == [("step", 1), ("step", 5)]
+    assert [run()[0], run(), run(), run()] == ["step", ("step", 2), ("repetition", 1), ("repetition", 1)]
+    (finding,) = search.state.findings
+    assert len(faults_of(finding.best.entry)) == 5
+    assert run()[0] == "shape"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("key", "resends"), [("{request_id}", True), ("none", False)])
+def test_a_request_is_resent_only_if_it_has_an_id(tmp_path: Path, key: str, resends: bool) -> None:
+    assert next(search_of(tmp_path, key).step_trials()).entry["clients"].get("resend", False) is resends
+
+
+def test_a_finding_is_attributed_to_the_step_that_hit_its_request_or_followed_it() -> None:
+    def step(number: int, *failed: str) -> dict[str, Any]:
+        tried = TriedStep(number, f"step {number}", 100 * number + 50, ["client"] * number, failed)
+        return {**tried.as_event(), "time": 100 * number + 90}
+
+    def about(anomaly: str, called: int) -> Finding:
+        return Finding("records", anomaly, "Headline.\nFact.", operations=[{"call": called}, {"call": 900}])
+
+    history = [watched_request(EXCHANGES), step(0, "paid"), step(1), {**step(2, "paid"), "retried_by": []}]
+    findings = [about("created twice", 10), about("created twice", 160), about("lost element", 20)]
+    findings += [about("failed write seen", 800), Finding("assertions", "failed assertion", "It failed.")]
+    assert [finding.sentence for finding in explain_findings(findings, history)] == snapshot(
+        [
+            "The order was created twice: step 1, and the client tried again.\nFact.",
+            "The order was acknowledged but lost: step 0.\nFact.",
+            "Headline.\nFact.",
+            "It failed: step 2.",
+        ]
+    )
+
+
+def test_steps_in_words() -> None:
+    commit, opaque = Exchange("api", "db", "COMMIT", 4), Exchange("api", "service primary", "", 12)
+    assert [
+        describe_step("lose-response", {"target": "all"}, "response", commit),
+        describe_step("reset", {"target": "one"}, "request", opaque),
+        describe_step("lose-response", {}, "response", Exchange("client", "api", "POST /orders", 1)),
+        describe_step("kill", {"target": "api"}, "response", commit),
+        describe_step("kill", {"target": "db", "power": True}, "acknowledgment", None),
+    ] == snapshot(
+        [
+            "db's response to api's 4th message (`COMMIT`) was lost",
+            "api's 12th message to primary was lost",
+            "api's response to the client's request (`POST /orders`) was lost",
+            "api was killed before db's response to its 4th message (`COMMIT`) arrived",
+            "db lost power just after the client's acknowledgment",
+        ]
+    )
+
+
+@pytest.mark.parametrize(
+    ("faults", "problem"),
+    [
+        ([{"reset": {"trigger": {"step": "response"}}}], "write `step: request`"),
+        ([{"kill": {"trigger": {"step": "request", "to": "n7"}}}], "names no service or replica"),
+        ([{"kill": {"trigger": {"step": "request", "log": "ready"}}}], "cannot have `log`"),
+        ([{"kill": {"trigger": {"log": "ready", "message": 2}}}], "add `step: request`"),
+        ([{"kill": {"trigger": {"step": "request"}}}, "pause"], "move other faults"),
+    ],
+)
+def test_a_wrong_step_is_rejected(tmp_path: Path, faults: list[Any], problem: str) -> None:
+    (tmp_path / "shop.yaml").write_text(DESCRIPTION % "")
+    with pytest.raises(BadInput, match=problem):
+        parse_campaign({"systems": "shop.yaml", "faults": {"steps": faults}}, tmp_path / "steps.yaml")
