@@ -250,13 +250,14 @@ class Description(BaseModel):
     )
     replicas: list[str] = Field(
         default=[],
-        description="The services in the `compose` file that are replicas. Reports and commands call them `n1`, `n2`, and so "
-        "on, in this order. Required with `compose`, and not allowed without it.",
+        description="The services in the `compose` file that clients talk to. Their instances are the replicas `n1`, `n2`, "
+        "and so on, in this order. Required with `compose`, and not allowed without it.",
     )
     setup: str = Field(
         default="",
         description="A shell script that runs once before all replicas, as `user`, in the empty directory `$SHARED`. Use it to "
-        "create certificates or a data template. Not allowed with `compose` or `addresses`.",
+        "create certificates or a data template. With `compose`, it runs on this machine, and the file can mount "
+        "`${SHARED}`. Not allowed with `addresses`.",
     )
     prepare: str = Field(
         default="",
@@ -273,12 +274,12 @@ class Description(BaseModel):
     ready: str = Field(
         default="",
         description="A shell script that succeeds if the cluster is whole. It runs like `assemble`: before the clients start, "
-        "during a rolling restart, and before the final reads. Not allowed with `compose` or `addresses`.",
+        "during a rolling restart, and before the final reads. Not allowed with `addresses`.",
     )
     recover: str = Field(
         default="",
         description="A shell script for the operator's step after an outage, such as rejoining a member. It runs like "
-        "`assemble`, whenever the last active fault has been healed. Not allowed with `compose` or `addresses`.",
+        "`assemble`, whenever the last active fault has been healed. Not allowed with `addresses`.",
     )
     assertions: dict[str, Assertion] = Field(
         default={},
@@ -409,8 +410,12 @@ class Description(BaseModel):
             raise ValueError(choices)
         if bool(self.compose) != bool(self.replicas):
             raise ValueError("`compose` and `replicas` (the services that are replicas) must be used together")
-        for name in () if self.starts_replicas else self.cluster_scripts:
-            raise validation_error(f"`{name}` needs replicas that are local processes: remove it, or use `run`", name)
+        for name in self.cluster_scripts if self.addresses else ():
+            raise validation_error(
+                f"`{name}` needs replicas that Rashomon starts: remove it, or use `run` or `compose`", name
+            )
+        if twice := [name for name in self.replicas if self.replicas.count(name) > 1]:
+            raise validation_error(f"{twice[0]} is listed twice: set `deploy.replicas` in the compose file", "replicas")
         if self.compose and (self.prepare or self.user):
             raise ValueError("`prepare` and `user` cannot be used with `compose`: configure this in the compose file")
         if wrong := [address for address in self.addresses if not _ADDRESS.fullmatch(address)]:
