@@ -33,7 +33,7 @@ def load(directory, description, scripts):
         (LOCAL, {"inject": "true"}, "`verify` is missing"),
         (LOCAL, {"verify": "true"}, "`inject` is missing"),
         (RUNNING, SCRIPTS, "scripts cannot run on the replicas"),
-        ({**RUNNING, "ready": "true"}, SCRIPTS, "`ready` needs replicas that are local processes"),
+        ({**RUNNING, "ready": "true"}, SCRIPTS, "`ready` needs replicas that Rashomon starts"),
         ({**LOCAL, "survives": ["clok"]}, SCRIPTS, "mine.yaml:1.*clock"),
         ({**LOCAL, "survives": [{"clock": {"ofset": 1}}]}, SCRIPTS, "ofset"),
         ({**LOCAL, "survives": [["clock"]]}, SCRIPTS, "is not a fault"),

@@ -46,7 +46,7 @@ class FailedStart(NamedTuple):
     """
 
     services: Sequence[str] = ()
-    """The names of the containers that are not replicas."""
+    """The names of the containers of a Compose project."""
 
     def logs(self) -> dict[str, str]:
         return read_logs(self.path, self.services)
@@ -141,7 +141,11 @@ def explain(start: FailedStart, error: ClusterError, option: str = "") -> str:
     if not written:
         return ""
     # If the error names a replica, use only its log. The other replicas mostly just report that they cannot reach it.
-    candidates = [error.replica] if error.replica in written else [*named, *written]
+    # A healthy database logs errors while it initializes, so another service's log counts only if the error names it.
+    own = [name for name in written if name not in start.services or _REPLICA.fullmatch(name)]
+    candidates = [error.replica] if error.replica in written else [*named, *own]
+    if not candidates or (error.replica in start.services and error.replica not in written):
+        return f"; `rashomon logs{f' {option}'.rstrip()}` shows all logs"
     lines = {name: first_error_of(logs[name]) for name in candidates}
     name = next((name for name, line in lines.items() if line), candidates[0])
     quoted = f"; the first error in the log of {name}: {lines[name]}" if lines[name] not in str(error) else ""

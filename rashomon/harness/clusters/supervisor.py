@@ -154,7 +154,8 @@ class Supervisor:
             return True
         seconds = self._host.start_seconds + container.first_check_seconds
         is_unhealthy = container.running and container.health == "unhealthy" and container.health_failure is not None
-        if not is_unhealthy and time.monotonic() < self._started_at[name] + seconds:
+        may_recover = bool(self._replicas.system.assemble_command)  # the check may need the assembled cluster
+        if (may_recover or not is_unhealthy) and time.monotonic() < self._started_at[name] + seconds:
             return False
         problem = f"did not {'become healthy' if condition == HEALTHY else 'finish'} within {seconds:.0f} s"
         advice = "fix the service, or raise `ready_seconds`"
