@@ -15,7 +15,7 @@ from pkgutil import resolve_name
 
 import jinja2
 
-from docs.tools import commands, markdown, parts, python_api
+from docs.tools import commands, fault_support, markdown, parts, python_api
 from rashomon.harness.files import write_atomically
 
 TEMPLATES = Path(__file__).with_name("templates")
@@ -30,6 +30,7 @@ def pages() -> dict[Path, str]:
     environment = jinja2.Environment(loader=jinja2.FileSystemLoader(TEMPLATES), undefined=jinja2.StrictUndefined)
     environment.globals.update(
         commands=commands,
+        fault_support=fault_support,
         markdown=markdown,
         parts=parts,
         python_api=python_api,

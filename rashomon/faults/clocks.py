@@ -158,8 +158,6 @@ def _why_no_clocks(run: RunContext) -> str | None:
         return None
     if run.is_attached:
         return "Rashomon did not start its replicas: use a system description with `run`"
-    if run.has_containers:
-        return "its replicas are containers: start them with `run` instead of `compose`, or test leases with `pause`"
     return "its class has no `has_clocks`: implement `set_clock` and `clock`, or use a system description with `run`"
 
 

@@ -121,7 +121,7 @@ class Kill(ProcessFault):
         if self.options.power and not (run.cluster_kind.can_lose_unsynced_writes and run.records_syncs):
             return (
                 f"{self.name}: the syncs of {run.system} can't be recorded in a {run.cluster} cluster: leave out `power`, "
-                "or use `cluster: local` with a built-in protocol or a system description that has `run`"
+                "or use `cluster: local` with a built-in protocol or a system description that has `run` or `compose`"
             )
         if self.options.power and run.lacks_sync_tracing:
             return (

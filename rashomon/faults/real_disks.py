@@ -92,8 +92,4 @@ def why_no_local_files(run: RunContext, other_faults: str) -> str | None:
         return f"the files of a program that speaks Maelstrom's protocol can't be affected: use {other_faults}"
     if not run.cluster_kind.has_local_processes:
         return f"the replicas of a {run.cluster} cluster have no local files: use `cluster: local`, or {other_faults}"
-    if run.has_containers:
-        return (
-            f"the files of {run.system} are inside containers: use a system description with `run`, or {other_faults}"
-        )
     return None

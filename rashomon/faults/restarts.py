@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from signal import Signals
@@ -20,12 +21,14 @@ from rashomon.faults.probing import Measurements, measure_replicas, other_fault
 from rashomon.faults.processes import ProcessFault
 from rashomon.faults.real_disks import is_left_out
 from rashomon.faults.scripts import wait_until_whole
+from rashomon.faults.services import services_of
 from rashomon.faults.targets import TARGET_DESCRIPTION, TargetOptions, candidates_of, choose_targets
 from rashomon.faults.traits import FaultTraits
 
 _POLL_SECONDS = 0.1
 _MAX_STOP_SECONDS = 25.0
 """A shutdown is never cut short, so it has to fit into the time that the end of a run allows for healing."""
+_DEFAULT_STOP_SECONDS = 10.0
 _ROLLING = "whether to restart the targets one at a time in random order, and wait until each is ready"
 
 
@@ -52,6 +55,12 @@ class RestartableCluster(Cluster, Protocol):
         Returns None, without any effect, if the replica is down, paused or already stopping.
         """
 
+    def stop_settings(self, replica: str) -> tuple[str, float | None]:
+        """Return the `stop_signal` and the `stop_grace_period` of a Compose service, or `("", None)` for the defaults.
+
+        Only a cluster that has services needs this method.
+        """
+
     def change_options(self, replica: str, changes: Mapping[str, Any]) -> None:
         """Change the system's options for all later starts of one replica in this run."""
 
@@ -65,14 +74,17 @@ class RestartableCluster(Cluster, Protocol):
 class RestartOptions(TargetOptions):
     target: str = Field(default="one", description=f"{TARGET_DESCRIPTION}; with `rolling`, the default is `all`")
     rolling: bool = Field(default=False, description=_ROLLING)
-    signal: Literal["TERM", "INT", "QUIT", "HUP", "USR1", "USR2"] = Field(
-        default="TERM", description="the signal that makes the system shut down cleanly"
+    signal: Literal["TERM", "INT", "QUIT", "HUP", "USR1", "USR2"] | None = Field(
+        default=None,
+        description="the signal that makes the system shut down cleanly; the default is a Compose service's "
+        "`stop_signal`, or `TERM`",
     )
-    stop_seconds: float = Field(
-        default=10.0,
+    stop_seconds: float | None = Field(
+        default=None,
         gt=0,
         le=_MAX_STOP_SECONDS,
-        description="how long a replica may take to exit after the signal, before it is killed",
+        description="how long a replica may take to exit after the signal, before it is killed; the default is a "
+        "Compose service's `stop_grace_period`, or 10",
     )
     between_seconds: float = Field(
         default=1.0,
@@ -88,7 +100,7 @@ class RestartOptions(TargetOptions):
 
 
 class Restart(ProcessFault):
-    """Stops a replica cleanly with a signal, and starts it again when the fault is healed. Needs local processes.
+    """Stops a replica cleanly with a signal, and starts it again when the fault is healed.
 
     With `rolling: true`, the targets are restarted one at a time. The next replica is stopped when the previous replica
     responds, the cluster has a leader, and the description's `ready` script succeeds. A rolling restart takes as long
@@ -105,12 +117,9 @@ class Restart(ProcessFault):
     traits = FaultTraits(category="restart", is_gradual=True)
 
     def unsupported_reason(self, run: RunContext) -> str | None:
-        if run.is_attached or (run.cluster_kind.has_local_processes and not run.has_containers):
+        if run.is_attached or run.cluster_kind.has_local_processes:
             return super().unsupported_reason(run)
-        if run.has_containers:
-            advice = ", or describe the system with `run` instead of `compose`"
-        else:
-            advice = "" if run.cluster_kind.runs_programs or run.is_running else ", or `cluster: local`"
+        advice = "" if run.cluster_kind.runs_programs or run.is_running else ", or `cluster: local`"
         replicas = "simulated replicas" if run.cluster_kind.is_simulated else "containers"
         return f"{self.name}: {replicas} can't be stopped with a signal: use `kill`{advice}"
 
@@ -160,12 +169,19 @@ class Restart(ProcessFault):
         """Stop a replica, keep it down until the injection's claims are released, and record what happened."""
         context.replicas.claim(injection.number, {replica: ReplicaClaim.MAY_CRASH})
         activity = context.replicas.activity(replica)
-        shutdown = _cluster_of(context).stop(replica, f"SIG{self.options.signal}", self.options.stop_seconds)
+        cluster = _cluster_of(context)
+        own_signal, own_seconds = cluster.stop_settings(replica) if services_of(cluster).instances else ("", None)
+        signal = _signal_name(self.options.signal or own_signal or "TERM")
+        default_seconds = _DEFAULT_STOP_SECONDS if own_seconds is None or own_seconds < 0 else own_seconds
+        seconds = self.options.stop_seconds or min(default_seconds, _MAX_STOP_SECONDS)
+        shutdown = cluster.stop(replica, signal, seconds)
         if shutdown is None:
             injection.details["skipped"][replica] = f"{replica} was not running"
             return
         injection.details["steps"][replica] = {
             "replica": replica,
+            "signal": signal,
+            "stop_seconds": seconds,
             **asdict(shutdown),
             "disturbed": context.replicas.activity(replica) != activity,
         }
@@ -182,7 +198,7 @@ class Restart(ProcessFault):
                 measurements.skipped.append(f"another fault affected {step['replica']} during its restart")
             else:
                 measurements.add(step, as_expected)
-        evidence = measurements.evidence(self._effect)
+        evidence = measurements.evidence(self._effect(steps))
         return replace(evidence, detail=evidence.detail + self._remarks(steps))
 
     def _describe(self, targets: str) -> str:
@@ -195,22 +211,22 @@ class Restart(ProcessFault):
         """Return whether a step had its intended effect, or None if another fault prevented the measurement."""
         return None if step["disturbed"] else not step["was_killed"]
 
-    @property
-    def _effect(self) -> str:
-        return f"{{}} replicas exited after SIG{self.options.signal}" + " and became ready again" * self.options.rolling
+    def _effect(self, steps: Sequence[Mapping[str, Any]]) -> str:
+        signals = " or ".join(sorted({step["signal"] for step in steps}))
+        return f"{{}} replicas exited after {signals}" + " and became ready again" * self.options.rolling
 
     def _remarks(self, steps: Sequence[Mapping[str, Any]]) -> str:
         """Describe the shutdowns that were unusual, to append to the evidence."""
-        number = Signals[f"SIG{self.options.signal}"]
         undisturbed = [step for step in steps if not step["disturbed"]]
         remarks = "".join(
             f"; {step['replica']} ended with exit code {step['exit_code']}"
             for step in undisturbed
-            if not step["was_killed"] and step["exit_code"] not in (0, -number, 128 + number)
+            if not step["was_killed"] and step["exit_code"] not in _clean_exit_codes(step["signal"])
         )
         if killed := sorted(step["replica"] for step in undisturbed if step["was_killed"]):
+            seconds = min(step["stop_seconds"] for step in undisturbed if step["was_killed"])
             remarks += (
-                f"; {', '.join(killed)} did not exit within {self.options.stop_seconds:g} s and had to be killed: "
+                f"; {', '.join(killed)} did not exit within {seconds:g} s and had to be killed: "
                 "raise `stop_seconds`, or choose another `signal`"
             )
         return remarks
@@ -225,7 +241,10 @@ class UpgradeOptions(RestartOptions):
 
 
 class Upgrade(Restart):
-    """Restarts replicas with other options of the system, such as its `version`. Needs a description with `run`.
+    """Restarts replicas with other options of the system, such as its `version`. Needs a description with `run` or `compose`.
+
+    In a Compose project, options are variables of the compose file, and `to: {image: shop:2}` replaces the targets' image.
+    The new containers keep the volumes of the old ones.
 
     By default, all replicas are upgraded one at a time, as in a rolling `restart`, so that old and new versions run
     side by side. Healing does not undo an upgrade. To test a rollback, add a second `upgrade` with the old options.
@@ -288,13 +307,30 @@ class Upgrade(Restart):
     def _is_as_expected(self, step: Mapping[str, Any]) -> bool | None:
         return step.get("has_new_options") if self.options.rolling else step["exit_code"] is not None
 
-    @property
-    def _effect(self) -> str:
+    def _effect(self, steps: Sequence[Mapping[str, Any]]) -> str:
         return "{} replicas " + ("were restarted and run with the new options" if self.options.rolling else "are down")
 
     def _remarks(self, steps: Sequence[Mapping[str, Any]]) -> str:
         is_same = bool(steps) and all(step["old_command"] == step.get("new_command") for step in steps)
         return "; their command lines did not change" * is_same + super()._remarks(steps)
+
+
+def signal_number(name: str) -> int:
+    """Return the number of a signal such as `SIGTERM` or `SIGRTMIN+3`."""
+    base, offset = re.split(r"(?=[-+])|$", name)[:2]
+    return Signals[base] + int(offset or 0)
+
+
+def _signal_name(signal: str) -> str:
+    """Convert any of Docker's notations for a signal, such as `15`, `term` or `RTMIN+3`, to a name with `SIG`."""
+    if not signal.isdecimal():
+        return f"SIG{signal.upper().removeprefix('SIG')}"
+    number = int(signal)
+    return Signals(number).name if number < Signals["SIGRTMIN"] else f"SIGRTMIN+{number - Signals['SIGRTMIN']}"
+
+
+def _clean_exit_codes(signal: str) -> tuple[int, ...]:
+    return 0, -signal_number(signal), 128 + signal_number(signal)
 
 
 def _cluster_of(context: FaultContext) -> RestartableCluster:

@@ -24,6 +24,7 @@ from rashomon.harness.clusters.cluster import replica_names
 from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.kinds import containers
 from rashomon.harness.systems.builtin_replicas import BuiltinReplicas
+from rashomon.harness.systems.compose_file import compose_error
 from rashomon.node import __main__ as replica_main
 from tests.support import ROOT
 from tests.support.snapshots import message_contains, wording
@@ -153,7 +154,7 @@ def test_a_port_that_is_taken_is_named(complaint: str) -> None:
     printed = (
         f"Creating n1 ... done\nERROR: for toxiproxy  {complaint}\nEncountered errors while bringing up the project.\n"
     )
-    assert wording(compose._with_advice(compose._reason(printed))).startswith(
+    assert wording(compose._with_advice(compose_error(printed))).startswith(
         snapshot("the port 127.0.0.1:28001 is in use: ")
     )
 
@@ -237,12 +238,15 @@ def test_a_compose_project_rejects_an_engine_on_another_kernel(monkeypatch: pyte
     monkeypatch.setenv("DOCKER_HOST", "unix:///nowhere/docker.sock")
     monkeypatch.setattr(docker_engine.docker, "from_env", lambda **options: SimpleNamespace(info=lambda: facts))
     with pytest.raises(ClusterError) as caught:
-        compose_services.Services({"n1": "db"}, Mock(), Mock()).open()
+        compose_services.Services(1, Mock(), Mock(interceptions={})).open()
     assert str(caught.value) == snapshot(
         "a Compose project needs a Docker engine that runs on this machine's own Linux kernel, but this engine (Docker Desktop, Linux 6.10.14-linuxkit) runs in a virtual machine or on another host: install Docker Engine for Linux, or run Rashomon where the engine runs"
     )
     facts["KernelVersion"] = platform.release()
-    assert docker_engine.Engine().foreign_system() is None
+    with pytest.raises(ClusterError, match="Docker Desktop"):  # as on WSL 2
+        docker_engine.Engine().require_this_machine()
+    facts["OperatingSystem"] = "Debian"
+    docker_engine.Engine().require_this_machine()
 
 
 def test_the_default_token_is_disclosed() -> None:

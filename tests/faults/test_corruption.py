@@ -78,7 +78,6 @@ def test_a_replica_that_exits_is_left_out_or_wiped(tmp_path: Path, on_exit: str,
 @pytest.mark.parametrize(
     ("fault", "facts", "advice"),
     [
-        ("disk-full", {"has_containers": True}, "a system description with `run`"),
         ("disk-slow", {"cluster": "docker"}, "use `cluster: local`"),
         ("disk-slow", {"why_no_disk_errors": lambda: "this is arm64"}, "this is arm64, or use the fault `corrupt`"),
         ("sync-fails", {"records_syncs": False}, "use `disk-full`"),

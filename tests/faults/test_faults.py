@@ -512,7 +512,7 @@ def test_a_kill_alone_loses_nothing_that_was_written() -> None:
 def test_a_power_loss_requires_a_record_of_syncs(run: RunContext) -> None:
     assert fault_problem("kill", {"power": True}, run) == (
         f"kill: the syncs of multi-paxos can't be recorded in a {run.cluster} cluster: leave out `power`, or use "
-        "`cluster: local` with a built-in protocol or a system description that has `run`"
+        "`cluster: local` with a built-in protocol or a system description that has `run` or `compose`"
     )
     assert fault_problem("kill", {}, run) is None
     assert fault_problem("kill", {"power": True}, SIMULATED) is None

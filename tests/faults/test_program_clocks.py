@@ -76,7 +76,6 @@ def test_the_evidence_is_what_the_programs_see(observed: dict[str, Any], effecti
     [
         ({"has_program_clocks": True}, 2, snapshot("leave out `rate`")),
         ({"has_program_clocks": True}, 1, snapshot("on aarch64: use Linux on x86-64")),
-        ({"has_containers": True}, 1, snapshot("with `run` instead of `compose`")),
         ({"is_attached": True}, 1, snapshot("Rashomon did not start its replicas")),
         ({}, 1, snapshot("implement `set_clock` and `clock`")),
     ],

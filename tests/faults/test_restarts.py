@@ -12,7 +12,8 @@ from inline_snapshot import snapshot
 from rashomon.faults.claims import ReplicaClaim
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.context import FaultContext
-from rashomon.faults.restarts import Shutdown
+from rashomon.faults.restarts import Shutdown, signal_number
+from rashomon.faults.services import ServiceMap
 from rashomon.harness.fault_catalog import make_fault
 from tests.support.fake_cluster import FakeCluster
 
@@ -66,6 +67,22 @@ def cluster():
 @pytest.fixture
 def context(cluster):
     return FaultContext.for_cluster(cluster)
+
+
+@pytest.mark.parametrize(
+    ("settings", "options", "number", "seconds"),
+    [
+        (("", None), {}, 15, 10),
+        (("int", 60), {}, 2, 25),
+        (("3", 0), {}, 3, 0),
+        (("SIGRTMIN+3", 2), {}, 37, 2),
+        (("SIGINT", 2), {"signal": "TERM", "stop_seconds": 5}, 15, 5),
+    ],
+)
+def test_a_service_is_stopped_with_its_own_settings(cluster, context, settings, options, number, seconds):
+    cluster.services, cluster.stop_settings = ServiceMap({"api": cluster.replicas}), lambda replica: settings
+    (step,) = Injected(context, **options).advance().measurements
+    assert (signal_number(step["signal"]), step["stop_seconds"]) == (number, seconds)
 
 
 def test_a_restart_keeps_its_target_down_until_it_is_healed(cluster, context):

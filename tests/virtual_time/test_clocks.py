@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from rashomon.harness.call_server import machine_code
+from rashomon.harness.clusters.interception import launcher
 from rashomon.harness.virtual_time import x86_64
 from rashomon.harness.virtual_time.linux import MILLISECOND, SECOND
 from tests.support.programs import program
@@ -136,8 +137,10 @@ def test_nodes_read_different_times_at_their_start_and_at_the_same_event(start: 
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("listing", [x86_64.VDSO_LISTING, machine_code.LISTING], ids=["virtual", "shifted"])
-def test_the_machine_code_of_the_clocks_matches_its_source(tmp_path: Path, listing: str) -> None:
+@pytest.mark.parametrize(
+    "listing", [x86_64.VDSO_LISTING, machine_code.LISTING, launcher.LISTING], ids=["virtual", "shifted", "launcher"]
+)
+def test_machine_code_matches_its_source(tmp_path: Path, listing: str) -> None:
     program("c/probe")  # skips the test without a C toolchain
     lines = [line.partition("|")[2] for line in listing.splitlines()]
     (tmp_path / "code.s").write_text("\n".join([".intel_syntax noprefix", *lines, ""]))

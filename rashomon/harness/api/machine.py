@@ -61,7 +61,9 @@ def _require_docker(own_containers: bool) -> None:
 
     try:
         _probe_docker_socket()
-        Engine(_DOCKER_ADVICE).close()
+        with Engine(_DOCKER_ADVICE) as engine:
+            if not own_containers:
+                engine.require_this_machine()
         compose.compose_command()
         if own_containers:
             compose.compose_file()

@@ -16,7 +16,7 @@ from typing import Any
 from pydantic import BaseModel, ValidationError
 
 from rashomon.faults.cluster import CLIENT
-from rashomon.faults.fault import Fault
+from rashomon.faults.fault import Fault, RunContext
 from rashomon.faults.targets import TARGETS
 from rashomon.harness.campaign.check_traits import explored_targets_problem, traits_problem
 from rashomon.harness.campaign.defaults import called_functions, can_serve, functions_of, workload_options
@@ -388,19 +388,23 @@ def _check_machine(case: RunSpec, system: System, *key_path: str | int) -> None:
         )
 
 
-def _check_fault(case: RunSpec, system: System, choice: FaultChoice | ScenarioFault, *key_path: str | int) -> None:
-    """Reject a fault that this cluster does not support, or whose target does not exist in it."""
-    traits = fault_traits(choice.fault)
-    if problem := system.problem_of_faults or system.problem_of_fault(case, choice.fault, traits, choice.options):
-        raise validation_error(problem, *key_path)
+def fault_context(case: RunSpec, system: System) -> RunContext:
+    """Return the facts from which a fault decides whether it works in a case."""
     parts, hits_packets = case.part_by_replica if case.parts else {}, uses_network_namespaces(case.cluster, system)
     context = run_context(case.cluster, case.replica_names, system, short_name(case.system.name), parts, hits_packets)
     if case.cluster_kind.simulates_executables:
         context = replace(context, capabilities=case.cluster_kind, can_be_simulated=False)
     if case.cluster_kind.runs_servers:  # the tracer needs nothing else from this machine
         context = replace(context, why_no_clock_shifts=lambda: None, why_no_disk_errors=lambda: None)
-    context = replace(context, has_lock_holders=has_lock_holders(case))
-    fault_class = FAULTS[choice.fault]
+    return replace(context, has_lock_holders=has_lock_holders(case))
+
+
+def _check_fault(case: RunSpec, system: System, choice: FaultChoice | ScenarioFault, *key_path: str | int) -> None:
+    """Reject a fault that this cluster does not support, or whose target does not exist in it."""
+    traits = fault_traits(choice.fault)
+    if problem := system.problem_of_faults or system.problem_of_fault(case, choice.fault, traits, choice.options):
+        raise validation_error(problem, *key_path)
+    fault_class, context = FAULTS[choice.fault], fault_context(case, system)
     if reason := fault_class(fault_class.Options.model_validate(choice.options)).unsupported_reason(context):
         raise validation_error(reason, *key_path)
     if reason := explored_targets_problem(fault_class, context):
@@ -421,6 +425,8 @@ def _check_trigger(case: RunSpec, system: System, trigger: Trigger | None, *key_
         )
     elif not case.cluster_kind.runs_on_this_machine:
         problem = f"logs and files can't be watched in a {case.cluster} cluster: use `cluster: local`, or `at_seconds`"
+    elif trigger.file and system.needs_docker:
+        problem = "files in containers can't be watched: use the key `log` to wait for a log line instead"
     elif trigger.file and not sys.platform.startswith("linux"):
         problem = "files can be watched only on Linux: use the key `log` to wait for a log line instead"
     elif trigger.of == "leader" and system.leader_role is None:

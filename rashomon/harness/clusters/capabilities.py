@@ -12,6 +12,7 @@ from contextvars import ContextVar
 
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.faults.fault import RunContext
+from rashomon.harness.clusters.call_connection import why_no_call_server
 from rashomon.harness.clusters.disks.support import why_no_disk_errors
 from rashomon.harness.clusters.shifted_clocks import why_no_clock_shifts
 from rashomon.harness.systems.external import ExternalSystem
@@ -71,8 +72,8 @@ def run_context(
         problem_of_upgrade=system.problem_of_upgrade,
         membership_requirements=system.membership_requirements,
         has_program_clocks=system.has_program_clocks,
-        why_no_clock_shifts=why_no_clock_shifts,
-        why_no_disk_errors=why_no_disk_errors,
+        why_no_clock_shifts=why_no_call_server if system.needs_docker else why_no_clock_shifts,
+        why_no_disk_errors=why_no_call_server if system.needs_docker else why_no_disk_errors,
         erases_own_data=system.begin_run_erases,
         services=system.services(len(replicas)),
     )

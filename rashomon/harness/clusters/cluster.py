@@ -31,7 +31,6 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
-from signal import Signals
 from types import TracebackType
 from typing import Any, Literal, Self, final
 
@@ -54,7 +53,7 @@ from rashomon.faults.cluster import (
 from rashomon.faults.parallel import in_parallel
 from rashomon.faults.program_clocks import ProgramClocks
 from rashomon.faults.real_disks import RealDisks
-from rashomon.faults.restarts import Shutdown
+from rashomon.faults.restarts import Shutdown, signal_number
 from rashomon.faults.services import ServiceMap
 from rashomon.faults.targets import reported_members
 from rashomon.harness.clusters import failed_starts, health
@@ -354,7 +353,10 @@ class RealCluster:
         self._replicas.restart(replica)
 
     def stop(self, replica: str, signal: str, timeout_seconds: float) -> Shutdown | None:
-        return self._replicas.stop(replica, Signals[signal], timeout_seconds)
+        return self._replicas.stop(replica, signal_number(signal), timeout_seconds)
+
+    def stop_settings(self, replica: str) -> tuple[str, float | None]:
+        return self.host.stop_settings(replica)
 
     def change_options(self, replica: str, changes: Mapping[str, Any]) -> None:
         self._replicas.change_options(replica, changes)

@@ -18,7 +18,7 @@ from pathlib import Path
 _WRAPPERS = {"strace", "sh", "ash", "bash", "dash", "ksh", "zsh"}
 
 
-def request_shutdown(supervisor: int, number: signal.Signals) -> bool:
+def request_shutdown(supervisor: int, number: int) -> bool:
     """Send a signal to the programs of a replica. Returns False if no program is running yet."""
     children = children_by_parent()
     was_sent = False

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import signal
 import threading
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
@@ -159,7 +158,7 @@ class ReplicaSet:
             self.host.kill(replica)
             self._last_statuses.pop(replica, None)
 
-    def stop(self, replica: str, number: signal.Signals, timeout_seconds: float) -> Shutdown | None:
+    def stop(self, replica: str, number: int, timeout_seconds: float) -> Shutdown | None:
         with self._locks[replica]:
             if self.state(replica) != "up" or replica in self._down_on_purpose:
                 return None

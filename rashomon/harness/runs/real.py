@@ -45,6 +45,7 @@ from rashomon.harness.runs.triggers import triggered_streams
 from rashomon.harness.runs.violation_watch import ViolationWatch
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.interception import interceptions_of
 from rashomon.harness.systems.system import System
 from rashomon.harness.workloads.client_process import Task
 from rashomon.harness.workloads.workload import Workload
@@ -102,6 +103,7 @@ class RealRun:
         skews_clocks = any(fault_traits(name).skews_clocks for name in spec.allowed_faults)
         system.expects_clock_faults = is_interactive or skews_clocks
         system.expects_disk_faults = any(fault_traits(name).intercepts_disk_calls for name in spec.allowed_faults)
+        system.interceptions = interceptions_of(spec, system.services(spec.replicas))
         allow_open_files(_max_open_files(spec.replicas, spec.clients.concurrency))
         cluster = self._create(spec.cluster, spec.replicas, system)
         if (disks := cluster.host.real_disks) is not None:

@@ -19,6 +19,7 @@ from typing import Any, cast
 
 from rashomon.faults.cluster import Cluster, ClusterError
 from rashomon.faults.schedule import MIN_INJECTION_SECONDS, PlannedInjection, named_streams, subseed
+from rashomon.faults.services import targets_of
 from rashomon.faults.targets import names_role
 from rashomon.harness.checkers.run.fault_evidence import never_triggered
 from rashomon.harness.clusters.cluster import RealCluster
@@ -91,7 +92,9 @@ class _TriggeredStream:
         try:
             while not (yield Wait(delay_seconds)):
                 with ExitStack() as stack:  # closing the watches takes milliseconds, so do it after the fault
-                    watches = {name: stack.enter_context(closing(self._watch(name))) for name in self._cluster.replicas}
+                    watches = {
+                        name: stack.enter_context(closing(self._watch(name))) for name in targets_of(self._cluster)
+                    }
                     event = yield from self._wait_for_event(watches)
                     if event is None or (yield Wait(self._trigger.after_ms / 1000)):
                         self._unused += event is not None
@@ -109,8 +112,8 @@ class _TriggeredStream:
         return self._history.now() / 1e9
 
     def _watch(self, replica: str) -> LogWatch | DirectoryWatch:
-        log, directory = self._cluster.host.paths(replica)
-        return LogWatch(log) if self._trigger.log else DirectoryWatch(directory)
+        host = self._cluster.host
+        return LogWatch(host.log_file(replica)) if self._trigger.log else DirectoryWatch(host.paths(replica)[1])
 
     def _wait_for_event(self, watches: dict[str, LogWatch | DirectoryWatch]) -> Task[tuple[str, str, int] | None]:
         """Wait for a trigger event. Return None if the run ends first.
@@ -223,8 +226,8 @@ class _TriggeredStream:
         return f"{sentence}; the most similar events were: " + ", ".join(f'"{event}"' for event in similar)
 
     def _is_line_in_any_log(self) -> bool:
-        for replica in self._cluster.replicas:
-            with suppress(OSError), self._cluster.host.paths(replica)[0].open("rb") as log:
+        for replica in targets_of(self._cluster):
+            with suppress(OSError), self._cluster.host.log_file(replica).open("rb") as log:
                 lines = log.read(1_000_000).decode("utf-8", "replace").splitlines()
                 if any(contains(line, self._trigger.log) for line in lines):
                     return True

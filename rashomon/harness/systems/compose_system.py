@@ -2,18 +2,29 @@
 
 from __future__ import annotations
 
+import re
+import shutil
+import subprocess
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
+from typing import Any, Self
 
 from rashomon.faults.services import ServiceMap
-from rashomon.harness.systems.compose_file import ComposeFile, preview_compose_file, read_compose_file
+from rashomon.harness.systems.compose_file import ComposeFile, compose_error, preview_compose_file, read_compose_file
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.place import Place
+from rashomon.harness.systems.upgrades import problem_of_changes
+
+IMAGE = "image"
+"""The key in an upgrade's `to` that replaces the image of its targets, unless the description has such an option."""
 
 
 class ComposeSystem(ExternalSystem):
     """The base class of systems that run as a Compose project."""
+
+    new_image = ""
+    """The image that an upgrade has named."""
 
     @property
     def compose_path(self) -> Path:
@@ -32,6 +43,45 @@ class ComposeSystem(ExternalSystem):
 
     def services(self, replicas: int) -> ServiceMap:
         return self.preview().service_map(replicas, self.leader_role)
+
+    @property
+    def option_variables(self) -> dict[str, str]:
+        return super().option_variables | ({IMAGE: self.new_image} if self.new_image else {})
+
+    def _split_changes(self, changes: Mapping[str, Any]) -> tuple[dict[str, Any], Any]:
+        """Split the changes of an upgrade into those of options, and the new image or None."""
+        options = dict(changes)
+        return options, None if IMAGE in self.Options.model_fields else options.pop(IMAGE, None)
+
+    def with_options(self, changes: Mapping[str, Any]) -> Self:
+        options, image = self._split_changes(changes)
+        changed = super().with_options(options)
+        changed.new_image = image or self.new_image
+        return changed
+
+    def problem_of_upgrade(self, changes: Mapping[str, Any]) -> str | None:
+        options, image = self._split_changes(changes)
+        if (
+            self.Options.model_fields
+            and options
+            and (problem := problem_of_changes(self.Options, options, self.path.name))
+        ):
+            return problem
+        names_image = isinstance(image, str) and re.fullmatch(r"\w[\w.:/@-]*", image)
+        if (options and not self.Options.model_fields) or not (names_image or (options and image is None)):
+            return "name the new image, as in `to: {image: shop:2}`, or change an option that the compose file uses"
+        return None
+
+    def missing_for_upgrade(self, changes: Mapping[str, Any]) -> str | None:
+        """Pull the image that an upgrade names, so that the upgrade neither waits for it nor fails."""
+        _, image = self._split_changes(changes)
+        if not image or shutil.which("docker") is None:
+            return None
+        for command in (["image", "inspect"], ["pull"]):
+            done = subprocess.run(["docker", *command, image], capture_output=True, text=True, check=False)
+            if done.returncode == 0:
+                return None
+        return f"the image {image} is not on this machine and cannot be pulled: {compose_error(done.stderr)}"
 
     def environment(self, place: Place) -> Mapping[str, str]:
         if place.replica.removeprefix("n").isdecimal():

@@ -33,6 +33,7 @@ from rashomon.harness.spec.run import MAX_REPLICAS, RunSpec
 from rashomon.harness.systems.assertion import Assertion
 from rashomon.harness.systems.client import Client
 from rashomon.harness.systems.client_interface import ClientInterface
+from rashomon.harness.systems.interception import Interception
 from rashomon.harness.systems.place import PING_SECONDS, Connect, RunClients
 from rashomon.harness.systems.place import Place as Place
 from rashomon.harness.systems.place import Programs as Programs
@@ -125,6 +126,8 @@ class System(ABC):
     """Whether clock faults may be injected. The harness sets this before the replicas start."""
     expects_disk_faults: bool = False
     """Whether writes and syncs may have to fail or be delayed. The harness sets this before the replicas start."""
+    interceptions: Mapping[str, Interception] = {}
+    """For a Compose project, what to intercept in each container. The harness sets this before the containers start."""
     harness_files: ClassVar[tuple[str, ...]] = ()
     """The entries of a replica's directory that hold evidence or settings of the harness. Disk faults spare them."""
     records_syncs: ClassVar[bool] = False
@@ -163,7 +166,7 @@ class System(ABC):
     needs_client_check: ClassVar[bool] = True
     """Whether a client with a `client_interface` must pass `rashomon check-client` before its first campaign."""
     can_be_watched: ClassVar[bool] = True
-    """Whether the replicas' logs and files are on this machine, so that log lines and file changes can trigger faults."""
+    """Whether the replicas' log lines can trigger faults, and also their file changes unless they are containers."""
     needs_docker: ClassVar[bool] = False
     """Whether the replicas are containers even in a local cluster, like the services of a compose file."""
     network_namespaces: ClassVar[Literal["unused", "optional", "required"]] = "unused"
@@ -267,7 +270,7 @@ class System(ABC):
         """Return why single replicas cannot be restarted with these changes to the options, or None."""
         return (
             f"the replicas of {self.title_for_people} can't run with different options, which needs a system description "
-            "with `run`: use `kill` to restart replicas unchanged"
+            "with `run` or `compose`: use `kill` to restart replicas unchanged"
         )
 
     def missing_for_upgrade(self, changes: Mapping[str, Any]) -> str | None:

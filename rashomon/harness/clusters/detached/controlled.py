@@ -8,10 +8,11 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from rashomon.harness.clusters.cluster import RealCluster
+from rashomon.harness.clusters.cluster import RealCluster, replica_names
 from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.clusters.process_ids import identify
 from rashomon.harness.clusters.records import CONTROLLER, ClusterRecord, records
+from rashomon.harness.systems.interception import BY_HAND
 from rashomon.harness.systems.system import System
 
 RUN = "by-hand"
@@ -47,6 +48,7 @@ def start_controlled(kind: str, replicas: int, system: System) -> Iterator[Contr
     """
     controller = identify(os.getpid())
     system.expects_clock_faults = True  # faults by hand are not known in advance
+    system.interceptions = dict.fromkeys([*replica_names(replicas), *system.services(replicas).others], BY_HAND)
     with make_cluster(kind, replicas, system, detached=True) as cluster:
         cluster.begin_run(RUN, seed=0)
         cluster.leave_running({CONTROLLER: controller})

@@ -12,6 +12,7 @@ import subprocess
 import sys
 import tarfile
 import threading
+import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
@@ -22,18 +23,24 @@ from typing import Any
 
 from rashomon.faults.cluster import ClusterError, ReplicaState, WipeResult
 from rashomon.harness.clusters.children import Children
+from rashomon.harness.clusters.disks.local import LocalDisks
 from rashomon.harness.clusters.hosts.docker.compose import run_compose
-from rashomon.harness.clusters.hosts.docker.compose_project import NETWORK_SUFFIX, Seed, separate_project
+from rashomon.harness.clusters.hosts.docker.compose_project import NETWORK_SUFFIX, Seed
 from rashomon.harness.clusters.hosts.docker.engine import Container, Engine, save_log
+from rashomon.harness.clusters.hosts.docker.generated_file import GeneratedFile
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
 from rashomon.harness.clusters.hosts.processes import copy_logs
 from rashomon.harness.clusters.hosts.script_process import ScriptProcess
+from rashomon.harness.clusters.interception import launcher
+from rashomon.harness.clusters.interception.services import Interceptors
 from rashomon.harness.clusters.records import ClusterRecord, records
+from rashomon.harness.clusters.shifted_clocks import ShiftedClocks
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.files import PACKAGE_DIRECTORY
 from rashomon.harness.systems.compose_file import ComposeFile, Instance
-from rashomon.harness.systems.compose_system import ComposeSystem
+from rashomon.harness.systems.compose_system import IMAGE, ComposeSystem
 from rashomon.harness.systems.death import last_line
+from rashomon.harness.systems.redact import redact
 from rashomon.harness.systems.system import Place, Programs, System
 
 _UP_SECONDS = 900
@@ -78,6 +85,15 @@ class Services(Host):
         self._seeds: list[Seed] = []
         self._independent_keys: list[str] = []
         """The services that can be created while only the holders run. Compose 1 joins only running containers."""
+        self._variables: dict[str, Mapping[str, str]] = {}
+        """For each name, the options of the system from which its definition was generated."""
+        self._followed: set[str] = set()
+        """The names of the containers whose logs are copied to files as they are written."""
+        self._interceptors = Interceptors(
+            system.interceptions,
+            lambda: self.directory,
+            lambda name: last_line(self._open_engine.end_of_log(self.holder(name))),
+        )
         self._creating = threading.Lock()
         self._engine: Engine | None = None
         self.networks: dict[str, dict[str, list[str]]] = {}
@@ -96,12 +112,7 @@ class Services(Host):
     def open(self) -> None:
         self._children.open()
         self._engine = Engine("start it")
-        if foreign := self._engine.foreign_system():  # the containers mount this Python, and hand over descriptors
-            raise ClusterError(
-                "a Compose project needs a Docker engine that runs on this machine's own Linux kernel, but this engine "
-                f"({foreign}) runs in a virtual machine or on another host: install Docker Engine for Linux, or run "
-                "Rashomon where the engine runs"
-            )
+        self._engine.require_this_machine()
         file = self._system.read_compose_file(self.place(Place("n1", "", 0, 0)).shared)
         if (count := file.replica_count) < self._replica_count:
             raise ClusterError(f"{self._system.path} has {count} replicas, not {self._replica_count}")
@@ -122,6 +133,7 @@ class Services(Host):
             self._children.close(before_removal=self._remove_containers)
         finally:
             self._containers.clear()
+            self._interceptors.close()
             if self._engine:
                 self._engine.close()
                 self._engine = None
@@ -159,18 +171,31 @@ class Services(Host):
     def _write_project(self, file: ComposeFile) -> None:
         """Write the compose file of the project."""
         holder = partial(_network_holder, self.directory)
-        project, self._seeds = separate_project(file, list(self.instances.values()), holder)
+        self._generated = GeneratedFile(
+            self._file, self.instances, self._open_engine, self._compose, holder, self._interceptors
+        )
+        services, self._seeds = self._generated.write(file)
+        self._variables = dict.fromkeys(self.instances, self._system.option_variables)
         joining = {f"service:{instance.key}" for instance in self.instances.values()}
         self._independent_keys = [
             instance.key
             for instance in self.instances.values()
-            if joining.isdisjoint(
-                project["services"][instance.key].get(mode) for mode in ("network_mode", "pid", "ipc")
-            )
+            if joining.isdisjoint(services[instance.key].get(mode) for mode in ("network_mode", "pid", "ipc"))
         ]
-        self._file.write_text(json.dumps(project, default=str), "utf-8")
-        if any("build" in service for service in project["services"].values()):
-            self._compose("build")
+
+    def _upgrade(self, place: Place, system: ComposeSystem) -> None:
+        """Replace a stopped container by one that is defined with other options. The new container has the same volumes."""
+        name = place.replica
+        self._generated.upgrade(name, system.read_compose_file(place.shared), system.new_image)
+        if container := self._known(name):
+            self._removed_logs[name] = self._timestamped_log(name)
+            self._open_engine.call("remove_container", container)
+            try:
+                self._create([self.instances[name].key])
+            except ClusterError:
+                del self._containers[self.instances[name].key]
+                raise
+        self._variables[name] = system.option_variables
 
     def _compose(self, *arguments: str) -> None:
         try:
@@ -252,25 +277,63 @@ class Services(Host):
 
     def start(self, place: Place, system: System) -> None:
         """Start a container, and create it if necessary. Compose is slow, so the first call creates all that it can."""
+        assert isinstance(system, ComposeSystem)
         with self._creating:
+            if system.option_variables != self._variables[place.replica]:
+                self._upgrade(place, system)
             if self._known(place.replica) is None:
                 keys = [] if any(map(self._known, self.instances)) else self._independent_keys
                 self._create(list(dict.fromkeys([self.instances[place.replica].key, *keys])))
         self._start_container(place.replica)
 
     def _start_container(self, name: str) -> None:
-        self._open_engine.call("start", self.container(name))
+        container, since = self.container(name), time.time()
+        self._interceptors.before_start(name)
+        self._open_engine.call("start", container)
+        if name in self._followed:
+            self._follow_log(name, since)
+        # `volumes_from` can name a container of the user, whose volumes do not belong to the project.
+        volumes = {volume for volume in container.volumes if volume.startswith(f"{self._project}_")}
+        others = [
+            self._known(other.name) for other in self.instances.values() if other.name != name and not other.is_job
+        ]
+        shared = {volume for other in others if other for volume in other.volumes}
+        self._interceptors.after_start(name, volumes, volumes - shared)
 
     def kill(self, replica: str) -> None:
         if self.state(replica) == "down":
             return
-        try:
-            self._open_engine.call("kill", self.container(replica))
-        except ClusterError:
-            if self.state(replica) != "down":  # otherwise it has just exited by itself
-                raise
+        self._interceptors.before_kill(replica)
+        self._signal(replica)
         if not wait_until(lambda: self.state(replica) == "down", _STOP_SECONDS):
             raise ClusterError(f"{replica} is still running {_STOP_SECONDS:.0f} s after docker kill")
+
+    def _signal(self, name: str, number: int | None = None) -> None:
+        try:
+            self._open_engine.call("kill", self.container(name), signal=number)
+        except ClusterError:
+            if self.state(name) != "down":  # otherwise it has just exited by itself
+                raise
+
+    def request_shutdown(self, replica: str, number: int) -> bool:
+        self._signal(replica, number)
+        return True
+
+    def stop_settings(self, replica: str) -> tuple[str, float | None]:
+        container = self._known(replica)
+        return (container.stop_signal, container.stop_seconds) if container else ("", None)
+
+    def command_lines(self, replica: str) -> list[str]:
+        if self.state(replica) == "down":
+            return []
+        container = self.container(replica)
+        return [redact(" ".join([container.image, *(word for word in container.command if word != launcher.PATH)]))]
+
+    def environment_of(self, replica: str) -> Mapping[str, str]:
+        """Return the options from which a running container was defined, and its image."""
+        return (
+            {} if self.state(replica) == "down" else {IMAGE: self.container(replica).image, **self._variables[replica]}
+        )
 
     def pause(self, replica: str) -> None:
         self._open_engine.call("pause", self.container(replica))
@@ -313,7 +376,28 @@ class Services(Host):
 
         return ScriptProcess(spawn, log)
 
+    @property
+    def program_clocks(self) -> ShiftedClocks | None:
+        return self._interceptors.clocks
+
+    @property
+    def real_disks(self) -> LocalDisks:
+        return self._interceptors.disks
+
+    def begin_tracing(self) -> bool:
+        return self._interceptors.begin_tracing()
+
+    def check_helpers(self) -> None:
+        self._interceptors.check()
+
+    def lose_unsynced(self, replica: str) -> int | None:
+        return self._interceptors.lose_unsynced(replica)
+
+    def notes(self) -> list[str]:
+        return self._interceptors.notes()
+
     def empty(self, replica: str) -> WipeResult:
+        self.real_disks.after_erasing(replica)
         with self._creating:
             if (container := self._known(replica)) is None:
                 return WipeResult(0, 0)
@@ -331,6 +415,22 @@ class Services(Host):
     def save_logs(self, directory: Path) -> LogTimes:
         copy_logs(self._children, directory)
         return {name: save_log(self._timestamped_log(name), directory / f"{name}.log") for name in self.instances}
+
+    def log_file(self, replica: str) -> Path:
+        with self._creating:
+            if replica not in self._followed:
+                self._followed.add(replica)
+                since, container = time.time(), self._known(replica)
+                self._children.log_path(replica).write_bytes(self._open_engine.log(container) if container else b"")
+                if container:
+                    self._follow_log(replica, since)
+        return self._children.log_path(replica)
+
+    def _follow_log(self, name: str, since: float) -> None:
+        """Append a container's output to its log file until the container stops."""
+        self._children.kill(name)
+        command = ["docker", "logs", "--follow", "--since", f"{since:.6f}", self.container(name).id]
+        self._children.spawn(name, command, {})
 
     def _timestamped_log(self, name: str) -> bytes:
         """Return a container's log with timestamps, including the logs of its removed predecessors."""

@@ -16,7 +16,6 @@ replica, but actions on different replicas may be concurrent.
 
 from __future__ import annotations
 
-import signal
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -106,9 +105,13 @@ class Host(ABC):
         """Run the health check of a container that is up. Returns True if it has none."""
         return True
 
-    def request_shutdown(self, replica: str, number: signal.Signals) -> bool:
+    def request_shutdown(self, replica: str, number: int) -> bool:
         """Send a signal to the replica's programs, without waiting. Returns False if they have not started yet."""
         raise ClusterError(f"this cluster cannot send a signal to {replica}")
+
+    def stop_settings(self, replica: str) -> tuple[str, float | None]:
+        """Return the signal and the grace period with which a container is meant to be stopped, or `("", None)`."""
+        return "", None
 
     def command_lines(self, replica: str) -> list[str]:
         """Return the command lines of the replica's running programs. Empty if the host cannot determine them."""
@@ -194,6 +197,10 @@ class Host(ABC):
         machine.
         """
         raise ClusterError(f"this cluster cannot watch the log and the files of {replica}")
+
+    def log_file(self, replica: str) -> Path:
+        """Return a file that receives the replica's log as it is written. Raises `ClusterError` if there is none."""
+        return self.paths(replica)[0]
 
     def log_sizes(self) -> dict[str, int]:
         """Return the current size in bytes of each replica's log. Replicas whose log size cannot be read quickly are

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import re
 import shutil
-import signal
 import subprocess
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
@@ -115,7 +114,7 @@ class Processes(Host):
     def is_preparing(self, replica: str) -> bool:
         return bool(self._enter) and Path(PREPARING.format(self._children.directory / replica)).exists()
 
-    def request_shutdown(self, replica: str, number: signal.Signals) -> bool:
+    def request_shutdown(self, replica: str, number: int) -> bool:
         if (child := self._running(replica)) is None:
             return False
         if self._enter is not None:

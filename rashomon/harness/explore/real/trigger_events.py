@@ -15,6 +15,7 @@ from contextlib import ExitStack, closing
 from functools import lru_cache
 
 from rashomon.faults.cluster import ClusterError
+from rashomon.faults.services import targets_of
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.watches import DirectoryWatch, LogWatch
 from rashomon.harness.report.log_lines import readable
@@ -52,13 +53,14 @@ class TriggerEventCounter:
         """
         try:
             with ExitStack() as stack:
-                paths = [cluster.host.paths(replica) for replica in cluster.replicas]
-                logs = [stack.enter_context(closing(LogWatch(log))) for log, _ in paths]
-                directories = [stack.enter_context(closing(DirectoryWatch(directory))) for _, directory in paths]
+                host, with_files = cluster.host, () if cluster.system.needs_docker else cluster.replicas
+                logs = [stack.enter_context(closing(LogWatch(host.log_file(name)))) for name in targets_of(cluster)]
+                directories = [stack.enter_context(closing(DirectoryWatch(host.paths(name)[1]))) for name in with_files]
                 while not (yield Wait(_POLL_SECONDS)):
-                    for log, directory in zip(logs, directories, strict=True):
+                    for log in logs:
                         for pattern in filter(None, map(line_pattern, log.poll()[:_MAX_LINES])):
                             self._count((("log", pattern),))
+                    for directory in directories:
                         for change, path in directory.poll():
                             if name := file_pattern(path):
                                 self._count((("file", name), ("is", change)))

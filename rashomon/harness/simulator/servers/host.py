@@ -184,7 +184,7 @@ class ServerHost(Host):
             self._add_step(victim, "kill", incarnation=victim.incarnation)
             self._end(victim, -signal.SIGKILL)
 
-    def request_shutdown(self, replica: str, number: signal.Signals) -> bool:
+    def request_shutdown(self, replica: str, number: int) -> bool:
         if (target := self.replicas[replica]).is_preparing or target.state == "down":
             return False
         target.is_stopping = True

@@ -10,9 +10,11 @@ keeps them while `api-1` is killed and restarted. See `executables/container_net
 from __future__ import annotations
 
 import copy
+import json
 import re
+import zlib
 from collections.abc import Callable, Mapping, Sequence
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import Any, NamedTuple
 
 from rashomon.harness.systems.compose_file import ComposeFile, Instance, Service
@@ -80,6 +82,45 @@ def separate_project(
         volume.pop("driver_opts", None)
     isolated = {"services": services, "volumes": volumes, "networks": _without_shared_settings(config.get("networks"))}
     return {**{key: value for key, value in config.items() if key != "name"}, **isolated}, seeds
+
+
+def name_volumes(key: str, service: Service, image: Mapping[str, Any], volumes: dict[str, Any]) -> None:
+    """Replace the anonymous volumes of a service and its image by named volumes, which are added to `volumes`.
+
+    An upgrade replaces the container, and only named volumes outlive it. `image` is the image's `Config`.
+    """
+    mounts, anonymous, taken = [], [], set()
+    for volume in service["volumes"]:
+        if isinstance(volume, str):
+            source, target = volume.split(":")[:2] if ":" in volume else ("", volume)
+        else:
+            source, target = volume.get("source") or volume["type"] != "volume", volume["target"]
+        mounts += [volume] * bool(source)
+        anonymous += [target] * (not source)
+        taken.add(PurePosixPath(target))
+    temporary = service.get("tmpfs") or []
+    taken |= {
+        PurePosixPath(entry.partition(":")[0]) for entry in ([temporary] if isinstance(temporary, str) else temporary)
+    }
+    if not service.get("volumes_from"):  # the other service's volumes may take the place of the image's
+        anonymous += [target for target in image.get("Volumes") or () if PurePosixPath(target) not in taken]
+    for target in anonymous:
+        name = f"{key}-{zlib.crc32(bytes(PurePosixPath(target))):08x}"
+        volumes[name] = {}
+        mounts.append(f"{name}:{target}")
+    service["volumes"] = mounts
+
+
+def upgrade_service(service: Service, original: Service, image: str) -> None:
+    """Choose the image of an upgraded container. `original` is its service in the user's file, read with the new options,
+    and `image` is the image that the upgrade names, if any.
+    """
+    service.pop("build", None)
+    if image:
+        service["image"] = image
+    elif "build" in original:  # under another name, because other instances still use the old image
+        version = zlib.crc32(json.dumps(original["build"], sort_keys=True, default=str).encode())
+        service |= {"build": original["build"], "image": f"{service['image']}-{version:08x}"}
 
 
 def _as_single_container(original: Service) -> Service:

@@ -62,6 +62,15 @@ class Container:
     """The command of the container's health check, if it has one."""
     first_check_seconds: float = 0.0
     """The time after its start by which Docker has made a health check that counts: the start period and one interval."""
+    image: str = ""
+    command: Sequence[str] = ()
+    """The container's entrypoint and its arguments."""
+    volumes: Sequence[str] = ()
+    """The names of the volumes to which the container can write."""
+    stop_signal: str = ""
+    """The signal that `docker stop` sends, in any of Docker's notations. Empty for the default."""
+    stop_seconds: float | None = None
+    """How long `docker stop` waits before it kills the container. None for the default."""
 
     @property
     def uptime_seconds(self) -> float:
@@ -91,12 +100,23 @@ class Engine:
     def close(self) -> None:
         self._client.close()
 
-    def foreign_system(self) -> str | None:
-        """Return the name of the engine's operating system if its kernel is not the one that runs this process."""
+    def require_this_machine(self) -> None:
+        """Raise `ClusterError` unless containers can mount this machine's Python, and pass descriptors to its processes."""
         with _as_cluster_error("the engine's kernel could not be looked up"):
             facts = self._client.info()
-        kernel = facts.get("KernelVersion")
-        return None if kernel == platform.release() else f"{facts.get('OperatingSystem')}, Linux {kernel}"
+        system, kernel = facts.get("OperatingSystem"), facts.get("KernelVersion")
+        if kernel != platform.release() or system == "Docker Desktop":  # on WSL 2, it shares only the kernel
+            raise ClusterError(
+                "a Compose project needs a Docker engine that runs on this machine's own Linux kernel, but this engine "
+                f"({system}, Linux {kernel}) runs in a virtual machine or on another host: install Docker Engine for "
+                "Linux, or run Rashomon where the engine runs"
+            )
+
+    def image_config(self, name: str) -> Mapping[str, Any] | None:
+        """Return the settings of an image, such as `Entrypoint` and `Volumes`, or None if it is not on this machine."""
+        with _as_cluster_error(f"the image {name} could not be looked up"), contextlib.suppress(NotFound):
+            return dict(self._client.images.get(name).attrs.get("Config") or {})
+        return None
 
     def has_image(self, name: str) -> bool:
         with _as_cluster_error(f"the image {name} could not be looked up"):
@@ -128,10 +148,10 @@ class Engine:
         with _as_cluster_error("a container could not be inspected"):
             return _parse_container(self._client.api.inspect_container(identifier))
 
-    def call(self, operation: str, container: Container) -> None:
-        """`kill`, `start`, `pause` or `unpause` a container."""
+    def call(self, operation: str, container: Container, **options: Any) -> None:
+        """`kill`, `start`, `pause`, `unpause` or `remove_container`, with the options of that method of the SDK."""
         with _as_cluster_error(f"docker {operation} {container.part} failed"):
-            getattr(self._client.api, operation)(container.id)
+            getattr(self._client.api, operation)(container.id, **options)
 
     def execute(self, container: Container, *command: str, environment: dict[str, str] | None = None) -> bytes:
         """Run a command in a container that is up, and return its output. Raises `ClusterError` if it fails."""
@@ -253,6 +273,11 @@ def _parse_container(raw: Mapping[str, Any]) -> Container:
         finished=state.get("FinishedAt", ""),
         health_check=[*(raw["Config"].get("Shell") or ["/bin/sh", "-c"]), *command] if form == "CMD-SHELL" else command,
         first_check_seconds=first_check_ns / 1e9 if command else 0.0,
+        image=raw["Config"].get("Image", ""),
+        command=[raw.get("Path", ""), *raw.get("Args", ())],
+        volumes=[mount["Name"] for mount in raw.get("Mounts", ()) if mount["Type"] == "volume" and mount["RW"]],
+        stop_signal=raw["Config"].get("StopSignal", ""),
+        stop_seconds=raw["Config"].get("StopTimeout"),
         ports={int(inside.partition("/")[0]): int(outside[0]["HostPort"]) for inside, outside in bindings.items()},
         addresses={name: str(network["IPAddress"]) for name, network in raw["NetworkSettings"]["Networks"].items()},
         token=dict(entry.partition("=")[::2] for entry in raw["Config"]["Env"] or ()).get("RASHOMON_TOKEN", ""),

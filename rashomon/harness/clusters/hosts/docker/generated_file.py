@@ -1,0 +1,69 @@
+"""The compose file that Rashomon generates for a test: the isolated project, completed with the settings of its images."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from rashomon.faults.cluster import ClusterError
+from rashomon.harness.clusters.hosts.docker.compose_project import (
+    NETWORK_SUFFIX,
+    Seed,
+    name_volumes,
+    separate_project,
+    upgrade_service,
+)
+from rashomon.harness.clusters.hosts.docker.engine import Engine
+from rashomon.harness.clusters.interception.services import Interceptors
+from rashomon.harness.systems.compose_file import ComposeFile, Instance, Service
+
+
+@dataclass
+class GeneratedFile:
+    """Writes the file at `path`. Its methods build and pull images, and raise `ClusterError`."""
+
+    path: Path
+    instances: Mapping[str, Instance]
+    engine: Engine
+    compose: Callable[..., None]
+    """Runs a Compose command on the file."""
+    holder: Callable[[str], Service]
+    interceptors: Interceptors
+    _project: dict[str, Any] = field(default_factory=dict)
+
+    def write(self, file: ComposeFile) -> tuple[Mapping[str, Service], list[Seed]]:
+        """Generate the project for a user's file. Returns its services, and the volumes that need initial content."""
+        self._project, seeds = separate_project(file, list(self.instances.values()), self.holder)
+        self._complete(self.instances, self._project["services"])
+        return self._project["services"], seeds
+
+    def upgrade(self, name: str, file: ComposeFile, image: str) -> None:
+        """Redefine one container from a file that was read with other options. `image` replaces its image, if not empty."""
+        instance = self.instances[name]
+        if instance.service not in file.services:
+            raise ClusterError(f"{file.path} does not start {instance.service} with the options of the upgrade")
+        project, _ = separate_project(file, list(self.instances.values()), self.holder)
+        service = self._project["services"][instance.key] = project["services"][instance.key]
+        upgrade_service(service, file.services[instance.service], image)
+        self._project["volumes"] |= project["volumes"]
+        self._complete([name], project["services"])  # the running holder keeps its definition
+
+    def _complete(self, names: Iterable[str], holders: Mapping[str, Service]) -> None:
+        keys = {name: self.instances[name].key for name in names}
+        services = {key: self._project["services"][key] for key in keys.values()}
+        self._save()
+        if built := [key for key, service in services.items() if "build" in service]:
+            self.compose("build", *built)
+        if missing := [key for key, service in services.items() if self.engine.image_config(service["image"]) is None]:
+            self.compose("pull", *missing)
+        for name, key in keys.items():
+            image = self.engine.image_config(services[key]["image"]) or {}
+            name_volumes(key, services[key], image, self._project["volumes"])
+            self.interceptors.adapt(name, services[key], holders.get(key + NETWORK_SUFFIX), image)
+        self._save()
+
+    def _save(self) -> None:
+        self.path.write_text(json.dumps(self._project, default=str), "utf-8")

@@ -1,0 +1,206 @@
+"""The harness's side of interception: starts each service through its interceptor, and sends it the faults."""
+
+from __future__ import annotations
+
+import json
+import os
+import socket
+import threading
+from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
+from dataclasses import asdict
+from pathlib import Path
+from typing import Any
+
+from rashomon.faults.cluster import ClusterError
+from rashomon.faults.parallel import in_parallel
+from rashomon.faults.real_disks import DamagedFile, FileDamage
+from rashomon.harness.clusters import power
+from rashomon.harness.clusters.disks.local import LocalDisks
+from rashomon.harness.clusters.interception import launcher, project
+from rashomon.harness.clusters.interception.interceptor import SOCKET
+from rashomon.harness.clusters.interception.project import Definition
+from rashomon.harness.clusters.shifted_clocks import ShiftedClocks
+from rashomon.harness.clusters.waiting import wait_until
+from rashomon.harness.systems.interception import Interception
+
+_CONNECT_SECONDS = 30.0
+_RESPONSE_SECONDS = 300.0
+"""The time limit of a request. Copying a volume or replaying a trace can take long."""
+_USE_A_VOLUME = "faults affect only the files in volumes, so put its data directory in one"
+
+
+class Interceptors:
+    """The interceptors of a project's containers, by name. Implements `CallServers`. Thread-safe.
+
+    `needs` has the containers that faults can hit. `directory` returns the working directory of the holders, and
+    `last_error` the last line of a holder's log.
+    """
+
+    def __init__(
+        self, needs: Mapping[str, Interception], directory: Callable[[], Path], last_error: Callable[[str], str]
+    ) -> None:
+        self._needs, self._directory, self._last_error = needs, directory, last_error
+        self._connections: dict[str, _InterceptorConnection] = {}
+        self._files: dict[str, _VolumeFiles] = {}
+        self._without_volumes: set[str] = set()
+        """The containers for which a power loss was only a kill."""
+        self.disks = LocalDisks()
+        self.disks.server = self if any(Interception.DISK_CALLS in need for need in needs.values()) else None
+        self.clocks = ShiftedClocks(self) if any(Interception.CLOCKS in need for need in needs.values()) else None
+
+    def adapt(self, name: str, service: Definition, holder: Definition | None, image: Mapping[str, Any]) -> None:
+        """Change the definitions of a container and its holder if it needs interception. `image` is the `Config` of
+        its image. Raises `ClusterError` if the container does not allow interception.
+        """
+        if not (need := self._needs.get(name)) or not project.is_needed(need, service):
+            return
+        if problem := project.why_not_interceptable(service, holder, image):
+            if Interception.OPTIONAL in need:
+                return
+            raise ClusterError(f"clock faults, disk faults and power loss cannot affect {name}, because {problem}")
+        if Interception.SYNCS in need and (problem := power.why_no_tracing()):
+            raise ClusterError(f"`power: true` and `sync-fails` need strace for this system, but {problem}")
+        assert holder is not None
+        if not (file := self._directory() / "launcher").exists():
+            file.write_bytes(launcher.executable())
+            file.chmod(0o755)
+        project.add_launcher(service, image, file)
+        project.add_interceptor(holder, name, need)
+        if name not in self._connections:  # an upgrade keeps the holder
+            self._connections[name] = _InterceptorConnection(name, self._directory(), self._last_error)
+
+    def before_start(self, name: str) -> None:
+        files = self._files.setdefault(name, _VolumeFiles(name, self._connections.get(name)))
+        self.disks.before_start_with(name, files)
+
+    def after_start(self, name: str, volumes: Collection[str], own_volumes: Collection[str]) -> None:
+        """Let a container that has just started run its program. `volumes` are the names of its writable volumes, and
+        `own_volumes` those to which no other running service can write.
+        """
+        if connection := self._connections.get(name):
+            try:
+                found = connection.request("launch", volumes=list(volumes), own_volumes=list(own_volumes))
+            except ClusterError as error:
+                raise ClusterError(f"cannot start {name}: {error}", replica=name) from error
+            self._files[name].mounts, self._files[name].has_own_volume = found["mounts"], bool(found["own_volumes"])
+
+    def begin_tracing(self) -> bool:
+        """Start to trace the containers that can lose unsynced data. Returns whether there are any."""
+
+        def begin(name: str) -> None:
+            try:
+                self._connections[name].request("begin_tracing")
+            except ClusterError as error:
+                raise ClusterError(f"cannot trace the syncs of {name}: {error}", replica=name) from error
+
+        traced = [name for name in self._connections if Interception.SYNCS in self._needs[name]]
+        in_parallel(begin, traced)
+        return bool(traced)
+
+    def before_kill(self, name: str) -> None:
+        if connection := self._connections.get(name):
+            with suppress(ClusterError):  # the kill works without it
+                connection.request("freeze")
+
+    def lose_unsynced(self, name: str) -> int | None:
+        if Interception.SYNCS not in self._needs.get(name, Interception(0)):
+            raise ClusterError(f"{name} was started without tracing its syncs: list the power loss in a campaign")
+        if not self._files[name].has_own_volume:
+            self._without_volumes.add(name)
+            return None
+        return self.disks.lose_unsynced(name)
+
+    def request(self, request: str, **arguments: Any) -> Any:
+        name = arguments["replica"]
+        if connection := self._connections.get(name):
+            return connection.request(request, **arguments)
+        raise ClusterError(f"{name} was started without intercepting its system calls: list the fault in a campaign")
+
+    def check(self) -> None:
+        """Raise `ClusterError` if an interceptor or its call server has ended, which breaks the service."""
+        for name, connection in self._connections.items():
+            if connection.request("has_failed"):
+                raise ClusterError(f"the call server of {name} has ended: {self._last_error(name)}")
+
+    def notes(self) -> list[str]:
+        names = ", ".join(sorted(self._without_volumes))
+        note = f"the power loss was only a kill for {names}, which has no volume of its own: {_USE_A_VOLUME}"
+        return [note] * bool(names) + self.disks.notes()
+
+    def close(self) -> None:
+        for connection in self._connections.values():
+            connection.close()
+        self._connections.clear()
+        self._files.clear()
+
+
+class _InterceptorConnection:
+    """The connection to one interceptor, which is opened by the first request."""
+
+    def __init__(self, name: str, directory: Path, last_error: Callable[[str], str]) -> None:
+        self._name, self._directory, self._last_error = name, directory, last_error
+        self._lock = threading.Lock()
+        self._socket = socket.socket(socket.AF_UNIX)
+        self._socket.settimeout(_RESPONSE_SECONDS)
+        self._is_used = False
+
+    def request(self, request: str, **arguments: Any) -> Any:
+        with self._lock:
+            line = b""
+            with suppress(OSError), self._socket.makefile("rb") as responses:
+                if not self._is_used:
+                    self._is_used = True
+                    wait_until(self._connect, _CONNECT_SECONDS)
+                self._socket.sendall(json.dumps({"request": request, **arguments}).encode() + b"\n")
+                line = responses.readline()
+            if not line:
+                self.close()  # a late response would be mistaken for that of the next request
+                raise ClusterError(f"the interceptor of {self._name} does not respond: {self._last_error(self._name)}")
+        response = json.loads(line)
+        if "error" in response:
+            raise ClusterError(response["error"])
+        return response["result"]
+
+    def _connect(self) -> bool:
+        directory = os.open(self._directory, os.O_PATH)  # its path may be too long for the address of a socket
+        try:
+            return self._socket.connect_ex(f"/proc/self/fd/{directory}/{SOCKET.format(self._name)}") == 0
+        finally:
+            os.close(directory)
+
+    def close(self) -> None:
+        self._socket.close()
+
+
+class _VolumeFiles:
+    """Implements `ReplicaFiles` for the volumes of a container. `connection` is None if it is not intercepted."""
+
+    def __init__(self, name: str, connection: _InterceptorConnection | None) -> None:
+        self._name, self._connection = name, connection
+        self.mounts: dict[str, bool] = {}
+        self.has_own_volume = False
+
+    def _request(self, request: str, **arguments: Any) -> Any:
+        return self._connection.request(request, **arguments) if self._connection else None
+
+    def location(self) -> Mapping[str, Any]:
+        if not any(self.mounts.values()):
+            raise ClusterError(f"{self._name} has no volume: {_USE_A_VOLUME}")
+        return {"mounts": self.mounts}
+
+    def roll_back(self, only_failed: bool) -> power.Loss:
+        loss = self._request("roll_back", only_failed=only_failed)
+        files = [power.LostFile(*file) for file in loss["files"]]
+        return power.Loss(sum(file.lost_bytes for file in files), loss["kept"], files)
+
+    def damage(self, damage: FileDamage) -> DamagedFile:
+        if not self.has_own_volume:
+            raise ClusterError(f"it has no volume of its own: {_USE_A_VOLUME}")
+        return DamagedFile(**self._request("damage", **asdict(damage)))
+
+    def discard_trace(self) -> None:
+        self._request("discard_trace")
+
+    def last_calls(self) -> bytes:
+        return str(self._request("last_calls") or "").encode("latin-1")

@@ -1,0 +1,62 @@
+"""What Rashomon must intercept in a container, so that the faults of a run can affect it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from enum import Flag, auto
+from typing import Any
+
+from rashomon.faults.services import ServiceMap
+from rashomon.harness.fault_catalog import fault_traits
+from rashomon.harness.spec.run import RunSpec
+
+
+class Interception(Flag):
+    CLOCKS = auto()
+    DISK_CALLS = auto()
+    """Writes and syncs can fail or be delayed."""
+    SYNCS = auto()
+    """Writes and syncs are traced, so that unsynced data can be discarded."""
+    FILES = auto()
+    """Files can be damaged while the container is down."""
+    OPTIONAL = auto()
+    """No fault is known to need the interception, so a container that does not allow it runs without it."""
+
+
+BY_HAND = Interception.CLOCKS | Interception.OPTIONAL
+"""The interception for faults that are not known in advance."""
+
+
+def interceptions_of(spec: RunSpec, services: ServiceMap) -> dict[str, Interception]:
+    """Return the interception of each container that a fault of the run can hit and that needs any."""
+    everything = (*spec.replica_names, *services.others)
+    faults = [(fault.fault, fault.options, False) for fault in (spec.scenario.faults if spec.scenario else ())]
+    for stream in spec.nemesis.streams:
+        follows_trigger = stream.trigger is not None and stream.trigger.hits == "replica"
+        faults += [
+            (choice.fault, choice.options, follows_trigger and "target" not in choice.stated)
+            for choice in stream.choices
+        ]
+    needs: dict[str, Interception] = {}
+    for fault, options, hits_any in faults:
+        if need := _interception_for(fault, options):
+            target = str(options.get("target", ""))
+            named = (target,) if target in everything else services.resolve(target.rpartition(" of ")[2])
+            for name in everything if hits_any or not target else named or spec.replica_names:
+                needs[name] = needs.get(name, need) | need
+    if spec.interactive:
+        needs = {name: needs[name] | Interception.CLOCKS if name in needs else BY_HAND for name in everything}
+    return needs
+
+
+def _interception_for(fault: str, options: Mapping[str, Any]) -> Interception:
+    traits, need = fault_traits(fault), Interception(0)
+    for flag, is_needed in (
+        (Interception.CLOCKS, traits.skews_clocks),
+        (Interception.DISK_CALLS, traits.intercepts_disk_calls),
+        (Interception.SYNCS, traits.needs_sync_tracing or options.get("power")),
+        (Interception.FILES, traits.damages_files),
+    ):
+        if is_needed:
+            need |= flag
+    return need
