@@ -12,9 +12,10 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.cli.compose.choice import Guess
 from rashomon.harness.cli.compose.roles import Role
-from rashomon.harness.cli.compose.services import Project
 from rashomon.harness.cli.init import find_replicas, known_system
 from rashomon.harness.errors import EXIT_BAD_INPUT
+from rashomon.harness.systems.compose_file import preview_compose_file
+from rashomon.harness.systems.compose_format import Project
 from tests.cli.test_init import init, written
 
 SHOP = """
@@ -212,6 +213,27 @@ def test_the_choice_of_replicas(services: str, replicas: str) -> None:
 def test_the_campaign_names_only_a_database_that_the_application_can_reach() -> None:
     said("api: {build: ., networks: [shop]}\nother: {image: postgres}\ncache: {image: redis, networks: {shop: null}}")
     assert "{from: api, to: cache}" in Path("break-store.yaml").read_text()
+
+
+def test_the_services_that_are_not_started_are_those_that_a_run_leaves_out() -> None:
+    services = """
+        api: {build: ., ports: [80], depends_on: [db]}
+        db: {image: postgres, profiles: [full]}
+        console: {image: adminer, profiles: [debug], depends_on: {db: {condition: service_completed_successfully}}}
+        old: {image: redis, scale: 0}
+    """
+    roles = guessed(services).roles
+    run = preview_compose_file(Path("compose.yaml"), ["api"], {}).instances(1).values()
+    assert {name: role for name, role in roles.items() if role is not Role.INACTIVE} == {
+        "api": Role.APPLICATION,
+        "db": Role.DATABASE,
+    }
+    assert [(instance.service, instance.is_job) for instance in run] == [("api", False), ("db", False)]
+
+
+def test_the_campaign_names_no_database_that_a_run_leaves_out() -> None:
+    services = "api: {build: ., profiles: [a], environment: [HOST=db]}\ndb: {image: postgres, profiles: [a]}"
+    assert snapshot("db is not started (profile a): set COMPOSE_PROFILES") in said(services)
 
 
 def test_replicas_can_be_found_without_a_file() -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 from pathlib import Path
 
@@ -9,7 +10,7 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import Link
-from rashomon.harness.systems.compose_file import ComposeFile, preview_compose_file
+from rashomon.harness.systems.compose_file import ComposeFile, preview_compose_file, read_compose_file
 
 FILE = """
 services:
@@ -26,6 +27,9 @@ services:
   debug: {profiles: [tools]}
   old: {scale: 0}
 """
+needs_compose = pytest.mark.skipif(
+    not (shutil.which("docker") or shutil.which("docker-compose")), reason="needs Docker Compose"
+)
 
 
 def preview(directory: Path, text: str = FILE) -> ComposeFile:
@@ -83,9 +87,29 @@ def test_restart_policies(tmp_path: Path, settings: str, restarts_by_exit: list[
     assert [api.is_restarted(0, 0), api.is_restarted(1, 1), api.is_restarted(1, 2)] == restarts_by_exit
 
 
-@pytest.mark.slow
-@pytest.mark.skipif(not (shutil.which("docker") or shutil.which("docker-compose")), reason="needs Docker Compose")
-def test_other_files_and_variables_are_resolved_by_compose(tmp_path: Path) -> None:
+def test_other_files_and_variables_are_resolved_without_compose(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PATH", "")
     (tmp_path / ".env").write_text("COUNT=3\n")
     (tmp_path / "base.yaml").write_text("services: {base: {image: api, deploy: {replicas: '${COUNT}'}}}")
     assert preview(tmp_path, "services: {api: {extends: {file: base.yaml, service: base}}}").replica_count == 3
+    assert preview_compose_file(tmp_path / "compose.yaml", ["api"], {"COUNT": "4"}).replica_count == 4
+
+
+@pytest.mark.slow
+@needs_compose
+def test_a_preview_has_the_containers_of_a_run(tmp_path: Path) -> None:
+    (tmp_path / ".env").write_text("COUNT=3\nCOMPOSE_PROFILES=tools\n")
+    (tmp_path / "base.yaml").write_text("services: {base: {image: a, restart: always, scale: '${COUNT}'}}")
+    text = re.sub(r"(?m)^(  \w+: \{)", r"\1image: a, ", FILE)
+    text = text.replace("  api:", "  api:\n    image: a") + "  mailer: {extends: {file: base.yaml, service: base}}\n"
+    previewed = preview(tmp_path, text + "networks: {front: {}, back: {}}").instances(2)
+    assert {"debug", "mailer-3"} <= previewed.keys()
+    assert previewed == read_compose_file(tmp_path / "compose.yaml", ["api"], {}).instances(2)
+
+
+@pytest.mark.slow
+@needs_compose
+def test_a_file_that_only_compose_can_read(tmp_path: Path) -> None:
+    assert preview(tmp_path, "x-names: {1: one}\nservices: {api: {image: a, scale: 2}}").replica_count == 2

@@ -18,9 +18,9 @@ from rashomon.faults.targets import TARGETS
 from rashomon.harness.cli.compose.choice import Guess, size_of
 from rashomon.harness.cli.compose.logins import login_of
 from rashomon.harness.cli.compose.roles import Role, database_of
-from rashomon.harness.cli.compose.services import ComposeService, Project
 from rashomon.harness.cli.compose.summary import describe_choice, describe_services, warnings_about
 from rashomon.harness.errors import BadInput
+from rashomon.harness.systems.compose_format import ComposeService, Project
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.systems.external_loader import load_external_system
 
@@ -275,7 +275,7 @@ def _last_number(text: str) -> int | None:
 
 def _read_compose_file(path: Path, replicas: str | None) -> ReplicaSetup:
     """Print the roles of the services in a compose file, and choose the replicas. Raises `BadInput`."""
-    project = Project(path)
+    project = Project(path, _split(replicas or ""))
     guess = Guess(project.services.values())
     click.echo("\n".join([f"Guessed from {path}:", *describe_services(guess)]))
     default = ",".join(service.name for service in guess.replicas)
@@ -285,12 +285,13 @@ def _read_compose_file(path: Path, replicas: str | None) -> ReplicaSetup:
     chosen = [project.services[name] for name in names]
     click.echo(" ".join(describe_choice(guess, chosen, is_guessed=not replicas and ",".join(names) == default)))
     database = database_of(chosen[0]) if chosen[0] in guess.databases else None
-    is_application = guess.roles[names[0]] is not Role.DATABASE
+    used = guess.databases_of(chosen[0]) if guess.roles[names[0]] is not Role.DATABASE else []
+    started = project.started(names)
     return ReplicaSetup(
         {"compose": os.path.relpath(path), "replicas": names},
         database.client if database and database.client in _BUILTIN_CLIENTS else None,
         next(filter(None, map(guess.port_of, chosen)), None),
-        ComposeSetup(project, guess, chosen, guess.databases_of(chosen[0]) if is_application else []),
+        ComposeSetup(project, guess, chosen, [service for service in used if service.name in started]),
         database.client if database else "http",
     )
 

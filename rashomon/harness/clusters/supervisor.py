@@ -19,7 +19,8 @@ from rashomon.faults.cluster import ClusterError, Link, NetworkError
 from rashomon.faults.parallel import in_parallel
 from rashomon.harness.clusters import health
 from rashomon.harness.clusters.replicas import ReplicaSet
-from rashomon.harness.systems.compose_file import COMPLETED, HEALTHY, Instance
+from rashomon.harness.systems.compose_file import Instance
+from rashomon.harness.systems.compose_format import COMPLETED, HEALTHY
 from rashomon.harness.systems.death import Death, last_output_of
 from rashomon.harness.systems.place import Place
 

@@ -1,4 +1,4 @@
-"""Reads a user's compose file, and names its containers as `rashomon.faults.services` describes. Needs no Docker engine."""
+"""Names the containers of a user's compose file as `rashomon.faults.services` describes. Needs no Docker engine."""
 
 from __future__ import annotations
 
@@ -19,13 +19,12 @@ import yaml
 from rashomon.faults.cluster import CLIENT, ClusterError, Link
 from rashomon.faults.services import ServiceMap
 from rashomon.faults.targets import TARGETS
+from rashomon.harness.errors import BadInput
+from rashomon.harness.systems.compose_format import ComposeService, Project, Variables, awaited_jobs, started_services
 
-HEALTHY, COMPLETED = "service_healthy", "service_completed_successfully"
-"""Two of the conditions in `depends_on`."""
 _CONFIG_SECONDS = 60
 _OWN_NAMES = ("harness", "network", "assemble", "calls", "setup")
 """The names of the harness's own network endpoints and logs."""
-_LAYOUT_KEYS = ("scale", "deploy", "profiles", "depends_on", "networks", "network_mode")
 
 Service = dict[str, Any]
 
@@ -57,9 +56,7 @@ class Instance:
 
 
 class ComposeFile:
-    """The services that a test starts: those without a profile or with an enabled one, the replicas, and their
-    dependencies. `config` has the format of a compose file.
-    """
+    """The containers of a test. `config` has the format of a compose file, with other files and variables resolved."""
 
     def __init__(
         self, path: Path, config: Mapping[str, Any], replicas: Sequence[str], variables: Mapping[str, str]
@@ -67,23 +64,18 @@ class ComposeFile:
         self.path = path
         self.config = config
         self._replicas = replicas
-        self._defined: dict[str, Service] = dict(config["services"])
-        profiles = _enabled_profiles(path.parent, variables)
-        enabled = [
-            name
-            for name, service in self._defined.items()
-            if name in replicas or not service.get("profiles") or profiles & {"*", *service["profiles"]}
-        ]
-        for name in enabled:  # the list grows
-            needed = _dependencies(self._defined[name], only_required=True)
-            enabled += [other for other in needed if other in self._defined and other not in enabled]
-        self.services = {
-            name: service for name, service in self._defined.items() if name in enabled and _count(service)
-        }
+        self._defined = {name: ComposeService(name, keys) for name, keys in config["services"].items()}
+        started = started_services(self._defined, Variables(path.parent, variables).profiles, replicas)
+        self.services: dict[str, Service] = {name: config["services"][name] for name in started}
+        """The keys of each service that the test starts."""
 
     @property
     def replica_count(self) -> int:
-        return sum(_count(self.services.get(name, {})) for name in self._replicas)
+        return sum(self._service(name).instances for name in self._replicas)
+
+    def _service(self, name: str) -> ComposeService:
+        """Return a service. A replica that cannot start counts as one instance until `check_replicas` reports it."""
+        return self._defined[name] if name in self.services else ComposeService(name, {})
 
     def check_replicas(self) -> None:
         """Raise `ClusterError` if a service that the description lists cannot be a replica."""
@@ -92,21 +84,18 @@ class ComposeFile:
                 raise ClusterError(f"{self.path} has no service {name}: it has {', '.join(self._defined)}")
             if name not in self.services:
                 raise ClusterError(f"{name} is scaled to 0 instances in {self.path}: remove it from `replicas`")
-            if mode := self.services[name].get("network_mode"):
+            if mode := self._defined[name].network_mode:
                 raise ClusterError(
                     f"{name} has `network_mode: {mode}` in {self.path}, so faults cannot affect its network: remove it"
                 )
 
     def instances(self, replicas: int, leader_role: str | None = None) -> dict[str, Instance]:
         """Return all containers by name. The first `replicas` instances of the listed services are the replicas."""
-        dependencies = {name: _dependencies(service) for name, service in self.services.items()}
-        jobs = {
-            other for needs in dependencies.values() for other, condition in needs.items() if condition == COMPLETED
-        }
+        jobs = awaited_jobs(self._defined[name] for name in self.services)
         instances: dict[str, Instance] = {}
         for name in dict.fromkeys([*self._replicas, *self.services]):
-            service = self.services.get(name, {})
-            count, is_job = _count(service), name in jobs and name not in self._replicas
+            service = self._service(name)
+            count, is_job = service.instances, name in jobs and name not in self._replicas
             for number in range(1, count + 1):
                 key = name if count == 1 else f"{name}-{number}"
                 while count > 1 and key in self._defined:
@@ -115,11 +104,9 @@ class ComposeFile:
                     own_name = f"n{len(instances) + 1}"
                 else:
                     own_name = f"service-{key}" if _is_reserved(key, (leader_role, *_OWN_NAMES)) else key
-                networks = () if is_job or service.get("network_mode") else service.get("networks") or ["default"]
-                needs = {other: need for other, need in dependencies.get(name, {}).items() if other in self.services}
-                instances[own_name] = Instance(
-                    own_name, name, key, frozenset(networks), is_job, needs, _policy(service)
-                )
+                networks = frozenset(() if is_job else service.networks)
+                needs = {other: need for other, need in service.dependencies().items() if other in self.services}
+                instances[own_name] = Instance(own_name, name, key, networks, is_job, needs, service.restart_policy)
         return instances
 
     def service_map(self, replicas: int, leader_role: str | None = None) -> ServiceMap:
@@ -143,8 +130,8 @@ class ComposeFile:
         service = self._defined[name]
         if name in self.services:
             return f"{name} is a one-time job, which ends before the workload begins: choose another service"
-        if _count(service):
-            return f"{name} is not started, because of its `profiles`: set COMPOSE_PROFILES={service['profiles'][0]}"
+        if service.instances:
+            return f"{name} is not started, because of its `profiles`: set COMPOSE_PROFILES={service.profiles[0]}"
         return f"{name} is scaled to 0 instances in {self.path.name}: choose another service"
 
 
@@ -174,24 +161,31 @@ def read_compose_file(path: Path, replicas: Sequence[str], variables: Mapping[st
 def preview_compose_file(path: Path, replicas: Sequence[str], variables: Mapping[str, str]) -> ComposeFile:
     """Read enough of a file to name its containers. Errors in the file are left to `read_compose_file`.
 
-    Compose is slow to start and may not be installed, so it is used only if the containers depend on other files or on
-    variables.
+    Compose is slow to start and may not be installed, so it is used only for a file that `Project` cannot read completely.
     """
-    text, file = "", ComposeFile(path, {"services": {}}, replicas, variables)
-    with suppress(OSError, ValueError, yaml.YAMLError, LookupError, TypeError, AttributeError):
-        text = path.read_text("utf-8")
-        config = yaml.safe_load(text)
-        plain = ComposeFile(path, config, replicas, variables)
-        plain.service_map(plain.replica_count)
-        file, layout = plain, [service.get(key) for service in config["services"].values() for key in _LAYOUT_KEYS]
-        if "$" not in str(layout) and not re.search(r"\b(extends|include):", text):
+    services: Mapping[str, ComposeService] = {}
+    with suppress(BadInput):
+        project = Project(path, replicas, variables)
+        services = project.services
+        if not project.problems:
+            return _from_services(path, services, replicas, variables)
+    with suppress(OSError):
+        environment = tuple({**os.environ, **variables}.items())
+        if file := _resolved(path, path.stat().st_mtime_ns, tuple(replicas), environment):
             return file
-    return _resolved(path, text, tuple(replicas), tuple({**os.environ, **variables}.items())) or file
+    return _from_services(path, services, replicas, variables)
+
+
+def _from_services(
+    path: Path, services: Mapping[str, ComposeService], replicas: Sequence[str], variables: Mapping[str, str]
+) -> ComposeFile:
+    config = {"services": {name: service.keys for name, service in services.items()}}
+    return ComposeFile(path, config, replicas, variables)
 
 
 @lru_cache(maxsize=16)
 def _resolved(
-    path: Path, text: str, replicas: tuple[str, ...], variables: tuple[tuple[str, str], ...]
+    path: Path, modified_ns: int, replicas: tuple[str, ...], variables: tuple[tuple[str, str], ...]
 ) -> ComposeFile | None:
     with suppress(ClusterError):
         return read_compose_file(path, replicas, dict(variables))
@@ -200,47 +194,6 @@ def _resolved(
 
 def _is_reserved(name: str, more: Collection[str | None]) -> bool:
     return name in (*TARGETS, CLIENT, *more) or bool(re.fullmatch(r"n\d+", name))
-
-
-def _count(service: Service) -> int:
-    count = str(service.get("scale", (service.get("deploy") or {}).get("replicas", 1)))
-    return int(count) if count.isdecimal() else 1
-
-
-def _policy(service: Service) -> str:
-    if policy := (service.get("deploy") or {}).get("restart_policy"):
-        condition = policy.get("condition", "any")
-        return (
-            f"on-failure:{policy.get('max_attempts', 0)}"
-            if condition == "on-failure"
-            else "always" * (condition == "any")
-        )
-    return str(service.get("restart", "no"))
-
-
-def _dependencies(service: Service, only_required: bool = False) -> dict[str, str]:
-    """Return the services that Compose starts before this service, each with its condition."""
-    modes = [str(service.get(key)) for key in ("network_mode", "pid", "ipc")]
-    shared = [
-        *service.get("links", ()),
-        *service.get("volumes_from", ()),
-        *(mode for mode in modes if "service:" in mode),
-    ]
-    conditions = {entry.removeprefix("service:").partition(":")[0]: "service_started" for entry in shared}
-    stated = service.get("depends_on") or {}
-    options_by_name: dict[str, Any] = stated if isinstance(stated, dict) else {name: {} for name in stated}
-    for name, options in options_by_name.items():
-        if options.get("required", True) or not only_required:
-            conditions[name] = options.get("condition", "service_started")
-    return conditions
-
-
-def _enabled_profiles(directory: Path, variables: Mapping[str, str]) -> set[str]:
-    listed = {**os.environ, **variables}.get("COMPOSE_PROFILES")
-    if listed is None and (directory / ".env").is_file():
-        settings = (directory / ".env").read_text("utf-8", "replace")
-        listed = "".join(re.findall(r"^(?:export +)?COMPOSE_PROFILES *=([^#\n]*)", settings, re.MULTILINE)[-1:])
-    return set(re.findall(r"[\w.*-]+", listed or ""))
 
 
 def compose_error(output: str) -> str:

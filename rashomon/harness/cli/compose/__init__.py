@@ -1,6 +1,5 @@
-"""What `rashomon init` guesses from a compose file.
+"""What `rashomon init` guesses from a compose file, which `systems/compose_format.py` reads.
 
-services.py    reads the file
 images.py      the well-known images and programs
 roles.py       the role of each service
 choice.py      the services that are the replicas, and their port

@@ -9,7 +9,7 @@ import shlex
 from dataclasses import dataclass
 
 from rashomon.harness.cli.compose.roles import database_of
-from rashomon.harness.cli.compose.services import ComposeService, Project
+from rashomon.harness.systems.compose_format import ComposeService, Project
 
 _MYSQL = (
     "MARIADB_ROOT_PASSWORD MYSQL_ROOT_PASSWORD",
@@ -80,7 +80,7 @@ class Login:
         }
         code = {key: json.dumps(value, ensure_ascii=False) for key, value in values.items() if value}
         preamble = ""
-        if origin := project.origins.get(self.password) if self.password else None:
+        if origin := project.variables.origins.get(self.password) if self.password else None:
             if origin.file is None:
                 preamble, code["password"] = "import os\n\n", f"os.environ[{json.dumps(origin.variable)}]"
             else:

@@ -8,7 +8,7 @@ from enum import Enum
 
 from rashomon.harness.cli.compose import images
 from rashomon.harness.cli.compose.images import DATABASES, Database
-from rashomon.harness.cli.compose.services import ComposeService, as_mapping, without_tag
+from rashomon.harness.systems.compose_format import ComposeService, awaited_jobs, without_tag
 
 
 class Role(Enum):
@@ -97,11 +97,10 @@ def _uses_database(service: ComposeService, services: Collection[ComposeService]
 
 
 def _is_job(service: ComposeService, services: Collection[ComposeService]) -> bool:
-    for other in services:
-        dependency = as_mapping(as_mapping(other.keys.get("depends_on")).get(service.name))
-        if dependency.get("condition") == "service_completed_successfully":
-            return True
-    if service.ports or service.keys.get("restart") in ("always", "unless-stopped"):
+    """Return whether another service waits for this service to exit, or whether it looks like a job."""
+    if service.name in awaited_jobs(other for other in services if other.is_active or not service.is_active):
+        return True
+    if service.ports or service.restart_policy in ("always", "unless-stopped"):
         return False
     programs = [_last_part(word) for word in service.command]
     image, is_named_job = _last_part(service.image), bool(images.JOBS.intersection(words_of(service.name)))
@@ -110,7 +109,7 @@ def _is_job(service: ComposeService, services: Collection[ComposeService]) -> bo
         servers = {f"{name}{suffix}" for name in database.names.split() for suffix in ("", "-server")}
         if not programs or programs[0].startswith("-") or (servers - images.CLIENT_PROGRAMS).intersection(programs):
             return is_named_job and "build" in service.keys
-        is_awaited = any(service.name in as_mapping(other.keys.get("depends_on")) for other in services)
+        is_awaited = any(service.name in other.dependencies() for other in services)
         return is_named_job or (not is_awaited and bool(images.CLIENT_PROGRAMS.intersection(programs)))
     if is_named_job or service.name in ("test", "tests") or images.JOBS.intersection(words_of(image)):
         return not images.WORKERS.intersection(words_of(service.name))

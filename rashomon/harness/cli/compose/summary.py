@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from rashomon.harness.cli.compose.choice import Group, Guess, size_of
 from rashomon.harness.cli.compose.roles import Role, database_of
-from rashomon.harness.cli.compose.services import ComposeService, Project, as_list
+from rashomon.harness.systems.compose_format import ComposeService, Project
 from rashomon.harness.text import counted, join_names, list_names
 
 _REPLICATION = re.compile(r"repl|slave|standby|primary|master|cluster|patroni|wsrep|basebackup|\.(conf|cnf|sh)\b", re.I)
@@ -25,7 +25,7 @@ def describe_services(guess: Guess) -> list[str]:
 
 def _describe(service: ComposeService, role: Role) -> str:
     if role is Role.INACTIVE:
-        profiles = ", ".join(map(str, as_list(service.keys.get("profiles"))))
+        profiles = ", ".join(service.profiles)
         return f"{role.value} ({f'profile {profiles}' if service.instances else '0 instances'})"
     database = database_of(service) if role is Role.DATABASE else None
     title = f" ({database.title})" if database else ""
@@ -50,12 +50,15 @@ def warnings_about(project: Project, guess: Guess, replicas: Group, client: str)
     yield from project.problems
     for override in project.path.parent.glob("*compose.override.y*ml"):
         yield f"{override.name} is not used. To include it, merge the files with `docker compose config`."
-    if project.unset:
-        yield f"These variables have no value: {list_names(sorted(project.unset))}. Set them in .env before a run."
+    if unset := project.variables.unset:
+        yield f"These variables have no value: {list_names(sorted(unset))}. Set them in .env before a run."
+    started = project.started([service.name for service in replicas])
+    for service in guess.services:
+        if service.name not in started and any(replica is service or replica.uses(service) for replica in replicas):
+            advice = "set COMPOSE_PROFILES in .env if the test needs it" if service.instances else "change that"
+            yield f"{service.name} is {_describe(service, Role.INACTIVE)}: {advice}."
     for service in replicas:
-        if not service.is_active:
-            yield f"{service.name} is {_describe(service, Role.INACTIVE)}: change that, or set COMPOSE_PROFILES in .env."
-        if mode := service.keys.get("network_mode"):
+        if mode := service.network_mode:
             yield f"{service.name} has `network_mode: {mode}`, which a replica cannot have: remove it."
     if len(ports := {guess.port_of(service) for service in replicas} - {None}) > 1:
         yield f"The replicas seem to use different ports ({', '.join(sorted(map(str, ports)))}), but clients need the same one."

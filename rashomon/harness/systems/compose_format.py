@@ -1,7 +1,7 @@
-"""Reads the services of a compose file, with `include`, `extends`, `profiles` and variables resolved.
+"""The Compose file format: what the keys of a service mean, which services start, and how to read a file without Compose.
 
-A run reads the file with Docker Compose. This reader only supports guesses, so it needs no Docker, skips what it does
-not understand, and remembers where each secret came from.
+`rashomon init` and the validation of campaigns read a file with `Project`, which skips what it does not understand. A run
+asks Compose for the final configuration (see `compose_file.py`), and interprets it with the same rules.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import re
 import shlex
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
@@ -17,6 +17,8 @@ from typing import Any, NamedTuple
 
 from rashomon.harness.yaml_document import MAX_FILE_BYTES, read_document
 
+STARTED, HEALTHY, COMPLETED = "service_started", "service_healthy", "service_completed_successfully"
+"""The conditions in `depends_on`."""
 _VARIABLE = re.compile(r"\$(?:\$|(\w+)|\{(\w+)(?:(:?[-+?])((?:[^{}]|\{[^{}]*\})*))?\})")
 _ASSIGNMENT = re.compile(
     r"""^[ \t]*(?:export +)?([\w.]+) *= *(?:"(.*)"|'(.*)'|(.*?))(?:[ \t]+#.*|[ \t]*)$""", re.MULTILINE
@@ -41,7 +43,7 @@ class ComposeService:
     name: str
     keys: Mapping[str, Any]
     is_active: bool = True
-    """Whether `docker compose up` starts the service."""
+    """Whether a test starts the service. See `started_services`."""
     environment: Mapping[str, str] = field(default_factory=dict)
     dockerfile: str = ""
     """The text of the Dockerfile, if the service is built from a readable one."""
@@ -52,6 +54,29 @@ class ComposeService:
     def instances(self) -> int:
         number = str(as_mapping(self.keys.get("deploy")).get("replicas", self.keys.get("scale", 1)))
         return int(number) if re.fullmatch("[0-9]{1,6}", number) else 1
+
+    @property
+    def profiles(self) -> list[str]:
+        return list(map(str, as_list(self.keys.get("profiles"))))
+
+    @property
+    def restart_policy(self) -> str:
+        """The policy in Docker's notation, such as `always` or `on-failure:3`."""
+        if not (policy := as_mapping(as_mapping(self.keys.get("deploy")).get("restart_policy"))):
+            return str(self.keys.get("restart") or "no")
+        policies = {"any": "always", "on-failure": f"on-failure:{policy.get('max_attempts', 0)}"}
+        return policies.get(str(policy.get("condition", "any")), "no")
+
+    def dependencies(self, only_required: bool = False) -> dict[str, str]:
+        """Return the services that Compose starts before this service, each with its condition."""
+        modes = [str(self.keys.get(key)) for key in ("network_mode", "pid", "ipc")]
+        shared = [*as_list(self.keys.get("links")), *as_list(self.keys.get("volumes_from"))]
+        shared += [mode for mode in modes if mode.startswith("service:")]
+        conditions = {str(entry).removeprefix("service:").partition(":")[0]: STARTED for entry in shared}
+        for name, options in as_mapping(self.keys.get("depends_on")).items():
+            if as_mapping(options).get("required", True) or not only_required:
+                conditions[name] = str(as_mapping(options).get("condition", STARTED))
+        return conditions
 
     @property
     def image(self) -> str:
@@ -87,8 +112,12 @@ class ComposeService:
         return [port for port in dict.fromkeys(ports) if 0 < port < 2**16]
 
     @property
+    def network_mode(self) -> str:
+        return str(self.keys.get("network_mode") or "")
+
+    @property
     def networks(self) -> set[str]:
-        return set() if self.keys.get("network_mode") else set(as_mapping(self.keys.get("networks") or "default"))
+        return set() if self.network_mode else set(as_mapping(self.keys.get("networks") or "default"))
 
     @property
     def settings(self) -> str:
@@ -97,48 +126,124 @@ class ComposeService:
 
     def uses(self, other: ComposeService) -> bool:
         """Return whether this service depends on `other`, or has its host name in its settings."""
-        linked = [str(link).partition(":")[0] for link in as_list(self.keys.get("links"))]
         hosts = [other.name, other.keys.get("container_name") or "", other.keys.get("hostname") or ""]
         text = " ".join([*self.command[1:], *(value for name, value in self.environment.items() if _has_host(name))])
         is_named = any(
             host in set(re.findall(r"[\w.-]+", text.replace("://", "_ "))) for host in map(str, hosts) if host
         )
-        return other is not self and (other.name in [*as_mapping(self.keys.get("depends_on")), *linked] or is_named)
+        return other is not self and (other.name in self.dependencies() or is_named)
 
 
-class Project:
-    """The services of a compose file. Raises `BadInput` if the file has none."""
+def started_services(
+    services: Mapping[str, ComposeService], profiles: Collection[str], replicas: Collection[str]
+) -> list[str]:
+    """Return the names of the services that a test starts.
 
-    def __init__(self, path: Path) -> None:
-        self.path = path
+    These are the services without a profile or with one of the enabled `profiles`, the `replicas`, and their
+    dependencies, unless they are scaled to 0 instances.
+    """
+    enabled = [
+        name
+        for name, service in services.items()
+        if name in replicas or not service.profiles or not {"*", *service.profiles}.isdisjoint(profiles)
+    ]
+    for name in enabled:  # the list grows
+        needed = services[name].dependencies(only_required=True)
+        enabled += [other for other in needed if other in services and other not in enabled]
+    return [name for name, service in services.items() if name in enabled and service.instances]
+
+
+def awaited_jobs(started: Iterable[ComposeService]) -> set[str]:
+    """Return the names of the one-time jobs: the services that must exit before one of the `started` services starts."""
+    return {name for service in started for name, condition in service.dependencies().items() if condition == COMPLETED}
+
+
+class Variables:
+    """The variables of a project: those of this process and `overrides`, and then those in the directory's `.env`."""
+
+    def __init__(self, directory: Path, overrides: Mapping[str, str]) -> None:
         self.origins: dict[str, Origin] = {}
         """The origin of each value that came from outside the compose file."""
         self.unset: set[str] = set()
-        """The variables that the file uses without a default, and that have no value."""
+        """The variables that were used without a default, and that have no value."""
+        self._inherited = {**os.environ, **overrides}
+        self._values: dict[str, tuple[str, Path | None]] = {
+            name: (value, None) for name, value in self._inherited.items()
+        }
+        self.read(directory / ".env", is_global=True)
+
+    @property
+    def profiles(self) -> list[str]:
+        """The enabled profiles."""
+        return re.findall(r"[\w.*-]+", self._values.get("COMPOSE_PROFILES", ("",))[0])
+
+    def read(self, file: Path, is_global: bool = False) -> dict[str, str]:
+        """Return the variables in an environment file."""
+        values = {}
+        for name, double_quoted, literal, plain in _ASSIGNMENT.findall(_read_text(file)):
+            values[name] = literal or self.substitute(double_quoted or plain)
+            if is_global and name not in self._inherited:  # later lines may refer to it
+                self._values[name] = values[name], file
+        return values
+
+    def substitute(self, data: Any) -> Any:
+        """Replace the variables in all strings of `data`."""
+        if isinstance(data, dict):
+            return {key: self.substitute(value) for key, value in data.items()}
+        if isinstance(data, list):
+            return list(map(self.substitute, data))
+        return _VARIABLE.sub(self._value, data) if isinstance(data, str) else data
+
+    def _value(self, match: re.Match[str]) -> str:
+        name, operator = match[1] or match[2], match[3] or ""
+        if name is None:
+            return "$"
+        value, file = self._values.get(name, ("", None))
+        is_set = bool(value) or (name in self._values and not operator.startswith(":"))
+        if operator.endswith("+" if is_set else "-"):
+            return str(self.substitute(match[4]))
+        if value:
+            self.origins[value] = Origin(name, file)
+        elif not is_set and not operator.endswith("+"):
+            self.unset.add(name)
+        return value
+
+
+class Project:
+    """The services of a compose file, with `include`, `extends` and variables resolved. Raises `BadInput` if the file
+    has no services.
+    """
+
+    def __init__(self, path: Path, replicas: Collection[str] = (), overrides: Mapping[str, str] | None = None) -> None:
+        self.path = path
+        self.variables = Variables(path.parent, overrides or {})
         self.problems: list[str] = []
         """A sentence for each part that could not be read."""
-        self._variables: dict[str, tuple[str, Path | None]] = {
-            name: (value, None) for name, value in os.environ.items()
-        }
-        self._read_variables(path.parent / ".env", is_global=True)
         self._files: dict[Path, dict[str, Any]] = {}
         self.services = self._read_services(path, ())
         if not self.services:
             raise read_document(path).error("this compose file has no `services`")
+        started = self.started(replicas)
+        for name, service in self.services.items():
+            service.is_active = name in started
+
+    def started(self, replicas: Collection[str]) -> list[str]:
+        """Return the names of the services that a test with these replicas starts."""
+        return started_services(self.services, self.variables.profiles, replicas)
 
     def secret(self, path: str) -> str | None:
         """Return the content of the Compose secret that a container finds at `path`, or None if it is unknown."""
         secret = as_mapping(as_mapping(self._file(self.path).get("secrets")).get(path.removeprefix("/run/secrets/")))
         if "environment" in secret:
-            return self._substitute(f"${{{secret['environment']}}}") or None
+            return self.variables.substitute(f"${{{secret['environment']}}}") or None
         if value := _read_text(file := self.path.parent / str(secret.get("file", ""))).strip():
-            self.origins[value] = Origin("", file)
+            self.variables.origins[value] = Origin("", file)
         return value or None
 
     def _file(self, path: Path) -> dict[str, Any]:
         if path not in self._files:
             data = read_document(path).data
-            self._files[path] = self._substitute(data) if isinstance(data, dict) else {}
+            self._files[path] = self.variables.substitute(data) if isinstance(data, dict) else {}
         return self._files[path]
 
     def _read_services(self, path: Path, parents: Sequence[Path]) -> dict[str, ComposeService]:
@@ -149,12 +254,9 @@ class Project:
                     self.problems.append(f"The included file {file} was not read.")
                 elif included.resolve() not in parents:
                     services |= self._read_services(included, [*parents, included.resolve()])
-        enabled = set(self._variables.get("COMPOSE_PROFILES", ("",))[0].replace(" ", "").split(","))
         for name in defined if isinstance(defined := self._file(path).get("services"), dict) else ():
             keys = self._extended(path, name, ())
-            profiles = set(map(str, as_list(keys.get("profiles"))))
             services[name] = service = ComposeService(name, keys, environment=self._environment(keys))
-            service.is_active = service.instances > 0 and (not profiles or bool(enabled & {"*", *profiles}))
             files = [path.parent / _source_of(volume) for volume in as_list(keys.get("volumes"))]
             if build := keys.get("build"):
                 files += [Path(build["context"], name) for name in ("conf", "nginx.conf", "default.conf")]
@@ -190,40 +292,11 @@ class Project:
     def _environment(self, keys: Mapping[str, Any]) -> dict[str, str]:
         environment = {}
         for file in keys["env_file"]:
-            for name, value in self._read_variables(file).items():
-                environment[name], self.origins[value] = value, Origin(name, file)
+            for name, value in self.variables.read(file).items():
+                environment[name], self.variables.origins[value] = value, Origin(name, file)
         for name, value in keys["environment"].items():
-            environment[name] = self._substitute(f"${{{name}:-}}") if value is None else str(value)
+            environment[name] = self.variables.substitute(f"${{{name}:-}}") if value is None else str(value)
         return environment
-
-    def _read_variables(self, file: Path, is_global: bool = False) -> dict[str, str]:
-        values = {}
-        for name, double_quoted, literal, plain in _ASSIGNMENT.findall(_read_text(file)):
-            values[name] = literal or self._substitute(double_quoted or plain)
-            if is_global and name not in os.environ:  # later lines may refer to it
-                self._variables[name] = values[name], file
-        return values
-
-    def _substitute(self, data: Any) -> Any:
-        if isinstance(data, dict):
-            return {key: self._substitute(value) for key, value in data.items()}
-        if isinstance(data, list):
-            return list(map(self._substitute, data))
-        return _VARIABLE.sub(self._value, data) if isinstance(data, str) else data
-
-    def _value(self, match: re.Match[str]) -> str:
-        name, operator = match[1] or match[2], match[3] or ""
-        if name is None:
-            return "$"
-        value, file = self._variables.get(name, ("", None))
-        is_set = bool(value) or (name in self._variables and not operator.startswith(":"))
-        if operator.endswith("+" if is_set else "-"):
-            return str(self._substitute(match[4]))
-        if value:
-            self.origins[value] = Origin(name, file)
-        elif not is_set and not operator.endswith("+"):
-            self.unset.add(name)
-        return value
 
 
 def as_list(value: Any) -> list[Any]:
