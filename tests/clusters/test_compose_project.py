@@ -10,7 +10,7 @@ import yaml
 from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.clusters.hosts.docker.compose_project import separate_project
+from rashomon.harness.clusters.hosts.docker.compose_project import copy_mounted_files, separate_project
 from rashomon.harness.sources import files_of_system
 from rashomon.harness.systems.compose_file import ComposeFile
 from tests.support.snapshots import message_matches
@@ -135,6 +135,22 @@ def test_running_containers_are_left_alone(tmp_path: Path) -> None:
 def test_a_service_that_cannot_be_a_replica_is_rejected(tmp_path: Path, service: str, sentence: str) -> None:
     with pytest.raises(ClusterError, check=message_matches(sentence)):
         project(tmp_path, n1=service)
+
+
+def test_a_writable_file_is_mounted_as_a_copy(tmp_path: Path) -> None:
+    mine, copied = tmp_path / "project" / "app.db", tmp_path / "copies" / "app.db"
+    mine.parent.mkdir()
+    mine.write_text("mine")
+    service = {"volumes": [f"{mine}:/a:rw", f"{mine}:/b:ro", {"type": "bind", "source": str(mine), "target": "/c"}]}
+    copy_mounted_files(service, mine.parent, copied.parent)
+    as_mapping = {"type": "bind", "source": str(copied), "target": "/c"}
+    assert service["volumes"] == [f"{copied}:/a:rw", f"{mine}:/b:ro", as_mapping]
+    assert copied.read_text() == "mine"
+
+
+def test_the_volumes_of_a_foreign_container_are_rejected(tmp_path: Path) -> None:
+    with pytest.raises(ClusterError, match="outside the test"):
+        separate({"services": {"db": {"image": "db", "volumes_from": ["container:precious:rw"]}}}, tmp_path, "db")
 
 
 def test_the_compose_file_belongs_to_the_files_of_the_system(tmp_path: Path) -> None:

@@ -65,7 +65,7 @@ services:
   program:
     image: ${IMAGE}
     entrypoint: [python, -S, /program.py]
-    volumes: ['./program.py:/program.py:ro', 'data:/data']
+    volumes: ['./program.py:/program.py', 'data:/data']
     user: '10001'
     read_only: true
     tmpfs: [/tmp]

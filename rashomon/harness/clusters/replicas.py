@@ -13,7 +13,7 @@ from rashomon.faults.cluster import ClockReading, ClusterError, DiskState, Repli
 from rashomon.faults.restarts import Shutdown
 from rashomon.faults.targets import AUXILIARY
 from rashomon.harness.clusters.hosts.host import Host
-from rashomon.harness.clusters.waiting import wait_until
+from rashomon.harness.clusters.waiting import POLL_SECONDS, wait_until
 from rashomon.harness.systems.death import Death, describe_death, last_lines
 from rashomon.harness.systems.system import Place, System
 
@@ -25,6 +25,7 @@ _RESTART_SECONDS = 5.0
 """
 _SERVICE_RESTART_SECONDS = 15.0
 """How long to wait for the health check of a restarted Compose service that is not a replica."""
+_HEALTH_POLL_SECONDS = 0.25  # each check starts a process in the container
 _UNTESTED_OPTIONS = (
     "no replica has responded with the options of the upgrade, so check that the new version is installed and supports "
     "this upgrade"
@@ -315,19 +316,19 @@ class ReplicaSet:
         replica that responds while `prepare` is running, as an embedded database does, is ready when that script ends.
         """
 
-        def wait(condition: Callable[[], bool], seconds: float) -> bool:
+        def wait(condition: Callable[[], bool], seconds: float, poll_seconds: float = POLL_SECONDS) -> bool:
             def is_met() -> bool:
                 if death := self._death_of(replica):
                     raise ClusterError(death.sentence, replica=replica)
                 return condition()
 
-            return wait_until(is_met, seconds)
+            return wait_until(is_met, seconds, poll_seconds)
 
         def is_prepared() -> bool:
             return not self.host.is_preparing(replica)
 
         if replica not in self.names:
-            wait(lambda: self.status(replica) is not None, _SERVICE_RESTART_SECONDS)
+            wait(lambda: self.status(replica) is not None, _SERVICE_RESTART_SECONDS, _HEALTH_POLL_SECONDS)
             return
         seconds = _RESTART_SECONDS if self.system.needs_others else self.ready_seconds
         if not wait(lambda: self.system.is_ready(self.places[replica]), seconds):

@@ -11,12 +11,15 @@ from __future__ import annotations
 
 import copy
 import json
+import os
 import re
+import shutil
 import zlib
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path, PurePosixPath
 from typing import Any, NamedTuple
 
+from rashomon.faults.cluster import ClusterError
 from rashomon.harness.systems.compose_file import ComposeFile, Instance, Service
 
 NETWORK_SUFFIX = "-network"
@@ -164,6 +167,10 @@ def _redirect_references(service: Service, first: Mapping[str, Instance]) -> Non
             service["volumes_from"][index] = ":".join([other.key, *source.split(":")[2:]])
         elif other := first.get(name):
             service["volumes_from"][index] = f"{other.key}{colon}{mode}"
+        else:
+            raise ClusterError(
+                f"`volumes_from: {source}` would let faults change data outside the test: use a volume instead"
+            )
 
 
 def _split_network(service: Service, holder: Service) -> Service:
@@ -191,6 +198,42 @@ def _with_copies(volume: Any, service: str, directory: Path, volumes: dict[str, 
 
     Runs therefore neither change the user's files nor see the data of earlier runs.
     """
+    path, target = _written_path(volume, directory)
+    if path is None or path.is_file():
+        return volume
+    seeds.append(Seed(service, target, path))
+    name = f"copy-{[seed.source for seed in seeds].index(path)}"
+    volumes[name] = {}
+    return f"{name}:{target}"
+
+
+def copy_mounted_files(service: Service, directory: Path, copies: Path) -> None:
+    """Replace the writable bind mounts of single files below `directory` by mounts of copies below `copies`."""
+    for index, volume in enumerate(service["volumes"]):
+        path, _ = _written_path(volume, directory)
+        if path is None or not path.is_file() or path.is_relative_to(copies):
+            continue
+        copied = copies / path.relative_to(directory)
+        if not copied.exists():  # several containers may mount it
+            try:
+                copied.parent.mkdir(parents=True, exist_ok=True)
+                shutil.copy2(path, copied)
+            except OSError as error:
+                raise ClusterError(
+                    f"cannot copy {path} for the test ({error.strerror}): mount it with `:ro`"
+                ) from error
+            try:
+                os.chown(copied, path.stat().st_uid, -1)
+            except PermissionError:  # the owner in the container must still be able to write
+                copied.chmod(path.stat().st_mode | 0o666)
+        is_text = isinstance(volume, str)
+        service["volumes"][index] = (
+            f"{copied}:{volume.partition(':')[2]}" if is_text else {**volume, "source": str(copied)}
+        )
+
+
+def _written_path(volume: Any, directory: Path) -> tuple[Path | None, str]:
+    """Return the source and the target of a mount. The source is None unless it is writable and below `directory`."""
     if isinstance(volume, str):  # the format of docker-compose 1
         source, _, rest = volume.partition(":")
         target, _, mode = rest.partition(":")
@@ -199,9 +242,4 @@ def _with_copies(volume: Any, service: str, directory: Path, volumes: dict[str, 
         source, target = volume.get("source", ""), volume["target"]
         is_written = volume["type"] == "bind" and not volume.get("read_only", False)
     path = Path(source)
-    if not is_written or not path.is_absolute() or not path.is_relative_to(directory) or path.is_file():
-        return volume
-    seeds.append(Seed(service, target, path))
-    name = f"copy-{[seed.source for seed in seeds].index(path)}"
-    volumes[name] = {}
-    return f"{name}:{target}"
+    return path if is_written and path.is_absolute() and path.is_relative_to(directory) else None, target

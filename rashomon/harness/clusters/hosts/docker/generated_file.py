@@ -12,6 +12,7 @@ from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.hosts.docker.compose_project import (
     NETWORK_SUFFIX,
     Seed,
+    copy_mounted_files,
     name_volumes,
     separate_project,
     upgrade_service,
@@ -37,7 +38,7 @@ class GeneratedFile:
     def write(self, file: ComposeFile) -> tuple[Mapping[str, Service], list[Seed]]:
         """Generate the project for a user's file. Returns its services, and the volumes that need initial content."""
         self._project, seeds = separate_project(file, list(self.instances.values()), self.holder)
-        self._complete(self.instances, self._project["services"])
+        self._complete(file, self.instances, self._project["services"])
         return self._project["services"], seeds
 
     def upgrade(self, name: str, file: ComposeFile, image: str) -> None:
@@ -49,9 +50,9 @@ class GeneratedFile:
         service = self._project["services"][instance.key] = project["services"][instance.key]
         upgrade_service(service, file.services[instance.service], image)
         self._project["volumes"] |= project["volumes"]
-        self._complete([name], project["services"])  # the running holder keeps its definition
+        self._complete(file, [name], project["services"])  # the running holder keeps its definition
 
-    def _complete(self, names: Iterable[str], holders: Mapping[str, Service]) -> None:
+    def _complete(self, file: ComposeFile, names: Iterable[str], holders: Mapping[str, Service]) -> None:
         keys = {name: self.instances[name].key for name in names}
         services = {key: self._project["services"][key] for key in keys.values()}
         self._save()
@@ -61,6 +62,7 @@ class GeneratedFile:
             self.compose("pull", *missing)
         for name, key in keys.items():
             image = self.engine.image_config(services[key]["image"]) or {}
+            copy_mounted_files(services[key], file.path.parent, self.path.with_name("copied.files"))
             name_volumes(key, services[key], image, self._project["volumes"])
             self.interceptors.adapt(name, services[key], holders.get(key + NETWORK_SUFFIX), image)
         self._save()
