@@ -52,6 +52,9 @@ class Containers(Host):
     def exit_code(self, replica: str) -> int | None:
         return self.exit_codes.get(replica)
 
+    def begin_tracing(self) -> bool:
+        return False
+
     def stopped(self) -> list[str]:
         return list(self.exit_codes)
 
