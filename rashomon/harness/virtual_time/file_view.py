@@ -10,6 +10,8 @@ from pathlib import Path
 FileIdentity = tuple[int, int]
 """The real device and inode of a file."""
 
+GENERATED_INODE = 1
+"""The inode number of all files in /proc and /sys."""
 _FIRST_INODE = 1000
 
 

@@ -86,7 +86,9 @@ class ServerCluster(BaseCluster):
 
     def is_starting(self, replica: str) -> bool:
         """Return whether a replica that was started or resumed still has time to respond."""
-        is_recent = self.world.loop.now < self.host.replicas[replica].woken_ns + _RESPONSE_NS
+        server = self.host.replicas[replica]
+        has_exited = server.state == "down" and server.exit_code != -Signals.SIGKILL
+        is_recent = self.world.loop.now < server.woken_ns + _RESPONSE_NS and not has_exited
         return is_recent and not self.system.poller.has_responded(replica) and self.status(replica) is None
 
     def kill(self, replica: str) -> None:

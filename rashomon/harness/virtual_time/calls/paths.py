@@ -13,6 +13,7 @@ import re
 from rashomon.harness.virtual_time import linux
 from rashomon.harness.virtual_time.calls.call import CallFailed, CallHandler, SystemCall
 from rashomon.harness.virtual_time.calls.machine import HIDDEN_PATHS, REPLACED_FILES
+from rashomon.harness.virtual_time.file_view import GENERATED_INODE
 from rashomon.harness.virtual_time.program import VIRTUAL_DIRECTORY, TracedProgram
 from rashomon.harness.virtual_time.x86_64 import Syscall
 
@@ -102,6 +103,8 @@ def open_generated(call: SystemCall, text: str) -> int:
     )
     if copy := call.process.descriptors.get(number):
         os.pwrite(copy.descriptor, os.fsencode(text), 0)
+        if call.program.host is not None:  # `cp` compares the inode of the open file with that of its path
+            call.program.host.files.inodes.add(copy.identity).number = GENERATED_INODE
     return number
 
 

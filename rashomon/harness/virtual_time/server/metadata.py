@@ -13,6 +13,7 @@ from rashomon.harness.virtual_time.calls import paths
 from rashomon.harness.virtual_time.calls.call import CallHandler, SystemCall
 from rashomon.harness.virtual_time.clocks import EPOCH_NS
 from rashomon.harness.virtual_time.descriptors import DescriptorCopy, OpenFileKind, opened_by_tracer
+from rashomon.harness.virtual_time.file_view import GENERATED_INODE
 from rashomon.harness.virtual_time.host import HostDisk
 from rashomon.harness.virtual_time.linux import SECOND, int32
 from rashomon.harness.virtual_time.server import proc_files
@@ -52,7 +53,7 @@ def _stat(call: SystemCall) -> int:
     device, inode, links, mode, _, _, special, size, *_, seconds, nanoseconds, _, _ = _STAT.unpack(
         call.memory.read(address, _STAT.size)
     )
-    number, changed_ns = 1, seconds * SECOND + nanoseconds
+    number, changed_ns = GENERATED_INODE, seconds * SECOND + nanoseconds
     if device in _generated_devices():
         changed_ns = _BEFORE_RUN_NS
     else:
