@@ -13,6 +13,7 @@ from inline_snapshot import snapshot
 from rashomon.harness.campaign.load import load_campaign, names_external_system
 from rashomon.harness.cli.explore import explore_command
 from rashomon.harness.cli.explore_real import _exit_code
+from rashomon.harness.engine.watched_triggers import contains
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real import subject as subject_module
 from rashomon.harness.explore.real.playbook import SHAPES
@@ -22,7 +23,6 @@ from rashomon.harness.explore.real.search import RunOutcome, Search
 from rashomon.harness.explore.real.state import REPETITIONS
 from rashomon.harness.explore.real.subject import load_entry, subjects_of
 from rashomon.harness.explore.real.trigger_events import file_pattern, line_pattern
-from rashomon.harness.runs.triggers import contains
 from rashomon.harness.systems.redact import _secrets
 from tests.support.snapshots import wording
 from tests.support.wired import require_networks

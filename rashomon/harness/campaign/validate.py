@@ -423,7 +423,7 @@ def _check_trigger(case: RunSpec, system: System, trigger: Trigger | None, *key_
         problem = (
             f"logs and files of {name} can't be watched: add a `run` script to its description, or use `at_seconds`"
         )
-    elif not case.cluster_kind.runs_on_this_machine:
+    elif not case.cluster_kind.has_local_processes:
         problem = f"logs and files can't be watched in a {case.cluster} cluster: use `cluster: local`, or `at_seconds`"
     elif trigger.file and system.needs_docker:
         problem = "files in containers can't be watched: use the key `log` to wait for a log line instead"

@@ -88,7 +88,7 @@ class DirectoryWatch:
             return  # the directory has already been removed
         self._directory_by_watch[number] = directory
         with suppress(OSError):
-            for entry in list(os.scandir(self._root / directory)):
+            for entry in sorted(os.scandir(self._root / directory), key=lambda entry: entry.name):
                 yield directory / entry.name
                 if entry.is_dir(follow_symlinks=False):
                     yield from self._watch(directory / entry.name)

@@ -31,7 +31,7 @@ MAX_HEALING_PROOF_SECONDS = 3.0
 
 @dataclass(frozen=True)
 class Cause:
-    """The event on a real replica that triggered a fault injection. See `rashomon.harness.runs.triggers`."""
+    """The event on a real replica that triggered a fault injection. See `rashomon.harness.engine.watched_triggers`."""
 
     event: str
     """A description of the trigger event, such as `n1 replaced data/dump`."""

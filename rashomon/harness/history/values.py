@@ -139,6 +139,27 @@ def visible(text: str) -> str:
     return _INVISIBLE.sub(lambda match: f"\\u{ord(match.group()):04x}", text)
 
 
+def shorten_with_length(text: str, limit: int) -> str:
+    """Truncate a string to `limit` characters and append its original length, unless the result would be no shorter."""
+    return min(text, f"{text[:limit]}… ({len(text):,} characters)", key=len)
+
+
+def value_text(value: Any, limit: int = 300) -> str:
+    """Format any value as JSON in one line."""
+    try:
+        text = json.dumps(value, ensure_ascii=False)
+    except RecursionError:
+        return "(nested too deeply to be shown)"
+    except (TypeError, ValueError):
+        text = repr(value)
+    return shorten_with_length(visible(text), limit)
+
+
+def plain_text(value: Any, limit: int = 600) -> str:
+    """Format a value for display, truncated to `limit` characters. Strings are not quoted, and other values become JSON."""
+    return shorten_with_length(visible(value), limit) if isinstance(value, str) else value_text(value, limit)
+
+
 def single_line(name: object) -> str:
     """Escape the newlines in a name from a history, such as a key, so that it cannot start a new line of a finding."""
     return str(name).replace("\n", "\\n")

@@ -9,36 +9,24 @@ fault or its healing. Lines that differ only in numbers count as repetitions.
 
 from __future__ import annotations
 
-import json
-import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
 
 from rashomon.harness.history.events import SavedHistory
 from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.report.text import as_integer, plain_text
-from rashomon.harness.systems.death import ANSI_COLOR
+from rashomon.harness.report.text import as_integer
+from rashomon.harness.systems.log_text import line_pattern as line_pattern
+from rashomon.harness.systems.log_text import readable as readable
 
 MAX_LINES = 400
 _MAX_EXPANDED_LINES = 60
 _MIN_COLLAPSED_LINES = 3
-_MAX_LINE_LENGTH = 400
 MAX_LOG_BYTES = 4_000_000
 """The maximum number of bytes that are read from each replica's log. The rest is ignored."""
 _SOON_NS = 3_000_000_000
 """A log line within this many nanoseconds after a fault begins or ends is treated as a possible consequence of the fault."""
-
-_VARIABLE = re.compile(r"\b[0-9a-fA-F]{8,}\b|\d+")
-_TIMESTAMP = re.compile(
-    r"^(\d+:[A-Z] |\W*)"  # Redis starts each line with its process ID and role
-    r"([a-z]*)"  # etcd writes `raft2026/12/23`
-    r"(\d{4}[-/]\d\d[-/]\d\d[T ]|\d{1,2} [A-Z][a-z]{2} \d{4} |[A-Z][a-z]{2} +\d{1,2} )?"
-    r"\d\d:\d\d:\d\d([.,]\d+)?( ?(Z|[+-]\d\d:?\d\d|UTC)\b)?[\]\s|*#:-]*"
-)
-"""Matches a timestamp at the start of a log line. The second group is a prefix such as `raft`, which must be kept."""
 
 
 @dataclass(frozen=True)
@@ -152,30 +140,6 @@ def timed_lines(
                     yield LogLine(samples[index][1], file.stem, text)
     except OSError:
         return  # keep the lines that were read so far
-
-
-def readable(line: str) -> str:
-    """Strip the colors and the timestamp from a log line. Format a JSON line as its message, followed by its other fields."""
-    line = ANSI_COLOR.sub("", line).strip()
-    if line.startswith("{"):
-        try:
-            fields: dict[str, Any] = json.loads(line)
-        except (ValueError, RecursionError):
-            fields = {}
-        for name in ("msg", "message"):
-            if isinstance(message := fields.pop(name, None), str):
-                others = [f"{key}={plain_text(value, 60)}" for key, value in fields.items() if key not in _USUAL_FIELDS]
-                line = " ".join([message, *others])
-                break
-    return plain_text(_TIMESTAMP.sub(lambda match: f"{match[2]} " if match[2] else "", line, count=1), _MAX_LINE_LENGTH)
-
-
-def line_pattern(text: str) -> str:
-    """Replace the numbers and hexadecimal IDs in a log line with `#`, so that similar lines compare equal."""
-    return _VARIABLE.sub("#", text)
-
-
-_USUAL_FIELDS = {"ts", "time", "timestamp", "level", "caller", "logger"}
 
 
 def _most_informative(lines: Sequence[LogLine], faults: Sequence[RecordedInjection], limit: int) -> list[LogLine]:

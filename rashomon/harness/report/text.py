@@ -2,35 +2,15 @@
 
 from __future__ import annotations
 
-import json
 import math
 from collections.abc import Iterable, Mapping
 from datetime import datetime
 from typing import Any
 
-from rashomon.harness.history.values import visible
+from rashomon.harness.history.values import plain_text as plain_text
+from rashomon.harness.history.values import shorten_with_length as shorten_with_length
+from rashomon.harness.history.values import value_text as value_text
 from rashomon.harness.sources import short_name
-
-
-def shorten_with_length(text: str, limit: int) -> str:
-    """Truncate a string to `limit` characters and append its original length, unless the result would be no shorter."""
-    return min(text, f"{text[:limit]}… ({len(text):,} characters)", key=len)
-
-
-def value_text(value: Any, limit: int = 300) -> str:
-    """Format any value as JSON in one line."""
-    try:
-        text = json.dumps(value, ensure_ascii=False)
-    except RecursionError:
-        return "(nested too deeply to be shown)"
-    except (TypeError, ValueError):
-        text = repr(value)
-    return shorten_with_length(visible(text), limit)
-
-
-def plain_text(value: Any, limit: int = 600) -> str:
-    """Format a value for display, truncated to `limit` characters. Strings are not quoted, and other values become JSON."""
-    return shorten_with_length(visible(value), limit) if isinstance(value, str) else value_text(value, limit)
 
 
 def as_number(value: Any) -> float | None:

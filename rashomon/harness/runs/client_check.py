@@ -7,10 +7,12 @@ stopped, so a violation usually points to a bug in the client. An embedded datab
 from __future__ import annotations
 
 import re
+import sys
 import threading
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Literal
 
 from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.checkers.run.client_errors import ClientErrors
@@ -109,7 +111,7 @@ class ClientCheck:
                 self.show_earlier_failure(name, problem)
                 checked.bug_by_system[name] = problem
                 continue
-            verdict = self.check(name, case.workload, case.clients.timeout_seconds)
+            verdict = self.check(name, case.workload, case.clients.timeout_seconds, _lacks_real_time(case))
             if self.interrupt.is_set() or verdict.exit_code in (EXIT_BAD_INPUT, EXIT_RUN_FAILED):
                 checked.blocking = verdict
                 break
@@ -117,7 +119,9 @@ class ClientCheck:
                 checked.bug_by_system[name] = verdict.problem
         return checked
 
-    def check(self, system: str, workload: Named | None = None, timeout_seconds: float = 0.0) -> ClientVerdict:
+    def check(
+        self, system: str, workload: Named | None = None, timeout_seconds: float = 0.0, in_virtual_time: bool = False
+    ) -> ClientVerdict:
         """Check the client of one system, and remember whether it passed.
 
         `workload` defines the meaning of the client's operations. By default, the workload that fits them best is used.
@@ -126,8 +130,9 @@ class ClientCheck:
         """
         stated = None if workload is None else {name: workload.options[name] for name in workload.stated}
         workloads = None if workload is None else [{workload.name: stated}]
+        cluster: Literal["simulated"] | None = "simulated" if in_virtual_time else None
         campaign = _EMBEDDED_CAMPAIGN if make_system(system).is_embedded else _CAMPAIGN
-        (case,) = load_campaign(campaign, Overrides(systems=[system], workloads=workloads))
+        (case,) = load_campaign(campaign, Overrides(systems=[system], workloads=workloads, cluster=cluster))
         outcome, directory = self.run_case("checking the client", case)
         is_slow = isinstance(outcome, RunResult) and not outcome.operations.ok and _has_timed_out(outcome)
         if is_slow and timeout_seconds > case.clients.timeout_seconds and not self.interrupt.is_set():
@@ -160,6 +165,15 @@ class ClientCheck:
             return ClientVerdict(EXIT_AS_EXPECTED, "", hint, directory)
         # The machine was overloaded, the replica crashed, or the system itself is at fault.
         return ClientVerdict(EXIT_UNKNOWN, "", hint, directory)
+
+
+def _lacks_real_time(case: RunSpec) -> bool:
+    """Return whether a case runs servers in virtual time, on a machine that could not run them in real time."""
+    if not case.cluster_kind.runs_servers or sys.platform != "linux":
+        return False
+    from rashomon.harness.clusters.networks import wire_process  # cannot be imported on Windows
+
+    return wire_process.why_no_namespaces() is not None
 
 
 def _needs_check(system: str) -> bool:

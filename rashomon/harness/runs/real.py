@@ -32,6 +32,7 @@ from rashomon.harness.engine.ordering import step_order
 from rashomon.harness.engine.phases import Phases, ProgressDisplay, show_phase
 from rashomon.harness.engine.request_steps import RequestStepPhases
 from rashomon.harness.engine.runtime import ThreadRuntime
+from rashomon.harness.engine.watched_triggers import triggered_streams
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.history.events import HARNESS, HistoryWriter
 from rashomon.harness.history.faults import find_injections
@@ -41,7 +42,6 @@ from rashomon.harness.runs.client_probes import probe_clients
 from rashomon.harness.runs.kept_data import save_data
 from rashomon.harness.runs.results import RunRecord
 from rashomon.harness.runs.sent_messages import write_sent_messages
-from rashomon.harness.runs.triggers import triggered_streams
 from rashomon.harness.runs.violation_watch import ViolationWatch
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system

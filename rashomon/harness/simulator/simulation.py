@@ -11,6 +11,7 @@ from itertools import pairwise
 
 from rashomon.faults.schedule import PlannedInjection
 from rashomon.harness.engine.monitor import Leaders, Sample, monitor_replicas
+from rashomon.harness.engine.nemesis import Nemesis
 from rashomon.harness.engine.phases import Phases, ProgressDisplay
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.history.events import Event
@@ -23,6 +24,7 @@ from rashomon.harness.simulator.trace import Step
 from rashomon.harness.simulator.triggers import Triggers
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import make_workload
+from rashomon.harness.workloads.client_process import Task
 
 OutputObserver = Callable[[int, str, str, bytes], None]
 """Receives each write of a program: the event loop's time, the node, `stdout` or `stderr`, and the bytes."""
@@ -141,6 +143,10 @@ class Simulation(ABC):
     def start_replicas(self) -> None:
         """Start all replicas, and run the event loop until they are ready for clients."""
 
+    def watching_tasks(self) -> Sequence[Callable[[Nemesis], Task[None]]]:
+        """Return the tasks that inject faults when they see a log line or a file change."""
+        return ()
+
     def after_healing(self) -> None:  # noqa: B027
         """Called when the faults are healed, while the clients are still working."""
 
@@ -170,7 +176,7 @@ class Simulation(ABC):
                 loop.call_later(self.controls.until_ns, loop.stop)
             if self.triggers:
                 world.on_replica_event = self._on_replica_event
-            self.phases.run()
+            self.phases.run(self.watching_tasks())
             self.after_phases()
         except EventLoopStopped:
             pass

@@ -15,8 +15,11 @@ import yaml
 from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import Overrides, load_campaign
+from rashomon.harness.clusters.networks import wire_process
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.run_result import RunResult
+from rashomon.harness.runs.checked_clients import has_passed
+from rashomon.harness.runs.client_check import ClientCheck
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.simulator.servers.run import AUDIT_VARIABLE
@@ -134,6 +137,29 @@ def test_a_power_loss_reveals_a_missing_sync(tmp_path: Path) -> None:
     assert re.search(r"n1 lost \d+ bytes that were not synced", (result.directory / "history.jsonl").read_text())
 
 
+@pytest.mark.parametrize(
+    ("trigger", "event"),
+    [({"log": "stored /kv/*"}, 'n1 wrote "stored /kv/'), ({"file": "journal"}, "n1 wrote journal")],
+)
+def test_a_log_line_or_a_file_change_triggers_a_fault(tmp_path: Path, trigger: dict[str, str], event: str) -> None:
+    fault = {"kill": {"trigger": {**trigger, "cooldown_seconds": 100}, "for_seconds": 0.2}}
+    result = execute(tmp_path, faults={"triggered": [fault]}, duration_seconds=2)
+    assert_valid_with_evidence(result, 1)
+    events = map(json.loads, (result.directory / "history.jsonl").read_text().splitlines())
+    injection = next(item for item in events if (item["type"], item["f"]) == ("ok", "inject"))
+    assert injection["trigger"].startswith(event) and injection["targets"] == ["n1"]
+
+
+@pytest.mark.long
+def test_data_can_be_wiped_and_damaged_and_replicas_upgraded(tmp_path: Path) -> None:
+    faults = [
+        {"corrupt": {"target": "n2", "file": "note"}},
+        {"wipe": {"target": "n2"}},
+        {"upgrade": {"to": {"syncs": False}, "between_seconds": 0}},
+    ]
+    assert_valid_with_evidence(execute(tmp_path, {"prepare": "echo unused > note"}, **in_turn(*faults)), 3)
+
+
 def test_scripts_and_kinds_run_on_the_simulated_machines(tmp_path: Path) -> None:
     description = {
         "run": None,
@@ -149,6 +175,18 @@ def test_scripts_and_kinds_run_on_the_simulated_machines(tmp_path: Path) -> None
         "assertions": {"recovered": {"run": "ls $SHARED/recovered", "output": "/rashomon-shared/recovered"}},
     }
     assert_valid_with_evidence(execute(tmp_path, description, **in_turn({"kill": {"target": "n1"}})), 1)
+
+
+@pytest.mark.long
+def test_without_network_namespaces_the_client_is_checked_in_virtual_time(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(wire_process, "why_no_namespaces", lambda: "they are forbidden")
+    spec = load(tmp_path)
+    checked = ClientCheck(tmp_path / "results", threading.Event()).check_new([spec])
+    assert (checked.blocking, checked.bug_by_system) == (None, {})
+    assert has_passed(spec.system.name)
+    assert "cluster: simulated" in next(tmp_path.glob("results/*/*/run.yaml")).read_text()
 
 
 def test_an_unsupported_call_gives_unknown(tmp_path: Path) -> None:

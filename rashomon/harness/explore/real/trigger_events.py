@@ -18,8 +18,8 @@ from rashomon.faults.cluster import ClusterError
 from rashomon.faults.services import targets_of
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.watches import DirectoryWatch, LogWatch
+from rashomon.harness.engine.watched_triggers import contains
 from rashomon.harness.report.log_lines import readable
-from rashomon.harness.runs.triggers import contains
 from rashomon.harness.systems.death import ANSI_COLOR
 from rashomon.harness.systems.executables.clients import PROBE_KEY
 from rashomon.harness.systems.redact import redact

@@ -82,7 +82,8 @@ class ServerCluster(BaseCluster):
     def status(self, replica: str) -> dict[str, Any] | None:
         return self._replicas.status(replica)
 
-    last_status = status
+    def last_status(self, replica: str) -> dict[str, Any] | None:
+        return self.status(replica)
 
     def is_starting(self, replica: str) -> bool:
         """Return whether a replica that was started or resumed still has time to respond."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections import Counter
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -13,6 +14,8 @@ from rashomon.harness.checkers.run.client_observations import requests_sent, sha
 from rashomon.harness.clusters.process_ids import allow_open_files
 from rashomon.harness.clusters.records import ClusterRecord
 from rashomon.harness.engine.monitor import Leaders, record_deaths
+from rashomon.harness.engine.nemesis import Nemesis
+from rashomon.harness.engine.watched_triggers import triggered_streams
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.simulator.event_loop import MILLISECOND, EventLoop
 from rashomon.harness.simulator.programs.clock_choice import NeedsRealTime
@@ -33,6 +36,7 @@ from rashomon.harness.systems.system import HARNESS
 from rashomon.harness.virtual_time.affinity import on_one_cpu
 from rashomon.harness.virtual_time.audit import Audit
 from rashomon.harness.virtual_time.support import unavailable_reason
+from rashomon.harness.workloads.client_process import Task
 
 AUDIT_VARIABLE = "RASHOMON_AUDIT"
 """If this environment variable is set, the history ends with the hashes of `virtual_time/audit.py`. With the value `log`,
@@ -143,6 +147,9 @@ class _ServerSimulation(Simulation):
             for replica in self._host.replicas.values():
                 replica.log.flush()
         self.world.loop.call_later(_WATCH_NS, self._watch)
+
+    def watching_tasks(self) -> Sequence[Callable[[Nemesis], Task[None]]]:
+        return triggered_streams(self.spec, self.cluster, self.history)
 
     def after_healing(self) -> None:
         self.world.network.stop_baseline_faults()

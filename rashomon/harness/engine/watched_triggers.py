@@ -1,9 +1,9 @@
-"""Injects faults when a real replica logs a certain line or changes a certain file.
+"""Injects faults when a replica logs a certain line or changes a certain file.
 
     watch ........ trigger event -- after_ms -- inject ==== for_seconds ==== heal -- cooldown_seconds -- watch ...
 
 Each fault stream is one task, which stops watching while its fault is active. Even an event that occurs a thousand
-times per second therefore causes only one fault at a time. Triggers for simulated replicas are in
+times per second therefore causes only one fault at a time. Triggers for the steps of a simulated protocol are in
 `rashomon.harness.simulator.triggers`.
 """
 
@@ -15,22 +15,23 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, suppress
 from pathlib import PurePath
-from typing import Any, cast
+from typing import Any, Protocol, cast
 
 from rashomon.faults.cluster import Cluster, ClusterError
 from rashomon.faults.schedule import MIN_INJECTION_SECONDS, PlannedInjection, named_streams, subseed
 from rashomon.faults.services import targets_of
 from rashomon.faults.targets import names_role
 from rashomon.harness.checkers.run.fault_evidence import never_triggered
-from rashomon.harness.clusters.cluster import RealCluster
+from rashomon.harness.clusters.hosts.host import Host
 from rashomon.harness.clusters.watches import DirectoryWatch, LogWatch
 from rashomon.harness.engine.injector import Cause
+from rashomon.harness.engine.monitor import RunCluster
 from rashomon.harness.engine.nemesis import Nemesis
 from rashomon.harness.engine.runtime import History
 from rashomon.harness.fault_catalog import fault_traits
-from rashomon.harness.report.log_lines import line_pattern, readable
 from rashomon.harness.spec.run import FaultStream, RunSpec
 from rashomon.harness.systems.death import ANSI_COLOR
+from rashomon.harness.systems.log_text import line_pattern, readable
 from rashomon.harness.systems.redact import redact
 from rashomon.harness.text import counted
 from rashomon.harness.workloads.client_process import Task, Wait
@@ -47,7 +48,19 @@ _MAX_SUGGESTIONS = 3
 _MAX_EVENT_LENGTH = 160
 
 
-def triggered_streams(spec: RunSpec, cluster: RealCluster, history: History) -> list[Callable[[Nemesis], Task[None]]]:
+class WatchedCluster(RunCluster, Protocol):
+    """A cluster whose replicas have logs and files, in real or in virtual time."""
+
+    @property
+    def host(self) -> Host: ...
+
+    def last_status(self, replica: str) -> dict[str, Any] | None:
+        """Return the last known status of a replica, without sending a request."""
+
+
+def triggered_streams(
+    spec: RunSpec, cluster: WatchedCluster, history: History
+) -> list[Callable[[Nemesis], Task[None]]]:
     """Return a task for each fault stream of the run that is triggered by a log line or a file change."""
     return [
         _TriggeredStream(name, stream, spec, cluster, history).run
@@ -69,7 +82,9 @@ def contains(text: str, pattern: str) -> bool:
 
 
 class _TriggeredStream:
-    def __init__(self, name: str, stream: FaultStream, spec: RunSpec, cluster: RealCluster, history: History) -> None:
+    def __init__(
+        self, name: str, stream: FaultStream, spec: RunSpec, cluster: WatchedCluster, history: History
+    ) -> None:
         assert stream.trigger is not None
         self._name = name
         self._stream = stream
@@ -255,7 +270,7 @@ def _most_similar(pattern: str, events: Sequence[str]) -> list[str]:
 class _ClusterWithCachedStatus:
     """Wraps a cluster so that roles and members come from the last known status. Querying replicas would delay the fault."""
 
-    def __init__(self, cluster: RealCluster) -> None:
+    def __init__(self, cluster: WatchedCluster) -> None:
         self._cluster = cluster
         self.status = cluster.last_status
 
