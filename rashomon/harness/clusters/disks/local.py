@@ -137,7 +137,7 @@ class LocalDisks:
         loss = self._roll_back(replica, only_failed=False)
         self._lost_bytes.append(loss.lost_bytes)
         self._disks[replica].lost_files = loss.files
-        early = [file for file in loss.files if file.modified_at < self.workload_began_at]
+        early = [file for file in loss.files if file.lost_bytes and file.modified_at < self.workload_began_at]
         self._startup_files.update(f"{replica}/{file.name}" for file in early)
         return loss.lost_bytes
 
