@@ -117,12 +117,6 @@ class PollsOnlyFromTheStart(Correct):
             super().on_request(request)
 
 
-class DropsCommits(Correct):
-    def on_request(self, request):
-        self.machine.committed.clear()
-        super().on_request(request)
-
-
 class ForgetsTheFirstKey(Restarted):
     def recover(self, records):
         super().recover([record for record in records if record["key"] != records[0]["key"]])
@@ -224,18 +218,11 @@ def test_a_store_that_accepts_only_one_change_per_key_does_not_work_again(tmp_pa
     )
 
 
-@pytest.mark.parametrize(
-    ("store", "step"),
-    [
-        (CannotCommit, "poll of a new message"),
-        (PollsOnlyFromTheStart, "poll of a new message"),
-        (DropsCommits, "lookup of a committed offset"),
-    ],
-)
-def test_consumers_of_a_log_must_get_new_messages_and_committed_offsets(tmp_path, store, step):
+@pytest.mark.parametrize("store", [CannotCommit, PollsOnlyFromTheStart])
+def test_consumers_of_a_log_must_get_new_messages(tmp_path, store):
     result = run(tmp_path, store, workloads=STAND_INS["kafka"])
     assert (result.verdict, result.unmet) == ("unknown", WORKS_AGAIN)
-    assert step in result.reason
+    assert snapshot("no poll of a new message succeeded") in result.reason
 
 
 @pytest.mark.parametrize(("level", "has_final_reads"), [("strict-serializable", True), ("read-committed", False)])

@@ -9,7 +9,7 @@ from rashomon.node.machine import Executed, Machine
 
 
 class KafkaMachine(Machine):
-    """Logs whose offsets have gaps, and whose polls return at most five messages of each. Commits are not replicated."""
+    """Logs whose offsets have gaps, and whose polls return at most five messages of each. It ignores commits."""
 
     name = "kafka"
     functions = dict.fromkeys(KafkaWorkload.client_functions, "as in the model")
@@ -17,7 +17,6 @@ class KafkaMachine(Machine):
 
     def __init__(self):
         self.pairs_by_key = {}
-        self.committed = {}
 
     def problem(self, operation):
         return None
@@ -29,12 +28,8 @@ class KafkaMachine(Machine):
             offset = 1000 + 2 * len(pairs)
             return Executed(offset, [key, [offset, value]])
         if f == "poll":
-            polled = {name: self._pairs_from(name, start) for name, start in value.items()}
-            self.committed |= {name: pairs[-1][0] for name, pairs in polled.items() if pairs}
-            return Executed(polled, None)
-        if f == "assign":
-            return Executed({name: self.committed[name] for name in value if name in self.committed}, None)
-        return Executed(list(pairs), None)
+            return Executed({name: self._pairs_from(name, start) for name, start in value.items()}, None)
+        return Executed(list(pairs) if f == "poll_all" else {}, None)
 
     def _pairs_from(self, key, start):
         return [pair for pair in self.pairs_by_key.get(key, []) if pair[0] >= start][:5]

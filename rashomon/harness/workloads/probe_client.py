@@ -93,18 +93,16 @@ class ProbeClient(ClientProcess):
 
     def _make_round_trip(self) -> Task[None]:
         steps = self.context.workload.round_trip(self.process, self._number)
-        error_by_purpose: dict[str, str] = {}
         with suppress(StopIteration):
             purpose, operation = next(steps)
             for sent in count():
                 pause_seconds = max(self.selector.delay_seconds(), _PAUSE_SECONDS * (sent >= _QUICK_STEPS))
                 if (yield Wait(pause_seconds)) or (outcome := (yield from self.perform(operation))) is None:
                     return
-                error_by_purpose[purpose] = outcome.error or "it returned nothing"
+                error = {OperationKind(purpose, True): outcome.error or "it returned nothing"}
                 purpose, operation = steps.send(outcome)
                 if sent >= _QUICK_STEPS and self.context.now() > self._until:
-                    furthest, error = error_by_purpose.popitem()
-                    self.errors[OperationKind(furthest, True)] = error
+                    self.errors = error
                     return
 
     def next_operation(self) -> Operation:

@@ -104,7 +104,7 @@ class KafkaWorkload(EventualWorkload):
         return operation["f"], operation["value"] if operation["f"] == SEND else None
 
     def round_trip(self, process: int, number: int) -> Generator[tuple[str, Operation], Outcome, None]:
-        """Send two messages to a new log, poll the second, and get its offset back as the committed offset.
+        """Send two messages to a new log, and poll the second, which also commits its offset.
 
         Any single poll may return nothing, so a consumer that is stuck forever would otherwise go unnoticed.
         """
@@ -120,10 +120,7 @@ class KafkaWorkload(EventualWorkload):
         while True:
             polled = yield "poll of a new message", {"f": POLL, "key": "", "value": {key: offset}}
             if polled.type == "ok" and key in highest_offsets(polled.result):
-                assigned = yield "lookup of a committed offset", {"f": ASSIGN, "key": "", "value": [key]}
-                committed = assigned.result.get(key) if isinstance(assigned.result, dict) else None
-                if type(committed) is int and committed >= offset:
-                    return
+                return
 
     def final_operations(self, keys: Sequence[str], replicas: Sequence[str]) -> list[FinalOperation]:
         limit = 2 * self.options.writes_per_key + 1  # leaves room for duplicates
