@@ -21,7 +21,7 @@ from rich.console import Console
 
 from rashomon.harness.campaign.checks import run_checkers
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.checkers.anomalies import ANOMALIES, IGNORED_ON_MISSING_KEY
+from rashomon.harness.checkers.anomalies import ANOMALIES, IGNORED_ON_MISSING_KEY, OTHER_ANOMALIES
 from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.result import CheckResult, Finding, RejectedOperation
@@ -468,7 +468,7 @@ def test_a_write_that_returns_false_may_not_have_happened_so_the_system_is_not_b
 
 
 def test_every_violation_has_a_question_about_the_client() -> None:
-    known = {*ANOMALIES, "no progress", "replica crashed"}
+    known = {*ANOMALIES, *OTHER_ANOMALIES}
     assert {anomaly for question in _QUESTIONS for anomaly in question.anomalies.split(", ")} <= known
     assert snapshot("when the system rejected the operation") in wording(
         question_of_client(as_finding({"anomaly": "lost write", "operations": [{"f": "cas"}]}))

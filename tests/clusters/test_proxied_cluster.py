@@ -63,8 +63,8 @@ def test_many_replicas_get_more_time_and_a_hint(monkeypatch: pytest.MonkeyPatch,
 def test_slow_restarts_do_not_use_up_the_time_for_the_election(monkeypatch: pytest.MonkeyPatch) -> None:
     clock = SimpleNamespace(now=0.0, monotonic=lambda: clock.now, time=lambda: clock.now)
     clock.sleep = lambda seconds: setattr(clock, "now", clock.now + seconds)
-    for module in ("cluster", "health"):
-        monkeypatch.setattr(f"rashomon.harness.clusters.{module}.time", clock)
+    for module in ("harness.clusters.cluster", "faults.timing"):
+        monkeypatch.setattr(f"rashomon.{module}.time", clock)
 
     class ElectsInThreeSeconds(NeverLed):
         def begin_run(self, *arguments) -> None:
