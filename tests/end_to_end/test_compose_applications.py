@@ -219,6 +219,7 @@ def test_nothing_is_left_of_a_start_that_is_ended(trial: Trial, number: signal.S
         process.send_signal(number)
         output, _ = process.communicate(timeout=LIMIT_SECONDS)
     assert "healthy" not in output
-    wait_for(lambda: not trial.running(), LIMIT_SECONDS)
+    wait_for(lambda: not trial.records(), LIMIT_SECONDS)  # the guard removes the record last
+    wait_for(lambda: not trial.running())
     assert not parts_of(process)
     trial.assert_nothing_left({})
