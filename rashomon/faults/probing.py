@@ -23,6 +23,7 @@ from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence
 from rashomon.faults.parallel import in_parallel
 from rashomon.faults.real_disks import is_left_out
+from rashomon.faults.services import services_of
 
 MAX_PINGED_LINKS = 8
 """The maximum number of links to ping. Larger sets are sampled, so that verification is fast and adds little load."""
@@ -50,6 +51,8 @@ class Measurements:
     measured: list[dict[str, Any]] = field(default_factory=list)
     skipped: list[str] = field(default_factory=list)
     """One sentence for each link or replica that was skipped, which gives the reason."""
+    has_services: bool = False
+    """Whether some of the targets are Compose services that are not replicas."""
 
     def add(self, measurement: dict[str, Any], as_expected: bool) -> None:
         self.measured.append({**measurement, "as_expected": as_expected})
@@ -72,6 +75,8 @@ class Measurements:
             reason = self.skipped[0] if self.skipped else "there is nothing to measure"
             return Evidence(None, f"not measured: {reason}")
         skipped = f" ({len(self.skipped)} skipped: {self.skipped[0]})" if self.skipped else ""
+        if self.has_services:
+            sentence = sentence.replace("{} replicas", "{} containers")
         return Evidence(self.effective, sentence.format(self.ratio) + skipped, self.measured)
 
 
@@ -239,7 +244,7 @@ def measure_replicas(
     `obstacle` returns the reason why a replica cannot be measured, or None. It is called before and after the
     measurement. `measure` returns the measurement, and whether it is as expected.
     """
-    measurements = Measurements()
+    measurements = Measurements(has_services=not {*services_of(context.cluster).others}.isdisjoint(replicas))
     measurable = []
     for replica in replicas:
         reason = obstacle(replica)

@@ -25,7 +25,7 @@ services:
     ports: ["5432:5432"]
     sysctls: {net.core.somaxconn: 1024, kernel.shmmax: 1}
     networks: {inner: {aliases: [db]}}
-    volumes: ["data:/data:rw", "DIRECTORY/state:/state:rw", "DIRECTORY/code:/code:ro", "/srv:/srv:rw", "/cache"]
+    volumes: ["data:/data:rw", "DIRECTORY/state:/state:rw", "DIRECTORY/code:/code:ro", "/var/log:/logs:rw", "/cache"]
     restart: always
   sidecar: {image: proxy, network_mode: "service:db1"}
   web:
@@ -119,7 +119,7 @@ def test_running_containers_are_left_alone(tmp_path: Path) -> None:
     assert "ports" not in made["services"]["web"]
     assert made["networks"] == {"inner": {"driver": "bridge"}}
     assert made["volumes"] == {"data": {}, "copy-0": {}}
-    directories = [f"{tmp_path}/code:/code:ro", "/srv:/srv:rw", "/cache"]
+    directories = [f"{tmp_path}/code:/code:ro", "/var/log:/logs:rw", "/cache"]
     assert made["services"]["db1"]["volumes"] == ["data:/data:rw", "copy-0:/state", *directories]
     assert made["services"]["web"]["volumes"][0] == "copy-0:/seen"
     assert seeds == [("db1", "/state", tmp_path / "state"), ("web", "/seen", tmp_path / "state")]
@@ -138,14 +138,31 @@ def test_a_service_that_cannot_be_a_replica_is_rejected(tmp_path: Path, service:
 
 
 def test_a_writable_file_is_mounted_as_a_copy(tmp_path: Path) -> None:
-    mine, copied = tmp_path / "project" / "app.db", tmp_path / "copies" / "app.db"
+    mine, copied = tmp_path / "project" / "app.db", Path(f"{tmp_path}/copies{tmp_path}/project/app.db")
     mine.parent.mkdir()
     mine.write_text("mine")
     service = {"volumes": [f"{mine}:/a:rw", f"{mine}:/b:ro", {"type": "bind", "source": str(mine), "target": "/c"}]}
-    copy_mounted_files(service, mine.parent, copied.parent)
+    copy_mounted_files(
+        service, ComposeFile(mine.with_name("compose.yml"), {"services": {}}, [], {}), tmp_path / "copies"
+    )
     as_mapping = {"type": "bind", "source": str(copied), "target": "/c"}
     assert service["volumes"] == [f"{copied}:/a:rw", f"{mine}:/b:ro", as_mapping]
     assert copied.read_text() == "mine"
+
+
+def test_data_outside_the_project_is_copied_but_parts_of_the_machine_are_not(tmp_path: Path) -> None:
+    kept = [
+        "/var/run/docker.sock:/sock",
+        "/:/host",
+        "/tmp:/tmp",
+        "/sys/fs/cgroup:/cgroup",
+        f"{tmp_path}/shared/keys:/keys",
+    ]
+    config = {"services": {"db": {"image": "db", "volumes": ["/srv/postgres:/data", *kept]}}}
+    file = ComposeFile(tmp_path / "project" / "compose.yml", config, ["db"], {"SHARED": f"{tmp_path}/shared"})
+    made, seeds = separate_project(file, list(file.instances(1).values()), lambda name: {})
+    assert made["services"]["db"]["volumes"] == ["copy-0:/data", *kept]
+    assert seeds == [("db", "/data", Path("/srv/postgres"))]
 
 
 def test_the_volumes_of_a_foreign_container_are_rejected(tmp_path: Path) -> None:

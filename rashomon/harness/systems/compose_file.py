@@ -63,6 +63,8 @@ class ComposeFile:
     ) -> None:
         self.path = path
         self.config = config
+        self.shared = Path(variables["SHARED"]) if "SHARED" in variables else None
+        """The directory of the script `setup`, if there is one."""
         self._replicas = replicas
         self._defined = {name: ComposeService(name, keys) for name, keys in config["services"].items()}
         started = started_services(self._defined, Variables(path.parent, variables).profiles, replicas)

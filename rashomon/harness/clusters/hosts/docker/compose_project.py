@@ -32,6 +32,11 @@ ignores these keys in a service that shares another service's network.
 """
 _REMOVED_KEYS = ("ports", "profiles", "scale", "depends_on", "restart", "logging", "container_name")
 """The keys that would disturb the user's containers or hide logs, and those that `clusters/supervisor.py` applies."""
+_SYSTEM_DIRECTORIES = (
+    *("/dev", "/proc", "/sys", "/run", "/var/run", "/etc", "/usr", "/lib", "/lib64", "/nix"),
+    *("/var/lib/docker", "/var/log"),
+)
+"""Services mount these directories and their content to reach the machine, so a copy would be useless."""
 
 
 class Seed(NamedTuple):
@@ -75,7 +80,7 @@ def separate_project(
                 for network, options in (service.get("networks") or {"default": None}).items()
             }
         service["volumes"] = [
-            _with_copies(volume, instance.key, directory, volumes, seeds) for volume in service.get("volumes") or ()
+            _with_copies(volume, instance.key, file, volumes, seeds) for volume in service.get("volumes") or ()
         ]
         if instance.networks:
             services[_holder_of(instance)] = _split_network(service, holder(instance.name))
@@ -191,14 +196,13 @@ def _split_network(service: Service, holder: Service) -> Service:
     }
 
 
-def _with_copies(volume: Any, service: str, directory: Path, volumes: dict[str, Any], seeds: list[Seed]) -> Any:
-    """Return the mount to use for `volume`. A writable bind mount of the compose file's directory, or of a directory
-    below it, is replaced by a new volume with a copy of that directory. The new volume is added to `volumes` and
-    `seeds`.
+def _with_copies(volume: Any, service: str, file: ComposeFile, volumes: dict[str, Any], seeds: list[Seed]) -> Any:
+    """Return the mount to use for `volume`. A writable bind mount of a user's directory is replaced by a new volume
+    with a copy of that directory. The new volume is added to `volumes` and `seeds`.
 
     Runs therefore neither change the user's files nor see the data of earlier runs.
     """
-    path, target = _written_path(volume, directory)
+    path, target = _written_path(volume, file)
     if path is None or path.is_file():
         return volume
     seeds.append(Seed(service, target, path))
@@ -207,21 +211,19 @@ def _with_copies(volume: Any, service: str, directory: Path, volumes: dict[str, 
     return f"{name}:{target}"
 
 
-def copy_mounted_files(service: Service, directory: Path, copies: Path) -> None:
-    """Replace the writable bind mounts of single files below `directory` by mounts of copies below `copies`."""
+def copy_mounted_files(service: Service, file: ComposeFile, copies: Path) -> None:
+    """Replace the writable bind mounts of the user's single files by mounts of copies below `copies`."""
     for index, volume in enumerate(service["volumes"]):
-        path, _ = _written_path(volume, directory)
+        path, _ = _written_path(volume, file)
         if path is None or not path.is_file() or path.is_relative_to(copies):
             continue
-        copied = copies / path.relative_to(directory)
+        copied = copies / path.relative_to("/")
         if not copied.exists():  # several containers may mount it
             try:
                 copied.parent.mkdir(parents=True, exist_ok=True)
                 shutil.copy2(path, copied)
             except OSError as error:
-                raise ClusterError(
-                    f"cannot copy {path} for the test ({error.strerror}): mount it with `:ro`"
-                ) from error
+                raise cannot_copy(path, error) from error
             try:
                 os.chown(copied, path.stat().st_uid, -1)
             except PermissionError:  # the owner in the container must still be able to write
@@ -232,8 +234,8 @@ def copy_mounted_files(service: Service, directory: Path, copies: Path) -> None:
         )
 
 
-def _written_path(volume: Any, directory: Path) -> tuple[Path | None, str]:
-    """Return the source and the target of a mount. The source is None unless it is writable and below `directory`."""
+def _written_path(volume: Any, file: ComposeFile) -> tuple[Path | None, str]:
+    """Return the source and the target of a mount. The source is None unless it is writable and has the user's data."""
     if isinstance(volume, str):  # the format of docker-compose 1
         source, _, rest = volume.partition(":")
         target, _, mode = rest.partition(":")
@@ -242,4 +244,22 @@ def _written_path(volume: Any, directory: Path) -> tuple[Path | None, str]:
         source, target = volume.get("source", ""), volume["target"]
         is_written = volume["type"] == "bind" and not volume.get("read_only", False)
     path = Path(source)
-    return path if is_written and path.is_absolute() and path.is_relative_to(directory) else None, target
+    return path if is_written and path.is_absolute() and _has_user_data(path, file) else None, target
+
+
+def _has_user_data(path: Path, file: ComposeFile) -> bool:
+    if file.shared is not None and path.is_relative_to(file.shared):
+        return False
+    if path.is_relative_to(file.path.parent):
+        return True
+    is_whole_tree = path in (Path("/tmp"), Path("/var"), Path.home(), *Path.home().parents)
+    if is_whole_tree or any(map(path.is_relative_to, _SYSTEM_DIRECTORIES)):
+        return False
+    try:
+        return path.is_dir() or path.is_file() or not path.exists()
+    except OSError as error:
+        raise cannot_copy(path, error) from error
+
+
+def cannot_copy(path: Path, error: OSError) -> ClusterError:
+    return ClusterError(f"cannot copy {path} for the test ({error.strerror}): mount it with `:ro`, or use a volume")

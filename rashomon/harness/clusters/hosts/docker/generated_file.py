@@ -62,7 +62,7 @@ class GeneratedFile:
             self.compose("pull", *missing)
         for name, key in keys.items():
             image = self.engine.image_config(services[key]["image"]) or {}
-            copy_mounted_files(services[key], file.path.parent, self.path.with_name("copied.files"))
+            copy_mounted_files(services[key], file, self.path.with_name("copied.files"))
             name_volumes(key, services[key], image, self._project["volumes"])
             self.interceptors.adapt(name, services[key], holders.get(key + NETWORK_SUFFIX), image)
         self._save()
