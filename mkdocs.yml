@@ -37,6 +37,7 @@ nav:
       - tutorial/find-and-shrink.md
       - tutorial/run-in-ci.md
       - tutorial/write-a-node.md
+      - tutorial/test-an-application.md
   - How-to guides:
       - how-to/write-a-campaign.md
       - how-to/inject-faults.md

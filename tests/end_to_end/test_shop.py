@@ -15,7 +15,7 @@ from rashomon.harness.runs.run import NoProgress, run
 from tests.support.manual import DOCS, example
 from tests.support.wired import require_networks
 
-pytestmark = pytest.mark.docker
+needs_docker = pytest.mark.docker(images=False)
 
 SHOP = DOCS / "tutorial" / "shop"
 
@@ -37,6 +37,7 @@ def run_shop(directory: Path, faults: list[dict[str, Any]], spacing_seconds: flo
     return run(case, directory / "run", NoProgress(), threading.Event()).as_json()
 
 
+@needs_docker
 def test_the_correct_shop_survives_the_faults_of_its_campaign(tmp_path: Path) -> None:
     kill, *lost_responses = yaml.safe_load((SHOP / "break-shop.yaml").read_text("utf-8"))["faults"]
     results = run_shop(tmp_path, [*lost_responses, kill], spacing_seconds=3)
@@ -45,6 +46,7 @@ def test_the_correct_shop_survives_the_faults_of_its_campaign(tmp_path: Path) ->
     assert {"records", "assertions"} <= {check["checker"] for check in results["checks"]}
 
 
+@needs_docker
 @pytest.mark.long
 @pytest.mark.parametrize(("service", "caller"), [("api", "client"), ("db", "api"), ("cache", "api")])
 def test_the_correct_shop_survives_every_fault_of_a_service(tmp_path: Path, service: str, caller: str) -> None:
@@ -61,6 +63,7 @@ def test_the_correct_shop_survives_every_fault_of_a_service(tmp_path: Path, serv
     assert results["faults"]["verified"] == len(faults)
 
 
+@needs_docker
 @pytest.mark.long
 def test_a_retry_without_the_key_creates_an_order_twice(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SHOP_BUG", "retry-without-key")
