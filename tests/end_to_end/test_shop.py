@@ -20,17 +20,21 @@ needs_docker = pytest.mark.docker(images=False)
 SHOP = DOCS / "tutorial" / "shop"
 
 
-def run_shop(directory: Path, faults: list[dict[str, Any]], spacing_seconds: float) -> dict[str, Any]:
-    """Run `break-shop.yaml` with each of these faults injected once, one after the other. Return the results."""
-    require_networks()
-    shop = shutil.copytree(SHOP, directory / "shop", ignore=shutil.ignore_patterns("results"))
+def in_turn(faults: list[dict[str, Any]], spacing_seconds: float) -> dict[str, Any]:
+    """Return the keys of a campaign that injects each of these faults once, one after the other."""
     timed = [
         {name: {**options, "at_seconds": [1 + number * spacing_seconds], "for_seconds": 1.5}}
         for number, fault in enumerate(faults)
         for name, options in fault.items()
     ]
-    campaign = yaml.safe_load((shop / "break-shop.yaml").read_text("utf-8"))
-    campaign |= {"faults": {"in turn": timed}, "duration_seconds": 3 + (len(faults) - 1) * spacing_seconds}
+    return {"faults": {"in turn": timed}, "duration_seconds": 3 + (len(faults) - 1) * spacing_seconds}
+
+
+def run_shop(directory: Path, changes: dict[str, Any]) -> dict[str, Any]:
+    """Run `break-shop.yaml` with some of its keys changed, and return the results."""
+    require_networks()
+    shop = shutil.copytree(SHOP, directory / "shop", ignore=shutil.ignore_patterns("results"))
+    campaign = yaml.safe_load((shop / "break-shop.yaml").read_text("utf-8")) | changes
     (shop / "trial.yaml").write_text(yaml.safe_dump(campaign), "utf-8")
     (case,) = load_campaign(shop / "trial.yaml")
     (directory / "run").mkdir()
@@ -40,7 +44,7 @@ def run_shop(directory: Path, faults: list[dict[str, Any]], spacing_seconds: flo
 @needs_docker
 def test_the_correct_shop_survives_the_faults_of_its_campaign(tmp_path: Path) -> None:
     kill, *lost_responses = yaml.safe_load((SHOP / "break-shop.yaml").read_text("utf-8"))["faults"]
-    results = run_shop(tmp_path, [*lost_responses, kill], spacing_seconds=3)
+    results = run_shop(tmp_path, in_turn([*lost_responses, kill], spacing_seconds=3))
     assert results["verdict"] == "valid", results["reason"]
     assert results["faults"]["injected"] == 3
     assert {"records", "assertions"} <= {check["checker"] for check in results["checks"]}
@@ -58,7 +62,7 @@ def test_the_correct_shop_survives_every_fault_of_a_service(tmp_path: Path, serv
         {"kill": {"target": service}},
         {"kill": {"target": service, "power": True}},
     ]
-    results = run_shop(tmp_path, faults, spacing_seconds=10)
+    results = run_shop(tmp_path, in_turn(faults, spacing_seconds=10))
     assert results["verdict"] == "valid", results["reason"]
     assert results["faults"]["verified"] == len(faults)
 
@@ -67,7 +71,9 @@ def test_the_correct_shop_survives_every_fault_of_a_service(tmp_path: Path, serv
 @pytest.mark.long
 def test_a_retry_without_the_key_creates_an_order_twice(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SHOP_BUG", "retry-without-key")
-    results = run_shop(tmp_path, [{"lose-response": {"from": "api", "to": "db"}}] * 6, spacing_seconds=3)
+    fault = {"lose-response": {"from": "api", "to": "db", "trigger": {"step": "response", "message": 4}}}
+    clients = {"concurrency": 2, "resend": True}
+    results = run_shop(tmp_path, {"faults": [fault], "clients": clients, "duration_seconds": 5})
     assert {finding["anomaly"] for check in results["checks"] for finding in check["findings"]} == {"created twice"}
 
 
