@@ -57,6 +57,7 @@ nav:
       - how-to/check-a-history.md
       - how-to/explore.md
       - how-to/shrink-and-replay.md
+      - how-to/replay-a-server.md
       - how-to/write-a-protocol.md
   - Replication course:
       - course/README.md

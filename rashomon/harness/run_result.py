@@ -213,7 +213,7 @@ class RunResult:
     replayable: bool | None = None
     """Whether a second run printed the same bytes at the same virtual times.
 
-    None if there was no second run. Only a program that has a finding in virtual time is run twice.
+    None if there was no second run. Only programs and servers that have a finding in virtual time are run twice.
     """
     divergence: str | None = None
     """The first difference between the two runs, and its likely cause. None unless `replayable` is false."""

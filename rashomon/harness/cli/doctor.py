@@ -178,10 +178,10 @@ def _virtual_time() -> Prerequisite:
     from rashomon.harness.simulator.programs.clock_choice import why_no_virtual_time
 
     problem = why_no_virtual_time()
-    detail = "can run in virtual time, with exact replay and shrinking"
+    detail = "can be simulated, replayed exactly and shrunk"
     if problem:
         detail = f"run in real time, without exact replay or shrinking, because {problem}"
-    return Prerequisite("virtual time", problem is None, f"Maelstrom programs {detail}", needed=False)
+    return Prerequisite("virtual time", problem is None, f"servers and Maelstrom programs {detail}", needed=False)
 
 
 def _drivers() -> Prerequisite:

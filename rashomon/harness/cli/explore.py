@@ -22,6 +22,7 @@ from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.load import Overrides, campaign_entries, load_campaign, names_external_system
 from rashomon.harness.checkers.text.finding_lines import describe_kind, split_finding
 from rashomon.harness.cli.ci_output import publish
+from rashomon.harness.cli.explore_servers import check_servers, load_server_cases, offer_virtual_time
 from rashomon.harness.cli.explore_summary import (
     CASE_COLUMNS,
     case_cells,
@@ -48,6 +49,7 @@ from rashomon.harness.explore.exploration import CaseResult, DistinctFinding, Ex
 from rashomon.harness.explore.generate.option_values import describe_unrandomized_options
 from rashomon.harness.explore.generate.programs import describe_program_search, learn_from_trial
 from rashomon.harness.explore.generate.run import describe_contradictions, generate_run
+from rashomon.harness.explore.generate.servers import ExploredServers, describe_server_search
 from rashomon.harness.explore.resume import find_starts
 from rashomon.harness.explore.save import SAVE_SECONDS, at_most_every, replay_command, save_run, shrink_command
 from rashomon.harness.explore.selftest.cases import promised_keys
@@ -60,6 +62,7 @@ from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.text import counted
 
+_SERVER_MINUTES = 10.0
 _MAX_MESSAGE_TYPES = 12
 """The maximum number of rows in the summary's message table. The most frequent message types are shown."""
 # For this many runs of each case, the random options are generated again to report which combinations were skipped.
@@ -88,8 +91,11 @@ _LABELS_BY_EVENT = {
 @click.option("--runs", "--times", "runs", type=click.IntRange(1, 100_000_000), metavar="N",
               help="Stop after N runs of each case. Simulated regression seeds are not counted.")  # fmt: skip
 @click.option("--minutes", type=MINUTES_UP_TO_A_WEEK, metavar="M",
-              help="Stop after M minutes in total. Default: 1 for simulated clusters, 10 for real replicas, and no limit "
+              help="Stop after M minutes in total. Default: 10 for external systems, otherwise 1, and no limit "
               "if --runs is given.")  # fmt: skip
+@click.option("--cluster", type=click.Choice(["simulated"]),
+              help="Run the servers of an external system in virtual time, where each finding can be replayed and "
+              "shrunk.")  # fmt: skip
 @jobs_option
 @executor_option
 @click.option("--seed", type=click.IntRange(min=0), metavar="N",
@@ -106,6 +112,7 @@ def explore_command(
     campaign: Path,
     runs: int | None,
     minutes: float | None,
+    cluster: str | None,
     jobs: int | None,
     executor: str,
     seed: int | None,
@@ -128,7 +135,8 @@ def explore_command(
 
     An external system is explored on real replicas, with every workload that its client supports. Some faults are
     triggered by log lines and file changes that earlier runs revealed. In an application, a fault is also tried at
-    every step of a request. Each finding is reproduced, reduced, and saved as a campaign.
+    every step of a request. Each finding is reproduced, reduced, and saved as a campaign. With --cluster simulated, its
+    servers run in virtual time instead, and each finding is saved as a run that repeats exactly.
 
     Unless you pass --seed, the seeds that failed in earlier explorations with the same --results run first. The search
     then resumes with new seeds, or starts again if the campaign or the system's files have changed.
@@ -141,6 +149,8 @@ def explore_command(
     rashomon explore explore --only raft --runs 10000 --keep-going
     # Repeat the run with one particular seed.
     rashomon explore explore --only raft --seed 1742 --runs 1
+    # Search your own system in virtual time.
+    rashomon explore my-store.yaml --cluster simulated
     # Find seeded bugs.
     rashomon explore explore-bugs --runs 500 --json
 
@@ -148,21 +158,28 @@ def explore_command(
     run failed, 130 interrupted.
     """
     with json_output("explore", print_json) as fields:
-        cases = _cases_in_virtual_time(campaign, only, dry_run)
+        cases = _cases_in_virtual_time(campaign, only, cluster, dry_run)
         if cases is None:
             if jobs not in (None, 1) or executor != "processes":
                 raise BadInput(
-                    "runs on real replicas execute one at a time on this machine: remove --jobs and --executor"
+                    "runs on real replicas execute one at a time on this machine: remove --jobs and --executor, or add "
+                    "--cluster simulated"
                 )
             from rashomon.harness.cli.explore_real import MINUTES, explore_real  # not on Windows
 
             budget = ExplorationBudget(runs, MINUTES if runs is None and minutes is None else minutes)
-            sys.exit(explore_real(campaign, only, budget, seed, results, fields, dry_run=dry_run))
+            code = explore_real(campaign, only, budget, seed, results, fields, dry_run=dry_run)
+            if fields.get("verdict") == "violation":
+                offer_virtual_time(console(), campaign, only)
+            sys.exit(code)
         if dry_run:
             print_planned([generate_run(case, case.seed if seed is None else seed) for case in cases], cases, fields)
             return
-        budget = ExplorationBudget(runs, 1.0 if runs is None and minutes is None else minutes, keep_going)
+        default_minutes = _SERVER_MINUTES if cases[0].cluster_kind.runs_servers else 1.0
+        budget = ExplorationBudget(runs, default_minutes if runs is None and minutes is None else minutes, keep_going)
         with interruptible() as interrupt, executor_and_jobs(executor, jobs) as (workers, parallel_jobs):
+            if cases[0].cluster_kind.runs_servers and (code := check_servers(cases, results, interrupt, fields)):
+                sys.exit(code)
             starts, notes = find_starts(cases, results) if seed is None else ([], [])
             exploration = Exploration(
                 cases, budget, jobs=parallel_jobs, first_seed=seed, starts=starts, executor=workers
@@ -170,13 +187,17 @@ def explore_command(
             sys.exit(explore_campaign(exploration, campaign, notes, results, interrupt, fields))
 
 
-def _cases_in_virtual_time(campaign: Path, only: str | None, dry_run: bool) -> list[RunSpec] | None:
+def _cases_in_virtual_time(
+    campaign: Path, only: str | None, cluster: str | None, dry_run: bool
+) -> Sequence[RunSpec] | None:
     """Return the selected cases, ready to be simulated, or None if the campaign must be explored in real time."""
     if names_external_system(campaign):
-        systems = [entry["systems"] for entry in campaign_entries(campaign)]
+        entries = campaign_entries(campaign)
+        systems = [entry["systems"] for entry in entries]
         sources = [source_of(next(iter(system)) if isinstance(system, dict) else system) for system in systems]
         if not all(source.is_python_class or source.cluster_kind("simulated", {}).runs_programs for source in sources):
-            return None
+            is_simulated = all((cluster or entry.get("cluster")) == "simulated" for entry in entries)
+            return load_server_cases(campaign, only) if is_simulated else None
     cases = [prefer_virtual_time(case) for case in select_cases(load_simulated_cases(campaign), only)]
     try:
         if not all(case.cluster_kind.has_virtual_time for case in cases):
@@ -278,7 +299,8 @@ def _print_plan(out: Console, exploration: Exploration, notes: Sequence[str]) ->
     size = f"{counted(len(cases), 'case')}, {' or '.join(limits)}, {counted(exploration.jobs, 'process', 'processes')}"
     out.print(f"[bold]explore {escape(cases[0].spec.campaign)}[/]  {size}")
     programs = [case.spec for case in cases if case.spec.cluster_kind.runs_programs]
-    for note in (*dict.fromkeys(map(describe_program_search, programs)), *notes):
+    servers = [describe_server_search(case.spec) for case in cases if isinstance(case.spec, ExploredServers)]
+    for note in (*dict.fromkeys(map(describe_program_search, programs)), *servers, *notes):
         print_plain(out, f"  {note}")
     if is_python_slow():
         out.print(f"[yellow]{_SLOW_PYTHON}[/]", soft_wrap=True)
@@ -308,8 +330,11 @@ def format_progress(exploration: Exploration) -> str:
     finding`.
     """
     seconds = max(exploration.seconds, 0.001)
+    rate = f"{exploration.total_runs / seconds:.1f} runs/s"
+    if exploration.cases[0].spec.cluster_kind.runs_servers:
+        rate = f"{exploration.total_runs / seconds * 60:.1f} runs/min"
     return (
-        f"{counted(exploration.total_runs, 'run')}, {exploration.total_runs / seconds:.1f} runs/s, "
+        f"{counted(exploration.total_runs, 'run')}, {rate}, "
         f"{exploration.virtual_seconds / seconds:.0f} simulated seconds per second, "
         f"{counted(len(exploration.runs_by_kind), 'distinct finding')}"
     )
@@ -378,7 +403,8 @@ def print_summary(out: Console, exploration: Exploration, saved: Path) -> None:
     rows = {
         name: {_LABELS_BY_DELIVERY[delivery]: count for delivery, count in messages[name].items()} for name in busiest
     }
-    _print_counts(out, "message", rows, list(_LABELS_BY_DELIVERY.values()))
+    if not exploration.cases[0].spec.cluster_kind.runs_servers:  # the messages of servers are only TCP segments
+        _print_counts(out, "message", rows, list(_LABELS_BY_DELIVERY.values()))
     out.print()
     took = f"in {exploration.seconds:.0f} s on {counted(exploration.jobs, 'process', 'processes')}"
     lines = [*describe_coverage(coverage)[-2:], f"{format_progress(exploration)}, {took}"]

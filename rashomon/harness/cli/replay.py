@@ -8,6 +8,7 @@ import sys
 import threading
 from collections import Counter
 from collections.abc import Sequence
+from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -40,6 +41,7 @@ from rashomon.harness.runs.directories import make_run_directory
 from rashomon.harness.runs.ordering_from_simulation import adapt_to_cluster
 from rashomon.harness.runs.replay import check_replayable, compare_runs, describe_changed_program, read_spec
 from rashomon.harness.runs.run import NoProgress, run
+from rashomon.harness.runs.servers import as_repetition
 from rashomon.harness.simulator.programs.clock_choice import keep_clock
 from rashomon.harness.sources import source_of
 from rashomon.harness.spec.run import RunSpec
@@ -67,7 +69,8 @@ def replay_command(
     order, and the verdict may differ. The same holds for a program that runs in real time.
 
     If a program has changed since the run, the replay uses the current version, and compares only the verdicts. Use this
-    to check a fix.
+    to check a fix. For servers in virtual time, a change of the description, of any file that they read, or of a variable
+    such as RUST_LOG counts too.
 
     Examples:
 
@@ -82,8 +85,8 @@ def replay_command(
     """
     with json_output("replay", print_json) as fields:
         check_replayable(run_directory, trust)
-        if changed := describe_changed_program(read_spec(run_directory)):
-            console().print(changed, markup=False)
+        if changed := describe_changed_program(read_spec(run_directory), run_directory):
+            console().print(changed, markup=False, soft_wrap=True)
         elif read_results(run_directory, []).replayable is False:
             console().print("This run did not repeat when it was recorded, so the replay will probably differ too.")
         with interruptible() as interrupt:
@@ -98,10 +101,12 @@ def replay_run(
     """Repeat a run, compare the replay with the original, and return the exit code."""
     out, fields = console(), {} if fields is None else fields
     spec = read_spec(directory)
-    is_changed = describe_changed_program(spec) is not None
+    is_changed = describe_changed_program(spec, directory) is not None
+    is_exact = spec.cluster_kind.runs_servers and cluster in (None, spec.cluster)
     spec = keep_clock(adapt_to_cluster(spec, cluster or spec.cluster))
     print_network(out, [spec])
-    outcome, repetition = run_case(out, "replay", spec, results, interrupt, client_bug=_client_bug(spec))
+    with as_repetition() if is_exact and not is_changed else nullcontext():
+        outcome, repetition = run_case(out, "replay", spec, results, interrupt, client_bug=_client_bug(spec))
     runs = [result_of(spec, outcome, repetition)]
     fields.update(_replay_fields(directory, runs, interrupt))
     summary = summarize_runs(f"rashomon replay {spec.campaign}", runs)
@@ -110,7 +115,7 @@ def replay_run(
     elif interrupt.is_set():
         out.print("[yellow]Interrupted[/]: the replay ended early, so it was not compared with the original run.")
         code = exit_code([outcome], interrupted=True)
-    elif is_changed:
+    elif is_changed and not (is_exact and compare_runs(directory, repetition).same):  # more logging may change nothing
         sentence = _effect_of_change(read_results(directory, []), outcome)
         out.print(sentence, markup=False)
         fields["comparison"].append({"label": "note", "sentence": sentence})
@@ -166,7 +171,8 @@ def replay_several_times(
     runs: list[RunResult] = []
     try:
         while len(runs) < times and not interrupt.is_set() and not (runs and runs[-1].error):
-            runs.append(_repeat(out, spec, len(runs) + 1, results, interrupt))
+            with as_repetition():
+                runs.append(_repeat(out, spec, len(runs) + 1, results, interrupt))
     finally:
         fields.update(_replay_fields(directory, runs, interrupt))
     summary = summarize_runs(f"rashomon replay {spec.campaign}", runs)

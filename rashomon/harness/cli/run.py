@@ -15,7 +15,7 @@ from rich.console import Console
 from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.campaign.requirements import check_requirements
-from rashomon.harness.cli.json_output import json_option, json_output
+from rashomon.harness.cli.json_output import JsonFields, json_option, json_output
 from rashomon.harness.cli.options import (
     SECONDS,
     campaign_argument,
@@ -124,6 +124,10 @@ def run_command(
                 and all(case.expect == "valid" for case in cases)
             ):
                 _print_next_steps(console(), campaign, cases)
+            elif _has_real_finding(cases, fields):
+                from rashomon.harness.cli.explore_servers import offer_virtual_time  # slow to import
+
+                offer_virtual_time(console(), campaign, only)
             sys.exit(code)
 
 
@@ -142,6 +146,12 @@ def _rerun_command(campaign: Path, overrides: Overrides, result: RunResult) -> s
     return shlex.join(["rashomon", "run", campaign_name(campaign), *words])
 
 
+def _has_real_finding(cases: Sequence[RunSpec], fields: JsonFields) -> bool:
+    """Return whether a campaign of system descriptions ran in real time, and had a violation that it did not expect."""
+    is_real = all(source_of(case.system.name).copied_file and not case.cluster_kind.is_simulated for case in cases)
+    return is_real and any(run["verdict"] == "violation" and not run["as_expected"] for run in fields["runs"])
+
+
 def _is_external(case: RunSpec) -> bool:
     """Return whether the case tests something other than a built-in protocol."""
     return source_of(case.system.name).is_external or case.cluster_kind.runs_programs
@@ -156,9 +166,10 @@ def _print_next_steps(out: Console, campaign: Path, cases: Sequence[RunSpec]) ->
         markup=False,
     )
     name = shlex.quote(str(campaign))
-    option = " --cluster simulated" * all(case.cluster_kind.runs_servers for case in cases)
-    command = f"for seed in $(seq {seed} {seed + 19}); do rashomon run {name}{option} --seed $seed || break; done"
-    if all(case.cluster_kind.is_simulated and not case.cluster_kind.runs_servers for case in cases):
+    command = f"for seed in $(seq {seed} {seed + 19}); do rashomon run {name} --seed $seed || break; done"
+    if all(case.cluster_kind.runs_servers for case in cases):
+        command = f"rashomon explore {name} --cluster simulated"
+    elif all(case.cluster_kind.is_simulated for case in cases):
         command = f"rashomon explore {name} --minutes {1 if cases[0].cluster_kind.has_virtual_time else 10}"
     out.print(f"  {command}", markup=False, soft_wrap=True)
     targets = {

@@ -40,7 +40,7 @@ from rashomon.harness.explore.shrink.shrink import ShrinkResult, out_of_time_err
 from rashomon.harness.explore.shrink.size import RunSize
 from rashomon.harness.explore.simulate_and_check import FindingKind, RunFinding, check_run
 from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummarySection
-from rashomon.harness.report.narration.details import narrate_details
+from rashomon.harness.report.narration.details import narrate_details, narrate_servers
 from rashomon.harness.report.narration.narrator import Line
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.run_result import RunResult
@@ -55,6 +55,8 @@ from rashomon.node.protocols import PROTOCOLS
 
 EXPLANATION_FILE = "story.txt"
 """The name of the file in a shrunk run's directory that describes the run step by step."""
+_DEFAULT_SECONDS = 60.0
+_SERVER_SECONDS = 240.0
 _SIZES = ("operations", "faults", "messages", "replicas", "seconds")
 _LONG_RUN_OPERATIONS = 5_000
 """A run with at least this many operations counts as long.
@@ -68,8 +70,8 @@ To save time, shrinking first drops the operations of a long run that follow the
 @click.option("--kind", metavar="TEXT",
               help="The kind of finding to preserve, given as part of its name, such as 'lost write'. Default: an expected "
               "anomaly. If there is none, findings that clients can observe are preferred.")  # fmt: skip
-@click.option("--time-limit", type=SECONDS_UP_TO_A_DAY, default=60.0, show_default=True, metavar="SECONDS",
-              help="How long to search for a smaller run.")  # fmt: skip
+@click.option("--time-limit", type=SECONDS_UP_TO_A_DAY, metavar="SECONDS",
+              help="How long to search for a smaller run. Default: 60, or 240 for an external system.")  # fmt: skip
 @click.option("--replicas", type=click.IntRange(1, 25), metavar="N", default=1, show_default=True,
               help="Keep at least N replicas. Some bugs are easier to understand with three.")  # fmt: skip
 @executor_option
@@ -79,7 +81,7 @@ To save time, shrinking first drops the operations of a long run that follow the
 def shrink_command(
     run_directory: Path,
     kind: str | None,
-    time_limit: float,
+    time_limit: float | None,
     replicas: int,
     executor: str,
     trust: bool,
@@ -107,6 +109,8 @@ def shrink_command(
     """
     with json_output("shrink", print_json) as fields:
         check_replayable(run_directory, trust)
+        if time_limit is None:
+            time_limit = _SERVER_SECONDS if read_spec(run_directory).cluster_kind.runs_servers else _DEFAULT_SECONDS
         with interruptible() as interrupt, executor_and_jobs(executor, None) as (workers, jobs):
             shrunk = shrink_and_print(run_directory, kind, time_limit, replicas, results, interrupt, workers, jobs)
             code = EXIT_INTERRUPTED if interrupt.is_set() else EXIT_AS_EXPECTED
@@ -136,8 +140,6 @@ def shrink_and_print(
             f"{directory}: the program ran in real time, so the run does not repeat exactly and can't be shrunk: use "
             "`--clock virtual`, or run `rashomon explore` on the campaign"
         )
-    if spec.cluster_kind.runs_servers:
-        raise BadInput(f"{directory}: runs of a system description can't be shrunk: use `rashomon replay` to repeat it")
     if not spec.cluster_kind.is_deterministic:
         raise BadInput(
             f"{directory}: this run used a {spec.cluster!r} cluster, but only simulated runs can be shrunk, because only they "
@@ -175,6 +177,8 @@ def shrink_and_print(
             out.print(
                 f"  [dim]the run has {operations:,} operations; those after the first such finding are dropped[/]"
             )
+        if times and spec.cluster_kind.runs_servers and not kind.is_stall:
+            found_at_ns = found_at_ns or max(times)  # skips the repeated final reads
         seconds_left = max(0.0, limit_seconds - (time.monotonic() - began))
         if executor is None:
             shrunk = shrink(
@@ -234,7 +238,7 @@ def _findings_of_run(
     much time. Any other run is simulated again.
     """
     operations, findings = _saved_findings(directory)
-    if findings and (operations >= _LONG_RUN_OPERATIONS or spec.cluster_kind.runs_programs):
+    if findings and (operations >= _LONG_RUN_OPERATIONS or spec.cluster_kind.simulates_executables):
         return operations, findings
     budget = ShrinkBudget(limit_seconds / 2 + EXTRA_SECONDS, None, is_cancelled)
     simulated = simulate(spec, statuses=False, interrupt=budget.interrupt(0.5))
@@ -281,11 +285,13 @@ def _choose_kind(
 def print_sizes(out: Console, shrunk: ShrinkResult) -> None:
     """Print the size of the run before and after shrinking, and whether a smaller run may exist."""
     for name in _SIZES:
+        if name == "messages" and shrunk.spec.cluster_kind.runs_servers:
+            continue
         before, after = getattr(shrunk.before, name), getattr(shrunk.after, name)
         out.print(f"  {_size_title(name):<16}{before:>8g} -> {after:g}", highlight=False)
     end = "nothing more can be removed" if shrunk.minimal else "ended early: a smaller run may exist"
     out.print(f"  [dim]{shrunk.attempts} runs tried; {end}[/]", highlight=False)
-    if shrunk.spec.cluster_kind.runs_programs and shrunk.spec.patient_final_reads:
+    if shrunk.spec.cluster_kind.simulates_executables and shrunk.spec.patient_final_reads:
         out.print("  [dim]the run still ends with final reads, which are not counted here[/]")
     if shrunk.from_similar_run:
         why = (
@@ -297,6 +303,8 @@ def print_sizes(out: Console, shrunk: ShrinkResult) -> None:
 def narrate_shrunk_run(shrunk: ShrinkResult) -> list[Line]:
     """Describe the shrunk run step by step, up to its finding."""
     simulated = shrunk.simulated
+    if shrunk.spec.cluster_kind.runs_servers:
+        return narrate_servers(simulated.events, simulated.statuses, simulated.logs, shrunk.finding.time_ns)
     protocol = PROTOCOLS[shrunk.spec.system.name] if shrunk.spec.cluster_kind.simulates_protocol else None
     kind = shrunk.finding.kind
     explained = kind.anomaly if is_invariant(kind.checker) else None  # the finding is printed right after these steps
@@ -316,7 +324,7 @@ def _save(shrunk: ShrinkResult, results: Path) -> RunResult:
         *(f"  {detail}" for detail in finding.details),
     ]
     (directory / EXPLANATION_FILE).write_text("\n".join(lines) + "\n", "utf-8")
-    simulate_again = from_recording(shrunk.simulated if spec.cluster_kind.runs_programs else None)
+    simulate_again = from_recording(shrunk.simulated if spec.cluster_kind.simulates_executables else None)
     # The run is small, so complete it even after an interrupt.
     return run(spec, directory, NoProgress(), threading.Event(), simulate=simulate_again)
 
@@ -331,10 +339,12 @@ def _print_explanation(out: Console, shrunk: ShrinkResult, result: RunResult) ->
         if (saved.checker, saved.anomaly) == shrunk.finding.kind:
             print_explanation(out, saved, indent="  ")
             break
+    if shrunk.spec.cluster_kind.runs_servers and not result.findings:  # real time did not confirm a crash or a stall
+        out.print(f"  [yellow]The shrunk run is {result.verdict}[/]: {escape(result.reason)}")
     path = shlex.quote(str(directory))
     repeat = (
         f"Not replayable: {result.divergence}" if result.divergence else f"Repeat exactly:    rashomon replay {path}"
     )
     print_plain(out, f"\nReport: {directory / 'report.html'}", repeat)
-    if shrunk.spec.cluster_kind.simulates_protocol:
+    if not shrunk.spec.cluster_kind.runs_programs:
         print_plain(out, f"On real replicas:  rashomon replay {path} --cluster local --times 5")

@@ -44,7 +44,7 @@ from rashomon.harness.explore.executor import (
     describe_error,
 )
 from rashomon.harness.files import PACKAGE_DIRECTORY
-from rashomon.harness.sources import hash_command
+from rashomon.harness.sources import files_of_system, hash_command
 from rashomon.harness.spec.run import RunSpec
 
 CONNECT_SECONDS = 10.0
@@ -59,6 +59,13 @@ T = TypeVar("T")
 Call = bytes
 """A pickled function with its arguments. It is unpickled only in a process that can import the user's modules."""
 Results = list[tuple[Any, BaseException | None]]
+
+
+def _needed_files(spec: RunSpec) -> list[str]:
+    """Return the command line of a run's program, or the files of its system description."""
+    if spec.cluster_kind.runs_servers:
+        return [str(path) for path in files_of_system(Path(spec.system.name))]
+    return spec.system.command
 
 
 class DaskExecutor(RemoteExecutor):
@@ -116,7 +123,7 @@ class DaskExecutor(RemoteExecutor):
 
     def check_programs(self, specs: Iterable[RunSpec]) -> None:
         """See `RemoteExecutor.check_programs`. Programs are not sent along, because they may need any other files."""
-        for command in map(list, {tuple(spec.system.command) for spec in specs if spec.system.command}):
+        for command in map(list, {tuple(files) for spec in specs if (files := _needed_files(spec))}):
             expected, query = hash_command(command), partial(self._client.run, hash_command, command, on_error="return")
             for worker, digest in self._query_cluster(query, dict[str, object]()).items():
                 if digest != expected:

@@ -355,7 +355,7 @@ class Exploration:
         running: dict[Future[ExploredRun], tuple[_CaseQueue, int]] = {}
         deaths = 0
         specs = [case.spec for case in self.cases]
-        has_programs = any(spec.cluster_kind.runs_programs for spec in specs)
+        has_programs = any(spec.cluster_kind.simulates_executables for spec in specs)
         timeout_seconds = PROGRAM_TIMEOUT_SECONDS if has_programs else RUN_TIMEOUT_SECONDS
         if isinstance(self._executor, RemoteExecutor):
             self._executor.check_programs(specs)

@@ -19,11 +19,12 @@ from rashomon.harness.explore.saved_searches import (
     describe_changes,
     describe_retried_seeds,
     digest_classes,
+    digest_file,
     digest_settings,
     read_searches,
 )
 from rashomon.harness.runs.directories import campaign_directory
-from rashomon.harness.sources import hash_command
+from rashomon.harness.sources import files_of_system, hash_command, source_of
 from rashomon.harness.spec.run import RunSpec
 
 MAX_REGRESSION_SEEDS = 20
@@ -76,6 +77,8 @@ def _start_of(case: RunSpec, earlier: Sequence[_SavedCase]) -> tuple[CaseStart, 
     digests = {SETTINGS: digest_settings(case.model_dump(mode="json", exclude_defaults=True)), **digest_classes([case])}
     if command := case.system.command:
         digests["the program"] = hash_command(command)
+    if description := source_of(case.system.name).copied_file:
+        digests |= {file.name: digest_file(file) for file in files_of_system(description)}
     failed = tuple(dict.fromkeys(seed for saved in earlier for seed in saved.seeds_to_retry))[:MAX_REGRESSION_SEEDS]
     first_seed = max([case.seed, *(saved.next_seed for saved in earlier if saved.digests == digests)])
     known = [saved.digests for saved in earlier if saved.digests is not None]

@@ -19,7 +19,8 @@ from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.coverage import Coverage, count_configuration, count_events
 from rashomon.harness.explore.generate.run import generate_run
 from rashomon.harness.history.validate import validate
-from rashomon.harness.runs.real_time_checks import rule_out_crash, rule_out_delays
+from rashomon.harness.runs.real_time_checks import confirm_in_real_time, rule_out_crash, rule_out_delays
+from rashomon.harness.simulator.programs.clock_choice import NeedsRealTime
 from rashomon.harness.simulator.programs.mistakes import ProgramMistake
 from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec.run import RunSpec
@@ -73,6 +74,8 @@ class RunFinding:
     """The time at which the first operation of the run succeeded, or 0."""
     keys: frozenset[str] = frozenset()
     """The keys of the operations that prove the finding."""
+    other_proofs: tuple[tuple[tuple[int, int], ...], ...] = ()
+    """The proofs of the run's later findings of the same kind."""
 
     def reproduces(self, other: RunFinding) -> bool:
         """Return whether this finding counts as a reproduction of `other`.
@@ -115,13 +118,19 @@ def explore_run(case: RunSpec, seed: int) -> ExploredRun:
         if spec.cluster_kind.runs_programs:
             rule_out_delays(spec, simulated)
             rule_out_crash(spec, simulated)
+        elif spec.cluster_kind.runs_servers:
+            rule_out_delays(spec, simulated)
+            simulated.events += confirm_in_real_time(spec, simulated.events)
     except RunFailed as error:
-        return ExploredRun(undecided=(str(error),), coverage=coverage, seconds=time.monotonic() - began)
+        reason = str(error)
+        if isinstance(error, NeedsRealTime) and spec.cluster_kind.runs_servers:
+            reason = f"virtual time can't be used, because {error.reason}: explore without `--cluster simulated`"
+        return ExploredRun(undecided=(reason,), coverage=coverage, seconds=time.monotonic() - began)
     count_events(coverage, simulated)
     results = _run_checkers(spec, simulated, None)
     findings, undecided = _summarize(simulated, results)
     seconds = time.monotonic() - began
-    recording = simulated if findings and spec.cluster_kind.runs_programs else None
+    recording = simulated if findings and spec.cluster_kind.simulates_executables else None
     return ExploredRun(
         findings,
         undecided,
@@ -193,6 +202,8 @@ def _summarize(
             proof = tuple(
                 (operation.get("process", -1), operation.get("call") or 0) for operation in finding.operations
             )
+            if kind in findings:
+                findings[kind] = replace(findings[kind], other_proofs=(*findings[kind].other_proofs, proof))
             findings.setdefault(
                 kind,
                 RunFinding(

@@ -57,7 +57,8 @@ def read_compared_run(directory: Path) -> ComparedRun:
     result, causes, system = for_display(run.results), read_causes(run), run.results.system
     warnings = [*run.problems, *["The run was interrupted."] * result.interrupted]
     operations = read_completed_operations(run.events)
-    steps = list(islice(stream_steps(directory), _MAX_STEPS)) if len(operations) <= _MAX_TRACED_OPERATIONS else []
+    shows_messages = len(operations) <= _MAX_TRACED_OPERATIONS and not run.has_servers
+    steps = list(islice(stream_steps(directory), _MAX_STEPS)) if shows_messages else []
     if steps and steps[0]["time"] > 0:
         warnings.append("Messages between replicas are not shown, because the start of the trace was not kept.")
         steps = []

@@ -1,7 +1,8 @@
 """Places the lines of the replicas' logs on the time axis of a run.
 
 `log-times.jsonl` (see `rashomon.harness.engine.monitor`) samples the size of each log over time. A line gets the time
-of the first sample that includes it. Lines from before the run began are omitted.
+of the first sample that includes it. In virtual time, each line starts with its exact time instead. Lines from
+before the run began are omitted.
 
 A report shows at most `MAX_LINES` lines. If there are more, it prefers rare lines, and lines that closely follow a
 fault or its healing. Lines that differ only in numbers count as repetitions.
@@ -9,8 +10,10 @@ fault or its healing. Lines that differ only in numbers count as repetitions.
 
 from __future__ import annotations
 
+import re
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -27,6 +30,8 @@ MAX_LOG_BYTES = 4_000_000
 """The maximum number of bytes that are read from each replica's log. The rest is ignored."""
 _SOON_NS = 3_000_000_000
 """A log line within this many nanoseconds after a fault begins or ends is treated as a possible consequence of the fault."""
+
+_VIRTUAL_TIME = re.compile(r"(-?\d{1,9}\.\d{6}) ")
 
 
 @dataclass(frozen=True)
@@ -89,10 +94,15 @@ def merge_with_events(lines: Sequence[LogLine], events: Iterable[Entry]) -> list
     return entries
 
 
-def read_log_lines(run: Path, faults: Sequence[RecordedInjection], limit: int = MAX_LINES) -> LogLines:
+def read_log_lines(
+    run: Path, faults: Sequence[RecordedInjection], limit: int = MAX_LINES, has_virtual_times: bool = False
+) -> LogLines:
     """Return the most informative log lines of all replicas, with their times. Empty if the run recorded no log times."""
     result = LogLines()
     lines: list[LogLine] = []
+    if has_virtual_times:
+        logs, result.unread = read_virtual_logs(run)
+        lines = [line for line in virtual_lines(logs) if line.time >= 0]
     for file, samples in logs_with_times(run):
         lines += timed_lines(file, samples)
         if file.stat().st_size > samples[0][0] + MAX_LOG_BYTES:
@@ -102,6 +112,37 @@ def read_log_lines(run: Path, faults: Sequence[RecordedInjection], limit: int = 
     # The sort is stable, so simultaneous lines keep their order.
     result.lines = sorted(chosen, key=lambda line: line.time)
     return result
+
+
+def read_virtual_logs(run: Path) -> tuple[dict[str, list[str]], list[str]]:
+    """Return the lines of each replica's log, and the replicas whose logs are too long to be read completely."""
+    logs, unread = {}, []
+    for file in sorted((run / "logs").glob("*.log")):
+        if file.is_file() and not file.is_symlink():
+            with suppress(OSError), file.open("rb") as log:
+                logs[file.stem] = log.read(MAX_LOG_BYTES).decode("utf-8", "replace").splitlines()
+                unread += [file.stem] if log.read(1) else []
+    return logs, unread
+
+
+def split_virtual_time(log: Iterable[str]) -> Iterator[tuple[int, str]]:
+    """Yield the time and the text of each line of a log in virtual time. A line without a time follows the one before it."""
+    time_ns = 0
+    for line in log:
+        if match := _VIRTUAL_TIME.match(line):
+            time_ns, line = round(float(match[1]) * 1e6) * 1000, line[match.end() :]
+        yield time_ns, line
+
+
+def virtual_lines(logs: Mapping[str, Iterable[str]]) -> list[LogLine]:
+    """Merge the logs of a run in virtual time. The lines of the setup have negative times."""
+    lines = [
+        LogLine(time_ns, replica, text)
+        for replica, log in logs.items()
+        for time_ns, line in split_virtual_time(log)
+        if (text := readable(line))
+    ]
+    return sorted(lines, key=lambda line: line.time)
 
 
 def logs_with_times(run: Path) -> list[tuple[Path, list[tuple[int, int]]]]:

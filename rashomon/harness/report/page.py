@@ -79,7 +79,7 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
     question = client_advice(run.results, causes.followers_that_acknowledged())
     story = read_story(run)
     result = replace(result, headline=headline(result, causes, story.point if story else None), question=question)
-    log = read_log_lines(run.path, faults)
+    log = read_log_lines(run.path, faults, has_virtual_times=run.has_servers)
     replicas = sorted({interval.replica for interval in intervals}, key=replica_order)
     data = page_data(
         operations,

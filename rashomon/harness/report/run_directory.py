@@ -78,6 +78,11 @@ class RunDirectory:
         return self.results.messages is not None
 
     @property
+    def has_servers(self) -> bool:
+        """Whether the replicas were servers in virtual time. Their messages are TCP segments, which no report shows."""
+        return self.results.system.cluster_kind(self.results.cluster).runs_servers
+
+    @property
     def has_times(self) -> bool:
         return self.checked is None or self.checked.has_times
 

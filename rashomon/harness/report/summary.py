@@ -149,11 +149,7 @@ def shrink_command(result: RunResult) -> str:
     ):
         return ""
     kind = result.system.cluster_kind(result.cluster)
-    return (
-        shlex.join(["rashomon", "shrink", str(result.directory)])
-        if kind.is_deterministic and not kind.runs_servers
-        else ""
-    )
+    return shlex.join(["rashomon", "shrink", str(result.directory)]) if kind.is_deterministic else ""
 
 
 def silent_sentence(result: RunResult) -> str:

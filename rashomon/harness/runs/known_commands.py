@@ -49,6 +49,15 @@ def _script_keys(spec: RunSpec) -> dict[str, list[str]]:
     return {str(script): ["", spec.system.name, str(script)] for script in scripts if script}
 
 
+def remember_description(path: str) -> None:
+    """Record that the user has run the system description at `path` in virtual time."""
+    remember_command(["", "", path])
+
+
+def is_known_description(path: str) -> bool:
+    return not is_unknown_command(["", "", path])
+
+
 def remember_database(system: str) -> None:
     """Record that the user has run a case against `system`. Does nothing unless `system` is a database URL."""
     if is_database_url(system):

@@ -11,14 +11,19 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from pydantic import ValidationError
+
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
+from rashomon.harness.campaign.defaults import SIMULATED_SERVER_RATE
+from rashomon.harness.campaign.validate import check_case
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.sources import source_of
 from rashomon.harness.spec.run import RunSpec, ScenarioSpec, ScenarioStep
-from rashomon.node.protocols import PROTOCOLS
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.yaml_document import explain
 
 _SAMPLE_SECONDS = 0.005
 _MAX_STEP_SECONDS = 10.0
@@ -33,13 +38,25 @@ def adapt_to_cluster(spec: RunSpec, cluster: Any) -> RunSpec:
         raise BadInput(f"{spec.system.name} cannot run on a {cluster} cluster: remove --cluster")
     if spec.scenario is not None and spec.cluster_kind.has_virtual_time and not CLUSTER_KINDS[cluster].has_virtual_time:
         spec = _with_order(spec)
-    return spec.model_copy(update={"cluster": cluster})
+    adapted = spec.model_copy(update={"cluster": cluster})
+    return _for_virtual_time(adapted) if adapted.cluster_kind.runs_servers and cluster != spec.cluster else adapted
+
+
+def _for_virtual_time(spec: RunSpec) -> RunSpec:
+    """Limit the rate of a real run of servers. Raises `BadInput` if virtual time lacks something that the run needs."""
+    clients = spec.clients.model_copy(update={"rate_per_second": spec.clients.rate_per_second or SIMULATED_SERVER_RATE})
+    spec = spec.model_copy(update={"clients": clients})
+    try:
+        check_case(spec)
+    except ValidationError as error:
+        raise BadInput(explain(error, RunSpec)[0]) from error
+    return spec
 
 
 def _with_order(spec: RunSpec) -> RunSpec:
     assert spec.scenario is not None
     result = simulate(spec, sample_seconds=_SAMPLE_SECONDS)
-    leader_role = PROTOCOLS[spec.system.name].leader_role
+    leader_role = make_system(spec.system.name, spec.system.options, spec.machine).leader_role
     end = spec.duration_seconds
     steps = [
         *_election_steps(result.statuses, leader_role),

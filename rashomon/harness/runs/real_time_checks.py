@@ -1,20 +1,28 @@
-"""Rules out virtual time as the cause of a program's failure. Each check raises `NeedsRealTime` if it cannot."""
+"""Rules out virtual time as the cause of a program's failure. Each `rule_out` function raises `NeedsRealTime` if it cannot."""
 
 from __future__ import annotations
 
+import tempfile
 import threading
-from contextlib import suppress
+from collections.abc import Sequence
+from contextlib import closing, suppress
+from datetime import UTC, datetime
+from pathlib import Path
 
+from rashomon.faults.cluster import ClusterError, NetworkError
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
 from rashomon.harness.checkers import CHECKERS
-from rashomon.harness.checkers.checker import CheckerTraits, Limits
-from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
+from rashomon.harness.checkers.checker import CheckerTraits, CheckOptions, Limits
+from rashomon.harness.checkers.run.liveness import CRASHED, DIED, NO_PROGRESS, REAL_TIME, STALLED, Liveness, observation
+from rashomon.harness.engine.phases import ProgressDisplay, show_phase
 from rashomon.harness.errors import RashomonError
+from rashomon.harness.history.events import Event, HistoryWriter
+from rashomon.harness.runs.simulated import NoProgress
 from rashomon.harness.simulator.event_loop import SECOND
 from rashomon.harness.simulator.programs.clock_choice import NeedsRealTime, needs_virtual_time, with_clock
 from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.workloads import WORKLOADS
+from rashomon.harness.workloads import WORKLOADS, make_workload
 from rashomon.node.registry import declared_traits
 
 _OTHER_SEEDS = 3
@@ -22,6 +30,7 @@ _REAL_TIME_TRIES = 2
 _CRASH_MARGIN_SECONDS = 2.0
 _HARMLESS_DELAY_NS = SECOND // 10
 """The total delay for busy waiting that a node may have had. A real machine delays a process for this long too."""
+_EVENTS_BY_ANOMALY = {CRASHED: DIED, NO_PROGRESS: STALLED}
 
 
 def rule_out_failed_start(spec: RunSpec, interrupt: threading.Event | None = None) -> None:
@@ -62,6 +71,60 @@ def rule_out_delays(spec: RunSpec, simulated: SimulationResult, interrupt: threa
                     f"virtual time delayed a node that polled without sleeping by {simulated.added_delay_ns / SECOND:.1f} s, "
                     f"which may have caused a finding ({finding.anomaly})"
                 )
+
+
+def confirm_in_real_time(
+    spec: RunSpec,
+    history: Sequence[Event],
+    interrupt: threading.Event | None = None,
+    progress: ProgressDisplay | None = None,
+) -> list[Event]:
+    """Repeat a run of servers on a local cluster if its history shows a crash or a stall. Return the events to append to it.
+
+    The events make the `liveness` checker doubt whatever real time has not confirmed. There are none if the history needs none.
+    """
+    wanted = _crashes_and_stalls(history)
+    if not wanted or any(event.get("f") == REAL_TIME for event in history):
+        return []
+    interrupt, seen = interrupt or threading.Event(), set[str]()
+    doubt = f"this was in virtual time, and did not happen in {_REAL_TIME_TRIES} runs in real time"
+    if progress is not None:
+        show_phase(progress, "confirming in real time")
+    try:
+        for _ in range(_REAL_TIME_TRIES):
+            if not wanted <= seen and not interrupt.is_set():
+                seen |= _failures_in_real_time(spec, interrupt)
+    except (RashomonError, ClusterError, NetworkError, OSError) as error:
+        doubt = f"this was in virtual time, and a run in real time could not confirm it ({error})"
+    if interrupt.is_set():
+        doubt = "this was in virtual time, and the run was interrupted before real time confirmed it"
+    events: list[Event] = []
+    for anomaly in sorted(wanted):
+        outcome = "confirmed" if anomaly in seen else "did not confirm"
+        event = observation(REAL_TIME, f"real time {outcome}: {anomaly}", doubt=None if anomaly in seen else doubt)
+        position = {"index": len(history) + len(events), "time": history[-1]["time"]}
+        events.append({**position, **event, "about": _EVENTS_BY_ANOMALY[anomaly]})
+    return events
+
+
+def _crashes_and_stalls(history: Sequence[Event]) -> set[str]:
+    return {finding.anomaly for finding in Liveness().check(history, CheckOptions()).findings}
+
+
+def _failures_in_real_time(spec: RunSpec, interrupt: threading.Event) -> set[str]:
+    # These modules are slow to import, and most searches never need them.
+    from rashomon.harness.campaign.requirements import check_requirements
+    from rashomon.harness.runs.ordering_from_simulation import adapt_to_cluster
+    from rashomon.harness.runs.real import RealRun, create_cluster
+    from rashomon.harness.runs.results import RunRecord
+
+    real = adapt_to_cluster(spec, "local").model_copy(update={"until_violation": False})
+    check_requirements([real])
+    with tempfile.TemporaryDirectory(prefix="rashomon-") as directory:
+        record = RunRecord(real, Path(directory), datetime.now(UTC))
+        with closing(HistoryWriter(record.directory / "history.jsonl")) as history:
+            RealRun(record, NoProgress(), interrupt, create_cluster, None).execute(make_workload(real), history)
+        return _crashes_and_stalls(record.saved_history())
 
 
 def _try_run(spec: RunSpec, until_ns: int, interrupt: threading.Event | None) -> SimulationResult | None:

@@ -26,18 +26,27 @@ from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import reject_links
 from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, WORK_OVER, BadHistory, Event, read_history
+from rashomon.harness.report.text import plain_text
 from rashomon.harness.runs.compare_simulated import Label, compare_simulated
 from rashomon.harness.runs.earlier_formats import ADDED_KEYS, translate_spec
-from rashomon.harness.runs.known_commands import is_unknown_command, is_unknown_database, unknown_script
+from rashomon.harness.runs.known_commands import (
+    is_known_description,
+    is_unknown_command,
+    is_unknown_database,
+    unknown_script,
+)
+from rashomon.harness.runs.server_inputs import changed_inputs
 from rashomon.harness.sources import hash_command, source_of
 from rashomon.harness.spec.run import FORMAT, CodeFile, RunSpec
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
+from rashomon.harness.text import list_first
 from rashomon.harness.workloads import make_workload
 from rashomon.harness.workloads.pacing import client_of
 from rashomon.harness.yaml_document import explain, read_document
 from rashomon.node.machine import Operation
 from rashomon.node.registry import find_code
 
+_MAX_CHANGES_LISTED = 3
 _MARGIN_NS = 2_000_000_000  # a run may miss an injection that is planned this close to its end
 
 
@@ -126,7 +135,10 @@ def check_replayable(directory: Path, trust: bool) -> None:
             f"{directory}: the run executes {shlex.join(spec.system.command)!r}, which you have not tested on this machine: "
             "review that command, then add --trust"
         )
-    verify_custom_code(spec, directory, spec.external_code_names(), trust)
+    names = list(spec.external_code_names())
+    if spec.cluster_kind.runs_servers and is_known_description(spec.system.name):
+        names.remove(spec.system.name)  # editing it, for example to raise the log level, is how such a run is debugged
+    verify_custom_code(spec, directory, names, trust)
     try:
         check_case(spec)
     except ValidationError as error:
@@ -140,8 +152,11 @@ def check_replayable(directory: Path, trust: bool) -> None:
     check_requirements([spec])
 
 
-def describe_changed_program(spec: RunSpec) -> str | None:
-    """Return a sentence if the program of a stored run has changed since then, and None otherwise."""
+def describe_changed_program(spec: RunSpec, directory: Path | None = None) -> str | None:
+    """Return a sentence if the program of the run in `directory` has changed since then, and None otherwise."""
+    if directory is not None and spec.cluster_kind.runs_servers and (changed := changed_inputs(directory, spec)):
+        names = plain_text(list_first(changed, _MAX_CHANGES_LISTED), 2000)
+        return f"Changed since the run was recorded: {names}. The replay uses the current version."
     recorded = spec.code.get(spec.system.name)
     if not spec.system.command or recorded is None or recorded.sha256 == hash_command(spec.system.command):
         return None

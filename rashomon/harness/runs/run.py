@@ -24,7 +24,7 @@ from __future__ import annotations
 import logging
 import threading
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from contextvars import copy_context
 from dataclasses import replace
@@ -51,6 +51,7 @@ from rashomon.harness.runs.programs import ProgramRun
 from rashomon.harness.runs.real import CreateCluster, MakePhases, Observe, RealRun, create_cluster
 from rashomon.harness.runs.results import RunRecord, write_results
 from rashomon.harness.runs.servers import ServerRun
+from rashomon.harness.runs.simulated import NoProgress as NoProgress
 from rashomon.harness.runs.simulated import Simulate, SimulatedRun, simulate_here
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS, make_workload
@@ -61,16 +62,6 @@ from rashomon.node.registry import UnknownName
 _log = logging.getLogger(__name__)
 
 _SIGNAL_SECONDS = 0.5  # the maximum delay before Ctrl-C is noticed
-
-
-class NoProgress:
-    """A `ProgressDisplay` that shows nothing."""
-
-    def phase(self, name: str) -> None:
-        pass
-
-    def tick(self, outcomes: Mapping[str, int], faults: Sequence[str], seconds_left: float) -> None:
-        pass
 
 
 def run(

@@ -77,6 +77,8 @@ class SimulationResult:
     """The words that identify the error with which a program crashed, or an empty string."""
     added_delay_ns: int = 0
     """The longest total time by which virtual time delayed a program that was ready for requests."""
+    used_paths: Sequence[str] = ()
+    """The absolute paths outside the simulated machines that servers have looked up, such as programs and libraries."""
 
     @property
     def first_success_ns(self) -> int:

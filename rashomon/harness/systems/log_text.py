@@ -16,7 +16,7 @@ _TIMESTAMP = re.compile(
     r"^(\d+:[A-Z] |\W*)"  # Redis starts each line with its process ID and role
     r"([a-z]*)"  # etcd writes `raft2026/12/23`
     r"(\d{4}[-/]\d\d[-/]\d\d[T ]|\d{1,2} [A-Z][a-z]{2} \d{4} |[A-Z][a-z]{2} +\d{1,2} )?"
-    r"\d\d:\d\d:\d\d([.,]\d+)?( ?(Z|[+-]\d\d:?\d\d|UTC)\b)?[\]\s|*#:-]*"
+    r"\d\d:\d\d:\d\d([.,]\d+)?( ?(Z|[+-]\d\d:?\d\d|UTC)\b)?([\]\s|*#:]|-(?!\w))*"  # a sign stays, as in Sentinel's `-sdown`
 )
 """Matches a timestamp at the start of a log line. The second group is a prefix such as `raft`, which must be kept."""
 

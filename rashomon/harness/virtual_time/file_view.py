@@ -29,6 +29,8 @@ class InodeTable:
     def __init__(self, run_directory: Path) -> None:
         self.began_ns = run_directory.stat().st_mtime_ns
         """The real time at which the run began, on the clock that stamps files."""
+        self.used_paths: set[bytes] = set()
+        """The real paths that the programs have looked up."""
         self._facts: dict[FileIdentity, FileFacts] = {}
         self._count = 0
 
@@ -72,7 +74,9 @@ class FileView:
         if path.startswith(self._mounted) and not (path + b"/").startswith(self._unmounted):
             for seen, real in self._mounts:
                 if (moved := replace_prefix(path, seen, real)) is not None:
-                    return moved
+                    path = moved
+                    break
+        self.inodes.used_paths.add(path)
         return path
 
     def visible_path(self, path: bytes) -> bytes:

@@ -59,6 +59,10 @@ class NetworkSocket(ABC):
         self.writes = 0
         """The number of calls with which the program has written to the socket."""
 
+    def before_write(self) -> None:
+        """Take note that the program is about to write to the socket."""
+        self.writes += 1
+
     def option(self, level: int, name: int, default: int = 0) -> int:
         """Return the value of an option whose type is `int`, or that starts with an `int`."""
         value = self.options.get((level, name))

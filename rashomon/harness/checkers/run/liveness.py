@@ -12,7 +12,7 @@ A crash or a stall is a violation, unless its event has a `doubt` field that say
 For example, the SIGKILL may have come from outside, or the harness's own pings may have been slower than the clients'
 timeout. The verdict is then `unknown`. It is also `unknown` if an earlier fault destroyed a replica's data.
 
-There are four more kinds of events:
+There are five more kinds of events:
 
 - `silent` lists replicas that served no operation after healing. They appear in the statistic `silent_replicas`, and do
   not affect the verdict.
@@ -20,6 +20,8 @@ There are four more kinds of events:
 - `script failed` means that the system's `recover` or `ready` script did not succeed. Limits are then not checked.
 - `stall in logs` is recorded after a stall, and summarizes what the replicas' logs say about it. It can also have a
   `doubt`.
+- `real time` says whether a run in real time confirmed the crashes or the stall of servers in virtual time. `about` is
+  `died` or `stalled`. If the event has a `doubt`, it applies to all those events.
 
 Simulated runs are stricter than real runs. They also require the cluster to make progress when only a majority of the
 replicas is free of faults.
@@ -40,6 +42,7 @@ from rashomon.harness.text import capitalize
 DIED = "died"
 STALLED = "stalled"
 STALL_IN_LOGS = "stall in logs"
+REAL_TIME = "real time"
 PROGRESS = "progress"
 SILENT = "silent"
 UNREAD = "unread"
@@ -64,12 +67,14 @@ class Liveness(Checker):
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         findings, doubts, progress, wiped = list[Finding](), list[str](), list[str](), False
         statistics: dict[str, Any] = {}
-        for event in _with_logs(history):
+        events = _with_logs(history)
+        unconfirmed = {str(event.get("about")): event.get("doubt") for event in events if event.get("f") == REAL_TIME}
+        for event in events:
             f = event.get("f")
             if event.get("process") == NEMESIS:
                 wiped = wiped or destroys_data(event)
             elif f in (DIED, STALLED):
-                doubt = event.get("doubt") or (_AFTER_WIPE if wiped else None)
+                doubt = event.get("doubt") or unconfirmed.get(f) or (_AFTER_WIPE if wiped else None)
                 if doubt is None:
                     findings.append(_finding(event))
                 else:

@@ -21,6 +21,7 @@ Options that the campaign sets for a protocol, workload or fault are kept, excep
 campaign's `explore` key (`rashomon.harness.spec.run.ExploreSpec`) can restrict or extend what is randomized.
 
 Programs get the same faults, workloads and sizes. `rashomon.harness.explore.generate.program_settings` chooses the rest.
+`rashomon.harness.explore.generate.servers` generates the runs of system descriptions.
 
 Limits under `require` apply only to the cluster, clients and faults that the campaign describes. If a case has limits,
 each odd seed therefore runs the case as it is written. Even seeds are randomized as usual, and are not held to the limits.
@@ -52,6 +53,7 @@ from rashomon.harness.explore.generate.option_values import (
 )
 from rashomon.harness.explore.generate.program_settings import MAX_PROGRAM_SECONDS, program_clients, program_network
 from rashomon.harness.explore.generate.programs import implied_faults
+from rashomon.harness.explore.generate.servers import ExploredServers, generate_server_run
 from rashomon.harness.explore.generate.targeted_faults import add_targeted_faults, is_long_isolation
 from rashomon.harness.fault_catalog import FAULTS, fault_problem, fault_traits
 from rashomon.harness.spec.require import RequireSpec
@@ -105,6 +107,8 @@ _OLD_OPTION_NAMES = {"replication_interval_seconds": "ship_seconds", "failure_ti
 
 def generate_run(case: RunSpec, seed: int) -> RunSpec:
     """Generate the randomized run for a seed. The result depends only on the case and the seed."""
+    if isinstance(case, ExploredServers):
+        return generate_server_run(case, seed)
     name = f"{without_seed(case.case)}, seed {seed}"
     if case.require and seed % 2:
         return case.model_copy(update={"case": name, "seed": seed, "cluster": "simulated", "explore": None})

@@ -51,6 +51,8 @@ class GeneratedRun(NamedTuple):
 class Plan:
     """Generates the runs for one system. Each run depends only on the seed, the workload and the run's sequence number."""
 
+    quiet_seconds = _QUIET_SECONDS
+
     def __init__(self, subject: Subject, seed: int) -> None:
         self.subject = subject
         self._seed = seed
@@ -194,10 +196,10 @@ class Plan:
         shortest, longest = _LONG_SECONDS if is_heavy else _SHORT_SECONDS
         seconds = float(pattern.once_for_seconds or (longest if variant == "short" else rng.randint(shortest, longest)))
         afterwards = pattern.afterwards if self.subject.can_overlap([*pattern.faults, *pattern.afterwards]) else {}
-        end = _QUIET_SECONDS + times * (seconds + _QUIET_SECONDS)
-        duration = end + _QUIET_SECONDS * bool(afterwards)
+        end = self.quiet_seconds + times * (seconds + self.quiet_seconds)
+        duration = end + self.quiet_seconds * bool(afterwards)
         scale = min(1.0, self.subject.fixed_keys.get("duration_seconds", duration) / duration)
-        starts = [_QUIET_SECONDS + number * (seconds + _QUIET_SECONDS) for number in range(times)]
+        starts = [self.quiet_seconds + number * (seconds + self.quiet_seconds) for number in range(times)]
         items = list(self._items(pattern.faults, [start * scale for start in starts], seconds * scale, rng))
         items += self._items(afterwards, [end * scale], 0, rng)
         name = shape if self.subject.system.leader_role else shape.replace("the leader", "a replica")

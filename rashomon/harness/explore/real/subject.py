@@ -208,7 +208,7 @@ def why_impossible(entry: Entry) -> str | None:
         check_upgrades(case)
     except (BadInput, MissingAbility) as error:
         return str(error)
-    return why_no_tracing() if case.needs_sync_tracing else None
+    return why_no_tracing() if case.needs_sync_tracing and not case.cluster_kind.is_simulated else None
 
 
 def named(name: str, options: Mapping[str, Any]) -> Any:

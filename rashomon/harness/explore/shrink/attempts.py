@@ -46,7 +46,7 @@ class ShrinkAttempts:
         self._progress = progress
         self._min_replicas = min_replicas
         self._has_begun = False
-        self._runs_programs = spec.cluster_kind.runs_programs
+        self._runs_programs = spec.cluster_kind.simulates_executables
         self._rejected: set[bytes] = set()
         """The digests of the runs of a program that lacked the finding. Such runs are too slow to try twice."""
         self._failures = 0

@@ -28,6 +28,7 @@ from rashomon.harness.explore.executor import POLL_SECONDS, RemoteExecutor, as_r
 from rashomon.harness.explore.shrink.budget import EXTRA_SECONDS, ShrinkBudget
 from rashomon.harness.explore.shrink.passes import Shrinker
 from rashomon.harness.explore.shrink.plans import PlanShrinker, similar_planned_runs
+from rashomon.harness.explore.shrink.servers import ServerShrinker
 from rashomon.harness.explore.shrink.size import MAX_PROGRAM_STEPS, Progress, RunSize
 from rashomon.harness.explore.shrink.to_scenario import as_scenario
 from rashomon.harness.explore.shrink.variations import generate_similar_run
@@ -98,12 +99,15 @@ def shrink(
     if spec.scenario is not None and spec.scenario.point is not None:  # it refers to steps that shrinking removes
         spec = spec.model_copy(update={"scenario": spec.scenario.model_copy(update={"point": None})})
     budget = ShrinkBudget(limit_seconds, max_attempts, cancelled)
-    runs_programs = spec.cluster_kind.runs_programs
+    runs_programs = spec.cluster_kind.simulates_executables
     deadline = budget.interrupt(1.0 if runs_programs else _END_OF_ORIGINAL_RUN, EXTRA_SECONDS)
     simulated, finding = _simulate_until_found(spec, kind, found_at_ns, deadline)
     search = _ShrinkSearch(spec, finding, budget, progress, min_replicas, search_number)
     scenario_run = spec if spec.scenario is not None else as_scenario(spec, simulated, finding.kind)
-    kept = finding if scenario_run is spec and finding.sentence else same_finding(scenario_run, finding, deadline)
+    is_trusted = (
+        scenario_run is spec or spec.cluster_kind.runs_servers
+    )  # for servers, a test would take several attempts' time
+    kept = finding if is_trusted and finding.sentence else same_finding(scenario_run, finding, deadline)
     was_in_time = not deadline.is_set()
     budget.refund_elapsed_time()
     before = RunSize.from_spec(scenario_run)
@@ -111,16 +115,15 @@ def shrink(
     if best is None:
         if not was_in_time:
             raise out_of_time_error(cancelled(), "before a smaller run with this finding was found")
-        raise NotReproduced(
-            f"the run no longer shows {str(finding.kind)!r} after it is converted to a scenario: "
-            "shrink another run that has this finding"
-        )
+        raise _lost_in_conversion(finding.kind)
     final_deadline = ShrinkBudget(EXTRA_SECONDS + limit_seconds * runs_programs, None, lambda: False).interrupt()
     simulated, findings = simulate_and_check(best.smallest, final_deadline)
     if final_deadline.is_set():
         operations = RunSize.from_spec(best.smallest).operations
         raise out_of_time_error(cancelled(), f"when the run still had {operations:,} operations, too many to be shown")
     if runs_programs and not any(candidate.kind == best.kind for candidate in findings):
+        if best.smallest is scenario_run is not spec and is_trusted:
+            raise _lost_in_conversion(finding.kind)
         raise NotReproduced(
             "the smallest run lost its finding when it was repeated, so the program is not deterministic in virtual time: "
             "use the report of the original run"
@@ -143,11 +146,11 @@ def shrink_in_parallel(
 ) -> ShrinkResult:
     """Run several `shrink` searches in parallel, and return the smallest result.
 
-    Only one search is used if the run already has a scenario or the finding is about progress or speed. `on_progress` is
+    Only one search is used if the run has a scenario or servers, or the finding is about progress or speed. `on_progress` is
     called several times per second. If no search has a result, the first search error is raised, or `KeyboardInterrupt`
     after cancellation.
     """
-    numbers = range(searches if spec.scenario is None and not (kind.is_stall or kind.is_about_performance) else 1)
+    numbers = range(searches if spec.scenario is None and not _keeps_setup(spec, kind) else 1)
     search = partial(shrink, spec, kind, limit_seconds, min_replicas=min_replicas, found_at_ns=found_at_ns)
     executor.check_programs([spec])
     executor.timeout_seconds = limit_seconds + _MAX_SECONDS_AFTER_LIMIT
@@ -187,6 +190,12 @@ def _simulate_until_found(
     raise NotReproduced(f"the run has no finding of the kind {str(kind)!r}: it has {kinds}")
 
 
+def _lost_in_conversion(kind: FindingKind) -> NotReproduced:
+    return NotReproduced(
+        f"the run no longer shows {str(kind)!r} after it is converted to a scenario: shrink another run that has this finding"
+    )
+
+
 def out_of_time_error(cancelled: bool, when: str) -> BaseException:
     """Return the exception to raise when shrinking ends without a result, because of cancellation or the time limit."""
     return KeyboardInterrupt(when) if cancelled else RunFailed(f"the time limit was reached {when}: raise --time-limit")
@@ -215,7 +224,8 @@ class _ShrinkSearch:
         self._planned_runs = similar_planned_runs(spec, self._similar_runs, min_replicas)
 
     def shrinker(self, spec: RunSpec, finding: RunFinding) -> Shrinker:
-        return Shrinker(spec, finding, self._budget, self._progress, self._min_replicas)
+        shrinker_class = ServerShrinker if spec.cluster_kind.runs_servers else Shrinker
+        return shrinker_class(spec, finding, self._budget, self._progress, self._min_replicas)
 
     def run(self, original: Shrinker | None, size: RunSize) -> Shrinker | None:
         """Return the shrinker that holds the smallest run, or None if no run has the finding.
@@ -226,7 +236,7 @@ class _ShrinkSearch:
             0 %                       40 %                                   80 %                                     100 %
             shrink the original run   generate similar runs and shrink each  perturb the smallest run and shrink it again
         """
-        keeps_setup = self._finding.kind.is_stall or self._finding.kind.is_about_performance
+        keeps_setup = _keeps_setup(self._spec, self._finding.kind)
         use_similar_runs = self._spec.scenario is None and not keeps_setup
         best = original
         if best is not None and self._spec.failover_plan is not None:
@@ -297,6 +307,11 @@ class _ShrinkSearch:
         extra_seconds = 0.0 if spec.failover_plan is None else EXTRA_SECONDS
         kept = same_finding(scenario_run, self._finding, budget.interrupt(1.0, extra_seconds))
         return None if kept is None else self.shrinker(scenario_run, kept)
+
+
+def _keeps_setup(spec: RunSpec, kind: FindingKind) -> bool:
+    """Return whether only the run itself may be shrunk. For servers, trying similar runs would take too long."""
+    return kind.is_stall or kind.is_about_performance or spec.cluster_kind.runs_servers
 
 
 def _weight(size: RunSize) -> tuple[bool, int]:

@@ -48,7 +48,9 @@ def as_scenario(spec: RunSpec, simulated: SimulationResult, kind: FindingKind | 
     retried, or the workload is eventually consistent. A program that stalled keeps its recovery phase.
     """
     # Keep the liveness check if it found a stall, or if it cuts links instead of killing replicas.
-    keeps_check = simulated.stalled is not None or spec.simulation.minority != "killed"
+    keeps_check = (
+        simulated.stalled is not None or spec.simulation.minority != "killed" or spec.cluster_kind.runs_servers
+    )
     begin = final_reads_begin(simulated.events)
     was_repeated = begin is not None and LAST_ROUND in harness_events(simulated.events, begin)
     was_repeated = was_repeated or (kind is not None and kind.checker == Conditions.name)
@@ -56,7 +58,7 @@ def as_scenario(spec: RunSpec, simulated: SimulationResult, kind: FindingKind | 
     keeps_final_reads = workload.is_eventual or (was_repeated and kind is not None and _needs_final_reads(kind))
     operations = _operations(spec, simulated.events[: begin if keeps_final_reads else None])
     duration_seconds, resumes_at = _duration_seconds(simulated), None
-    if spec.cluster_kind.runs_programs and kind is not None and kind.is_stall:
+    if spec.cluster_kind.simulates_executables and kind is not None and kind.is_stall:
         duration_seconds = spec.duration_seconds
         operations = [operation for operation in operations if operation.at_seconds < duration_seconds]
         clients = Counter(client_of(operation.process, spec.clients.concurrency) for operation in operations)
@@ -75,6 +77,8 @@ def as_scenario(spec: RunSpec, simulated: SimulationResult, kind: FindingKind | 
         },
     )
     simulation = _RELIABLE_NETWORK if keeps_check else {**_RELIABLE_NETWORK, "liveness_seconds": 0.0}
+    if spec.cluster_kind.runs_servers:  # single TCP segments mean nothing to a reader, so their faults stay as they are
+        scenario, simulation = scenario.model_copy(update={"messages": {}}), {}
     changes: dict[str, Any] = {
         "scenario": scenario,
         "nemesis": NemesisSpec(name="scenario", allowed=sorted(spec.allowed_faults)),

@@ -10,14 +10,14 @@ The protocol's `background_messages` are omitted. A repeated line is shown once,
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 from typing import NamedTuple
 
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import find_injections
-from rashomon.harness.report.narration.events import fault_events, in_order, operation_events, step_events
+from rashomon.harness.report.narration.events import fault_events, first_roles, in_order, operation_events, step_events
 from rashomon.harness.report.narration.folding import fold_events, shorten
 from rashomon.harness.report.narration.narrator import Delivery, Fields, Line, Narrator, ProgramNarrator
 from rashomon.harness.report.narration.relevance import (
@@ -27,6 +27,7 @@ from rashomon.harness.report.narration.relevance import (
     without_start_logs,
 )
 from rashomon.harness.report.narration.responses import with_responses
+from rashomon.harness.report.narration.servers import select_log_lines, server_events
 from rashomon.node.protocol import Protocol
 
 MAX_LINES = 80  # a longer description loses its beginning
@@ -80,6 +81,22 @@ def _narrate_programs(steps: Sequence[Fields], history: Sequence[Event], until_n
         (event for event in events if until_ns is None or event.time_ns <= until_ns), None, narrator, {}
     )
     return [row.line(narrator) for row in shorten(folded.rows, _MAX_PROGRAM_LINES)]
+
+
+def narrate_servers(
+    history: Sequence[Event], statuses: Sequence[Fields], logs: Mapping[str, Iterable[str]], until_ns: int | None
+) -> list[Line]:
+    """Describe a run of servers in virtual time up to `until_ns`, with the most informative lines of their logs."""
+    narrator = Narrator(None, detailed=True)
+    log_lines, left_out = select_log_lines(logs, 0, until_ns)
+    events = in_order(server_events(history, statuses, None, log_lines, narrator, until_ns))
+    folded = fold_events(
+        (event for event in events if until_ns is None or event.time_ns <= until_ns), None, narrator, {}
+    )
+    lines = [row.line(narrator) for row in shorten(folded.rows, MAX_LINES)]
+    if roles := first_roles(statuses, 0):
+        lines.insert(0, narrator.initial_roles(roles))
+    return [*lines, narrator.omitted_log_lines(lines[-1].time_ns, left_out)] if left_out else lines
 
 
 def _select_faults(events: Sequence[Event], narrator: Narrator) -> Iterator[Line]:

@@ -215,6 +215,9 @@ class Narrator:
         """Describe a change of role. Unless `is_exact`, a periodic sample noticed the change some time after it happened."""
         return Line(time_ns, "role", f"{replica} {'becomes' if is_exact else 'has become'} {role}", replica)
 
+    def initial_roles(self, roles: Mapping[str, str]) -> Line:
+        return Line(0, "role", ", ".join(f"{replica} is {role}" for replica, role in roles.items()))
+
     def state_changes(self, time_ns: int, replica: str, subject: str, states: Sequence[str]) -> Line:
         """Describe something in a replica passing through these states."""
         return Line(time_ns, "state", f"{replica}: {subject} goes from {' to '.join(states)}", replica)
@@ -252,6 +255,9 @@ class Narrator:
 
     def repeated(self, line: Line, count: int) -> Line:
         return line if count == 1 else line._replace(text=f"{line.text} [{count} times]")
+
+    def omitted_log_lines(self, time_ns: int, count: int) -> Line:
+        return Line(time_ns, "note", f"(the run's directory has {counted(count, 'more log line')} in logs/)")
 
     def omission(self, time_ns: int, count: int) -> Line:
         return Line(time_ns, "note", f"({count} earlier lines are omitted)")

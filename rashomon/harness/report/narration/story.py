@@ -23,7 +23,7 @@ from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.run.scenario import ScenarioChecker
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.report.fault_timeline import replica_order
-from rashomon.harness.report.log_lines import read_log_lines
+from rashomon.harness.report.log_lines import read_log_lines, read_virtual_logs
 from rashomon.harness.report.narration.events import (
     StoryEvent,
     fault_events,
@@ -41,6 +41,7 @@ from rashomon.harness.report.narration.folding import StoryRow, fold_events, sho
 from rashomon.harness.report.narration.narrator import CLIENT, Narrator, ProgramNarrator
 from rashomon.harness.report.narration.point import CheckedPoint, PointEvidence, check_against_run
 from rashomon.harness.report.narration.responses import with_responses
+from rashomon.harness.report.narration.servers import select_log_lines, server_events
 from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.report.text import as_dictionary, as_integer, plain_text
 from rashomon.harness.report.trace_file import (
@@ -114,6 +115,8 @@ def read_story(run: RunDirectory) -> Story | None:
     scenario = _scenario_of(run)
     is_simulated = run.results.cluster in CLUSTER_KINDS and CLUSTER_KINDS[run.results.cluster].is_simulated
     path = run.path / (TRACE_FILE if is_simulated else SENT_MESSAGES_FILE)
+    if run.has_servers:  # their trace has only TCP segments
+        return _ServerStoryReader(run, scenario, None, is_simulated).read()
     if scenario is not None:
         return _StoryReader(run, scenario, read_step_file(path), is_simulated).whole_story()
     if run.results.findings and run.results.findings[0].explanation:  # the finding has its own story
@@ -272,3 +275,22 @@ class _StoryReader:
             deviation="" if outcomes.verdict == "valid" else plain_text(outcomes.sentence),
         )
         return check_against_run(self.scenario.point, evidence)
+
+
+class _ServerStoryReader(_StoryReader):
+    """Assembles the story of servers in virtual time."""
+
+    def read(self) -> Story | None:
+        if self.scenario is not None:
+            return self.whole_story()
+        ends = [finding.prefix_end for finding in self.run.results.findings if finding.prefix_end is not None]
+        return self.story_before(0, min(ends)) if ends else None
+
+    def _events(self, first_ns: int, last_ns: int | None) -> list[StoryEvent]:
+        run, narrator = self.run, self.narrator
+        log_lines, _ = select_log_lines(read_virtual_logs(run.path)[0], first_ns, last_ns)
+        events = server_events(run.events, run.statuses, self.scenario, log_lines, narrator, last_ns)
+        return in_order([*events, *finding_events(run.results.findings, narrator)])
+
+    def _limitation(self) -> str:
+        return "Only some log lines are shown: logs/ has all of them, and trace.jsonl has the TCP segments."

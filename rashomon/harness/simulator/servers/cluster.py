@@ -120,7 +120,8 @@ class ServerCluster(BaseCluster):
         self._replicas.allow_exit(replica, is_allowed)
 
     def all_deaths(self, replica: str) -> list[Death]:
-        self._deaths += self._replicas.deaths()
+        if self._replicas.has_run:  # a run can be interrupted before the replicas start
+            self._deaths += self._replicas.deaths()
         return [death for death in self._deaths if death.replica == replica]
 
     # ---- disks

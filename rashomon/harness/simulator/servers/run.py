@@ -183,6 +183,10 @@ class _ServerSimulation(Simulation):
     def result(self) -> SimulationResult:
         result = super().result()
         result.added_delay_ns = self._added_delay_ns
+        paths = map(os.fsdecode, self._site.inodes.used_paths)
+        result.used_paths = [
+            path for path in paths if path.startswith("/") and not path.startswith(str(self._site.root))
+        ]
         return result
 
     def crash_signature(self) -> str:

@@ -9,7 +9,9 @@ control, and no limit on the number of connections that wait to be accepted.
 from __future__ import annotations
 
 import errno
+import fcntl
 import socket
+import termios
 from collections import deque
 from contextlib import suppress
 from functools import partial
@@ -31,6 +33,7 @@ from rashomon.harness.virtual_time.host import CallFailed, SocketAddress, Socket
 WINDOW_BYTES = 1 << 20
 """How much a connection buffers in addition to the two socket pairs, before the writer has to wait."""
 _SEGMENT_BYTES = 64 * 1024
+_MAX_CUTS_PER_BURST = 3  # each segment costs CPU time
 _FIRST_RETRY_NS, _FIRST_SYN_RETRY_NS, _LONGEST_RETRY_NS = 200 * MILLISECOND, SECOND, 120 * SECOND
 _MAX_RETRIES, _MAX_SYN_RETRIES = 15, 6  # tcp_retries2 and tcp_syn_retries
 _HARMLESS_WRITES, _HARMLESS_BYTES = 8, 4096
@@ -65,6 +68,8 @@ class TcpSocket(StreamSocket):
         self._is_released = False
         """Whether the program has closed the socket. What it has written is still delivered."""
 
+        self._cuts: deque[int] = deque()
+        """The positions in the stream at which a segment has to end."""
         self._outbox = bytearray()
         """The bytes from the position `_acknowledged` on."""
         self._acknowledged = self._sent = self._retries = self._collected_writes = 0
@@ -119,6 +124,14 @@ class TcpSocket(StreamSocket):
             self._start_keepalive()
 
     # ---- the far end
+
+    def before_write(self) -> None:
+        """End a segment between two writes, so that the peer may read the first without the second, as on a real network."""
+        is_burst = 0 < self.writes - self._collected_writes <= _MAX_CUTS_PER_BURST
+        if is_burst and self.state is SocketState.CONNECTED and self._far_end is not None:
+            unread = int.from_bytes(fcntl.ioctl(self._far_end.connection, termios.FIONREAD, bytes(4)), "little")
+            self._cuts.append(self._acknowledged + len(self._outbox) + unread)
+        super().before_write()
 
     def _on_ready(self, events: int) -> bool:
         if self.state is not SocketState.CONNECTED:
@@ -274,7 +287,10 @@ class TcpSocket(StreamSocket):
         condition = self._route.condition
         limit = max(1, condition.rate_bytes_per_second // 4) if condition.mode is Mode.SLOW else 2 * WINDOW_BYTES
         while (start := self._sent - self._acknowledged) < min(len(self._outbox), limit):
-            self._send_segment(bytes(self._outbox[start : min(start + _SEGMENT_BYTES, limit)]))
+            while self._cuts and self._cuts[0] <= self._sent:
+                self._cuts.popleft()
+            size = min(_SEGMENT_BYTES, self._cuts[0] - self._sent) if self._cuts else _SEGMENT_BYTES
+            self._send_segment(bytes(self._outbox[start : min(start + size, limit)]))
         if self._sent == self._end:
             self._send_segment(b"")
         self._start_timer()

@@ -330,7 +330,7 @@ def _receive_datagram(call: SystemCall, file: DescriptorCopy, sock: DatagramSock
 def write(call: SystemCall, file: DescriptorCopy, sock: NetworkSocket) -> int | WaitingResult | None:
     """Handle a call that writes to a network socket."""
     call.thread.polls_since_progress = 0
-    sock.writes += 1
+    sock.before_write()
     if isinstance(sock, DatagramSocket):
         return _send_datagram(call, sock)
     if sock.state is SocketState.CONNECTED and not transfers.may_block(call, file) and not transfers.destination(call):

@@ -1,0 +1,168 @@
+"""Measures the CPU time of unmodified servers in virtual time.
+
+    python bench/servers.py                       speed, and explored runs in virtual time
+    python bench/servers.py speed search real     also the same search in real time
+    python bench/servers.py redis pysyncobj       find, replay and shrink a known bug, with the commands of a user
+
+`--systems` and `--runs` choose a smaller or larger sample. CPU time includes the servers, the clients and the harness.
+"""
+
+from __future__ import annotations
+
+import argparse
+import ctypes
+import json
+import os
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from rashomon.harness.campaign.requirements import check_requirements
+from rashomon.harness.cli.explore_servers import load_server_cases
+from rashomon.harness.errors import MissingAbility
+from rashomon.harness.explore.real.resume import new_state
+from rashomon.harness.explore.real.search import Search
+from rashomon.harness.explore.real.subject import load_entry, subjects_of
+from rashomon.harness.explore.simulate_and_check import explore_run
+from rashomon.harness.runs.run import run_quietly
+from rashomon.harness.simulator.run import simulate
+
+PR_SET_CHILD_SUBREAPER = 36
+REDIS_BUG = {
+    "systems": "redis",
+    "faults": {"partition": {"shape": "isolate", "target": "primary", "at_seconds": [1], "for_seconds": 4}},
+    "duration_seconds": 18,
+    "recovery_seconds": 5,
+}
+PYSYNCOBJ_BUG = {"systems": {"pysyncobj": {"snapshot_entries": 50}}}
+
+
+@dataclass
+class Cost:
+    cpu_seconds: float = 0.0
+    seconds: float = 0.0
+
+
+def cpu_seconds() -> float:
+    """Return the CPU time of this process and of all its descendants that have ended."""
+    with suppress(ChildProcessError):
+        while os.waitpid(-1, os.WNOHANG)[0]:  # the orphans of killed replicas
+            pass
+    return sum(os.times()[:4])
+
+
+@contextmanager
+def measured() -> Iterator[Cost]:
+    cost, cpu, wall = Cost(), cpu_seconds(), time.monotonic()
+    yield cost
+    cost.cpu_seconds, cost.seconds = cpu_seconds() - cpu, time.monotonic() - wall
+
+
+def write_campaign(directory: Path, keys: dict[str, Any]) -> Path:
+    (directory / "bench.yaml").write_text(yaml.safe_dump({"replicas": 3, **keys}))
+    return directory / "bench.yaml"
+
+
+def speed(system: str, runs: int, directory: Path) -> str:
+    (spec,) = load_entry({"systems": system, "cluster": "simulated", "replicas": 3, "faults": "partition"})
+    with measured() as cost:
+        virtual_seconds = simulate(spec).virtual_seconds
+    return (
+        f"{virtual_seconds:.1f} virtual seconds in {cost.cpu_seconds:.1f} CPU-s, with start-up and 30 operations a second: "
+        f"{virtual_seconds / cost.cpu_seconds:.1f} per CPU-s"
+    )
+
+
+def search(system: str, runs: int, directory: Path) -> str:
+    with measured() as cost:
+        (case,) = load_server_cases(write_campaign(directory, {"systems": system}), None)
+        results = [explore_run(case, seed) for seed in range(1, runs + 1)]
+    undecided = sum(bool(result.undecided) for result in results)
+    return f"{describe_search(runs, sum(bool(result.findings) for result in results), cost)}; {undecided} undecided"
+
+
+def real(system: str, runs: int, directory: Path) -> str:
+    subjects = subjects_of(write_campaign(directory, {"systems": system, "workloads": "register"}))
+    specs = [load_entry(trial.entry)[0] for trial in Search(subjects, new_state(subjects, 1)).first_pass()[:runs]]
+    with measured() as cost:
+        results = [run_quietly(spec, directory, threading.Event())[0] for spec in specs]
+    return describe_search(len(specs), sum(bool(getattr(result, "findings", ())) for result in results), cost)
+
+
+def describe_search(runs: int, findings: int, cost: Cost) -> str:
+    return (
+        f"{runs} runs, {findings} with a finding: {60 * runs / cost.cpu_seconds:.1f} runs per CPU-minute, "
+        f"{60 * runs / cost.seconds:.1f} per minute"
+    )
+
+
+def command(directory: Path, *arguments: str) -> tuple[dict[str, Any], str]:
+    """Run a command of Rashomon, and return its JSON output and its cost in words."""
+    with measured() as cost:
+        words = [sys.executable, "-m", "rashomon", *arguments, "--json"]
+        output = subprocess.run(words, cwd=directory, capture_output=True, text=True, check=False).stdout
+    return json.loads(output), f"{cost.cpu_seconds:.0f} CPU-s"
+
+
+def replay_and_shrink(run: str, times: int, directory: Path) -> None:
+    replayed, cost = command(directory, "replay", run)
+    print(f"  replay: {'the same' if replayed['same'] else 'DIFFERENT'}, {cost}", flush=True)
+    shrunk, cost = command(directory, "shrink", run)
+    sizes = f"{shrunk['before']['operations']} -> {shrunk['after']['operations']} operations"
+    print(f"  shrink: {sizes} in {shrunk['attempts']} attempts, {cost}", flush=True)
+    repeated, cost = command(directory, "replay", shrunk["runs"][0]["directory"], "--times", str(times))
+    print(f"  the shrunk run has its violation in {repeated['violations']} of {times} replays, {cost}", flush=True)
+
+
+def redis(directory: Path) -> None:
+    campaign = str(write_campaign(directory, REDIS_BUG))
+    command(directory, "check-client", campaign)  # otherwise the first run includes this check in real time
+    found, cost = command(directory, "run", campaign, "--cluster", "simulated")
+    print(f"redis: {', '.join(found['runs'][0]['anomalies'])}, found and run twice in {cost}", flush=True)
+    replay_and_shrink(found["runs"][0]["directory"], 1, directory)
+
+
+def pysyncobj(directory: Path) -> None:
+    campaign = str(write_campaign(directory, PYSYNCOBJ_BUG))
+    command(directory, "check-client", campaign)
+    explored, cost = command(directory, "explore", campaign, "--cluster", "simulated", "--jobs", "1")
+    (case,) = explored["cases"]
+    print(f"pysyncobj: {case['verdict']} after {case['runs']} runs, {cost}", flush=True)
+    if case["findings"]:
+        replay_and_shrink(case["findings"][0]["directory"], 10, directory)
+
+
+def main() -> None:
+    by_system, bugs = {"speed": speed, "search": search, "real": real}, {"redis": redis, "pysyncobj": pysyncobj}
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("parts", nargs="*", default=["speed", "search"], help=", ".join([*by_system, *bugs]))
+    parser.add_argument("--systems", default="etcd,redis")
+    parser.add_argument("--runs", type=int, default=8)
+    arguments = parser.parse_args()
+    ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+    for part in arguments.parts:
+        for system in [part] if part in bugs else arguments.systems.split(","):
+            with tempfile.TemporaryDirectory() as directory:
+                try:
+                    check_requirements(load_entry({"systems": system}))
+                    if part in bugs:
+                        bugs[part](Path(directory))
+                    else:
+                        print(
+                            f"{system}, {part}: {by_system[part](system, arguments.runs, Path(directory))}", flush=True
+                        )
+                except MissingAbility as error:
+                    print(f"{system} is skipped: {error}")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,92 @@
+"""Shrinks a run of servers in virtual time. An attempt takes seconds, so the first ones remove nearly everything.
+
+The replicas, the network and the system's options stay as they are. With other settings, any system could have other bugs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+
+from rashomon.harness.explore.shrink.ddmin import minimize
+from rashomon.harness.explore.shrink.passes import Shrinker
+from rashomon.harness.explore.shrink.scenario_edits import likely_operations
+from rashomon.harness.explore.shrink.size import MAX_SMALL_OPERATIONS
+from rashomon.harness.spec.run import ScenarioOperation
+from rashomon.harness.workloads import WORKLOADS
+from rashomon.node.machine import Operation
+
+_MAX_PROOFS = 3
+_LATER_READS = 3
+
+
+class ServerShrinker(Shrinker):
+    def _shrink_coarsely(self) -> None:
+        if len(self._scenario.operations) > MAX_SMALL_OPERATIONS:
+            any(self._try_scenario(operations=operations) for operations in self._guesses())
+
+    def _guesses(self) -> Iterator[list[ScenarioOperation]]:
+        """Yield selections of the operations that may suffice for the finding, beginning with the boldest.
+
+        Removing operations shifts the servers' timers, so the proofs whose operations are furthest apart come first.
+        """
+        proofs = sorted([self._latest_finding.proof, *self._latest_finding.other_proofs], key=_span_ns, reverse=True)
+        selections = [likely_operations(self._scenario, proof, self._is_read) for proof in proofs[:_MAX_PROOFS]]
+        for proving, *_ in selections:
+            yield self._with_context(proving)
+        for operations in selections[0][1:]:
+            yield self._with_context(operations)
+
+    def _with_context(self, kept: Sequence[ScenarioOperation]) -> list[ScenarioOperation]:
+        """Add the operations that a finding usually needs although they are no part of its proof.
+
+        These are the next reads of the same keys, which distinguish a lost write from a stale read, and the first operation of
+        each process. It opens the process's connection, perhaps to a leader that is later replaced.
+        """
+        operations = self._scenario.operations_by_time()
+        keys, last_seconds = (
+            {operation.key for operation in kept},
+            max((other.at_seconds for other in kept), default=0.0),
+        )
+        later_reads = [
+            operation
+            for operation in operations
+            if operation.key in keys and operation.at_seconds >= last_seconds and self._reads(operation)
+        ]
+        first_by_process = {operation.process: operation for operation in reversed(operations)}
+        openers = [first_by_process[operation.process] for operation in kept]
+        chosen = set(map(id, (*kept, *later_reads[:_LATER_READS], *openers)))
+        return [operation for operation in operations if id(operation) in chosen]
+
+    def _is_read(self, operation: Operation) -> bool:
+        return bool(WORKLOADS[self.smallest.workload.name].is_read(operation))
+
+    def _reads(self, operation: ScenarioOperation) -> bool:
+        return self._is_read(Operation(f=operation.f, key=operation.key, value=operation.value))
+
+    def _fewer_operations(self) -> None:
+        needs_operation = not (self.kind.is_crash or self.kind.is_stall)
+        minimize(
+            self._scenario.operations,
+            lambda kept: (bool(kept) or not needs_operation) and self._try_scenario(operations=kept),
+        )
+
+    def _passes(self) -> Sequence[Callable[[], object]]:
+        if self.kind.is_about_performance:
+            return super()._passes()
+        return (
+            self._cut_after_finding,
+            self._fewer_faults,
+            self._fewer_operations,
+            self._end_earlier,
+            self._fewer_processes,
+            self._simpler_faults,
+            self._single_targets,
+            self._shorter_pauses,
+            self._shorter_faults,
+        )
+
+
+def _span_ns(proof: Sequence[tuple[int, int]]) -> int:
+    """Return the time between the last two operations of a proof."""
+    times = sorted(time_ns for _, time_ns in proof)[-2:]
+    return times[-1] - times[0] if times else 0
