@@ -51,8 +51,14 @@ class ScriptRunner(Protocol):
     failures: dict[int, str]
     """Maps the number of an injection to the reason why its scripts have left the cluster in an unknown state."""
 
-    def run_on(self, replica: str, script: str, seconds: float, *, is_interruptible: bool) -> ScriptResult:
-        """Run a script in a replica's directory and network, and kill it after `seconds`."""
+    def run_on(
+        self, replica: str, script: str, seconds: float, *, is_interruptible: bool, command: Sequence[str] = ()
+    ) -> ScriptResult:
+        """Run a script in a replica's directory and network, and kill it after `seconds`.
+
+        With a `command`, the script executes that command as `"$@"`. Only the command then runs in a container, so the
+        image needs no shell.
+        """
 
     def repeat(self, name: str) -> Generator[float, None, str]:
         """Repeat the system's script `ready` or `recover`, if it has that script, until it succeeds or time runs out.

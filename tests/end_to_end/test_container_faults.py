@@ -164,6 +164,23 @@ def test_a_careless_store_loses_a_write(
         assert_valid(results, len(faults))
 
 
+def test_assertions_need_no_shell_and_services_can_have_any_name(trial: Trial) -> None:
+    count = ["journal-store", "keys"]
+    assertions = {
+        "holds": {"service": "shared", "run": count, "output": "0"},
+        "fails": {"run": count, "output": "0"},
+        "missing": {"service": "launcher", "run": ["nothing"], "output": ""},
+        "script": {"service": "shared", "run": "true", "output": ""},
+    }
+    describe(trial, dict.fromkeys(["store", "shared", "launcher"], RESTRICTED), ["store"], assertions=assertions)
+    results = run(trial, [at(0.1, "disk-slow", target="launcher")], duration_seconds=1, recovery_seconds=3)
+    assert anomalies(results) == {"failed assertion"}, results["reason"]
+    assert trial.has_happened('"assertion":"holds"', '"verdict":"valid"')
+    assert trial.has_happened('"assertion":"fails"', '"verdict":"violation"')
+    assert trial.has_happened('"assertion":"missing"', '"verdict":"unknown"', "executable file not found")
+    assert trial.has_happened('"assertion":"script"', '"verdict":"unknown"', "write `run` as a list")
+
+
 def test_a_slow_disk_and_a_log_line_that_triggers_a_power_loss(trial: Trial) -> None:
     describe(trial, {"store": RESTRICTED}, ["store"])
     triggered = {"kill": {"power": True, "trigger": {"log": "stored /kv/"}, "first_seconds": 2, "for_seconds": 0.2}}

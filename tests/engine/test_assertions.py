@@ -30,9 +30,11 @@ class Shell:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
 
-    def run_on(self, replica, script, seconds, *, is_interruptible):
+    def run_on(self, replica, script, seconds, *, is_interruptible, command):
         streams = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
-        ended = subprocess.run(["sh", "-euc", script], cwd=self.directory, text=True, check=False, **streams)
+        ended = subprocess.run(
+            ["sh", "-euc", script, "sh", *command], cwd=self.directory, text=True, check=False, **streams
+        )
         return ScriptResult(ended.returncode, "", text=ended.stdout)
 
 
@@ -41,7 +43,7 @@ class Events(list):
         super().append({**event, "time": 0})
 
 
-def checked(scripts, run: str, output: str = "0", seconds: float = 0, doubt: str = "") -> CheckResult:
+def checked(scripts, run: str | list[str], output: str = "0", seconds: float = 0, doubt: str = "") -> CheckResult:
     history = Events()
     for _ in check_assertions({"paid": Assertion(run=run, output=output)}, scripts, history, seconds, doubt):
         pass
@@ -70,6 +72,11 @@ def checked(scripts, run: str, output: str = "0", seconds: float = 0, doubt: str
         ("echo 'unbalanced", "0", "unknown"),
         ("echo $UNSET_VARIABLE", "", "unknown"),
         ("kill -9 $$", "", "unknown"),
+        ("echo 'Could not connect to Redis at db:6379' >&2 | wc -l", "0", "unknown"),
+        ("echo 'curl: (7) Failed to connect to db port 80' >&2 | wc -l", "0", "unknown"),
+        (["echo", "$HOME; 'a'", "%s"], "$HOME; 'a' %s", "valid"),
+        (["echo", "1"], "0", "violation"),
+        (["no-such-program"], "", "unknown"),
     ],
 )
 def test_only_a_command_that_ran_can_prove_anything(tmp_path, run, output, verdict):
@@ -145,6 +152,8 @@ def test_a_case_names_its_assertions(tmp_path):
         ({"output": True}, {}, snapshot("`output` must be text")),
         ({"ouput": "0"}, {}, snapshot("unknown key 'ouput'")),
         ({"run": " "}, {}, snapshot("`run` is empty")),
+        ({"run": []}, {}, snapshot("`run` is empty")),
+        ({"run": ["sleep", 1]}, {}, snapshot("put numbers and other values in quotes")),
         ({"service": "n4"}, {"replicas": 3}, snapshot("the assertion \"paid\" cannot run: unknown replica 'n4'")),
         ({}, {"checks": {"assertions": ["payd"]}}, snapshot("unknown assertion 'payd'")),
         ({}, {"start": {"addresses": ["localhost:80"]}}, snapshot("`assertions` is for replicas that Rashomon starts")),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 import threading
-from collections.abc import Generator, Iterator
+from collections.abc import Generator, Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import replace
 
@@ -78,16 +78,17 @@ class ClusterScripts:
             "check the script and the replicas' logs, or raise `ready_seconds`"
         )
 
-    def run_on(self, replica: str, script: str, seconds: float, *, is_interruptible: bool) -> ScriptResult:
+    def run_on(
+        self, replica: str, script: str, seconds: float, *, is_interruptible: bool, command: Sequence[str] = ()
+    ) -> ScriptResult:
         place = self._replicas.places[replica]
-        return run_steps(
-            self._run(f"script-{replica}", place, self._programs(place, script), seconds, is_interruptible)
-        )
+        programs = self._programs(place, script, command)
+        return run_steps(self._run(f"script-{replica}", place, programs, seconds, is_interruptible))
 
-    def _programs(self, place: Place, script: str) -> Programs:
+    def _programs(self, place: Place, script: str, arguments: Sequence[str] = ()) -> Programs:
         """Return the settings of a replica's programs for a script. Neither tracing nor faults apply to the script."""
         own = self._replicas.system.programs_at(place)
-        commands = {"script": ["sh", "-euc", script]}
+        commands = {"script": ["sh", "-euc", script, *(["sh", *arguments] if arguments else [])]}
         return Programs(commands, own.environment, own.folder, own.user, temporary=own.temporary)
 
     def _run(

@@ -27,15 +27,21 @@ _BEGIN, _END = "--- standard output ---", "--- standard error ---"
 _SEPARATE_STREAMS = f"""\
 echo '{_BEGIN}'
 code=0
-{{ errors=$(sh -euc %s 2>&1 >&3 3>&- </dev/null) || code=$?; }} 3>&1
+{{ errors=$(%s 2>&1 >&3 3>&- </dev/null) || code=$?; }} 3>&1
 printf '\\n%%s\\n%%s\\n' '{_END}' "$errors"
 exit $code
 """
 """Prints a script's standard error after its standard output. Hosts write both streams to the same log."""
 _CANNOT_EXECUTE = (126, 127)
 """The exit codes with which a shell reports that it cannot find or execute a program. Repeating does not help then."""
-_ERROR = re.compile(r"not found|no such file|permission denied|\b(error|fatal|traceback)\b", re.IGNORECASE)
+_ERROR = re.compile(
+    r"not found|no such file|permission denied|timed out|(could not|couldn't|cannot|can't|unable to) connect"
+    r"|\b(error|fatal|traceback|failed|refused)\b",
+    re.IGNORECASE,
+)
 """Recognizes a failure in the standard error, because the exit code of a pipeline is only that of its last command."""
+_NO_SHELL = '"sh": executable file not found'
+"""How Docker reports that an image has no shell."""
 
 
 def check_assertions(
@@ -65,9 +71,11 @@ def fails_now(name: str, assertion: Assertion, scripts: ScriptRunner) -> bool:
 
 
 def _attempt(assertion: Assertion, scripts: ScriptRunner, seconds: float) -> ScriptResult:
-    script = _SEPARATE_STREAMS % shlex.quote(assertion.run)
+    run = assertion.run
+    wrapped, command = (shlex.join(["sh", "-euc", run]), []) if isinstance(run, str) else ('"$@"', run)
     try:
-        return scripts.run_on(assertion.service, script, seconds, is_interruptible=True)
+        script = _SEPARATE_STREAMS % wrapped
+        return scripts.run_on(assertion.service, script, seconds, is_interruptible=True, command=command)
     except ClusterError as error:
         return ScriptResult(1, str(error), text=str(error))
 
@@ -81,12 +89,14 @@ def _outcome(name: str, assertion: Assertion, result: ScriptResult, seconds: flo
     has_run = (
         not _ERROR.search(errors) if result.exit_code == 0 else result.exit_code == 1 and is_expected and not errors
     )
+    unchecked = f'the assertion "{name}" could not be checked in {assertion.service}'
+    if not is_complete and _NO_SHELL in result.text:
+        return "unknown", f"{unchecked}, whose image has no `sh`: write `run` as a list, such as [/app, count]"
     if not (is_complete and has_run):
         message = last_output_of(redact(errors or output), 2)
         ending = "reported an error" if result.exit_code == 0 else str(ScriptResult(result.exit_code, ""))
         return "unknown", (
-            f'the assertion "{name}" could not be checked in {assertion.service}: its command {ending}'
-            f"{f' ({message})' if message else ''}; fix it in the system description"
+            f"{unchecked}: its command {ending}{f' ({message})' if message else ''}; fix it in the system description"
         )
     if is_expected:
         return "valid", f'the assertion "{name}" holds'

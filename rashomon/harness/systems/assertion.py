@@ -18,8 +18,9 @@ class Assertion(BaseModel):
 
     model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
-    run: str = Field(
-        description="The shell script, which is executed with `sh -euc`. It may run many times, so it must not change data.",
+    run: str | list[str] = Field(
+        description="A shell script, which is executed with `sh -euc`, or a program and its arguments as a list, which needs "
+        "no shell. It may run many times, so it must not change data.",
     )
     output: str = Field(
         description='The standard output that the script must print, such as `"0"`. Whitespace at the beginning and at '
@@ -31,10 +32,13 @@ class Assertion(BaseModel):
         "script runs in the directory and the network of that replica.",
     )
 
-    @field_validator("run")
+    @field_validator("run", mode="before")
     @classmethod
-    def _has_command(cls, run: str) -> str:
-        if not run.strip():
+    def _has_command(cls, run: Any) -> Any:
+        words = run if isinstance(run, list) else [run]
+        if not all(isinstance(word, str) for word in words):
+            raise validation_error("`run` must be a script, or a list of words: put numbers and other values in quotes")
+        if not "".join(words[:1]).strip():
             raise validation_error("`run` is empty: write the command whose output is checked")
         return run
 

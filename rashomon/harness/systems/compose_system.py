@@ -84,7 +84,7 @@ class ComposeSystem(ExternalSystem):
         return f"the image {image} is not on this machine and cannot be pulled: {compose_error(done.stderr)}"
 
     def environment(self, place: Place) -> Mapping[str, str]:
-        if place.replica.removeprefix("n").isdecimal():
+        if re.fullmatch(r"n\d+", place.replica):
             return super().environment(place)
         first, *others = place.peers  # the peers of any other container are the replicas
         as_replica = replace(place, replica=first, peers=dict.fromkeys(others, ""))

@@ -48,7 +48,10 @@ _UP_SECONDS = 900
 _STOP_SECONDS = 10.0
 _CHECK_SECONDS = 3.0
 _DEFAULT_START_SECONDS = 120.0
-_EXIT_CANNOT_RUN = 126
+_EXIT_NOT_RUNNING = 125
+"""The exit code of a script whose container is down or paused. Unlike 126 and 127, it does not blame the script."""
+_SHELL_WORDS = 4
+"""The number of words in `sh -euc SCRIPT sh`, which precede the arguments of a script."""
 _SUPERVISED = (
     *("sh", "-c"),
     'exec 3<&0; (read -r _ <&3; kill -s KILL 0) >/dev/null 2>&1 & "$@" </dev/null 3<&-; code=$?; '
@@ -349,18 +352,23 @@ class Services(Host):
         return ""
 
     def start_script(self, name: str, place: Place, programs: Programs) -> ScriptProcess:
-        """Start a script in a container. Only `setup`, which precedes the containers, runs on this machine."""
+        """Start a script in a container. `setup` precedes the containers, and runs on this machine. So does a script that
+        only wraps a command (see `ScriptRunner.run_on`).
+        """
         (command,), environment = programs.commands.values(), {**os.environ, **self._children.record.mark}
         log, directory = self.directory / f"{name}.txt", None
-        if programs.folder == place.shared:
+        if name == "setup":
             environment, directory = {**environment, **programs.environment}, programs.folder
             command = [*_SUPERVISED, *command]
         elif (state := self.state(place.replica)) == "up":
             variables = [f"--env={key}={value}" for key, value in programs.environment.items()]
             container = self.container(place.replica).id
-            command = ["docker", "exec", "--interactive", *variables, container, *_SUPERVISED, *command]
+            if wrapped := command[_SHELL_WORDS:]:
+                command = [*_SUPERVISED, *command[:_SHELL_WORDS], "docker", "exec", *variables, container, *wrapped]
+            else:
+                command = ["docker", "exec", "--interactive", *variables, container, *_SUPERVISED, *command]
         else:
-            command = ["sh", "-c", f"echo {place.replica} is {state}; exit {_EXIT_CANNOT_RUN}"]
+            command = ["sh", "-c", f"echo {place.replica} is {state}; exit {_EXIT_NOT_RUNNING}"]
 
         def spawn() -> subprocess.Popen[bytes]:
             with log.open("ab") as output:

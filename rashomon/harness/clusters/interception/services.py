@@ -62,7 +62,7 @@ class Interceptors:
         if Interception.SYNCS in need and (problem := power.why_no_tracing()):
             raise ClusterError(f"`power: true` and `sync-fails` need strace for this system, but {problem}")
         assert holder is not None
-        if not (file := self._directory() / "launcher").exists():
+        if not (file := self._directory() / ".launcher").exists():  # the other names belong to services
             file.write_bytes(launcher.executable())
             file.chmod(0o755)
         project.add_launcher(service, image, file)

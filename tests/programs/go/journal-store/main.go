@@ -2,6 +2,7 @@
 //
 // The argument selects a bug. With `no-sync`, the store acknowledges writes without syncing them. With `ignores-errors`,
 // it acknowledges writes that the disk has rejected. With `none`, it exits at the first disk error.
+// With `keys`, it only prints the number of stored keys.
 // SIGUSR1 shuts it down cleanly, and it ignores SIGTERM.
 package main
 
@@ -58,6 +59,12 @@ func main() {
 	stop := make(chan os.Signal, 1)
 	signal.Notify(stop, syscall.SIGUSR1)
 	load()
+	if os.Args[1] == "keys" {
+		delete(values, "") // from the end of the journal
+		log.Println("counting")
+		fmt.Println(len(values))
+		return
+	}
 	journal, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		log.Fatal(err)
