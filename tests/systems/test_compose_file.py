@@ -10,6 +10,7 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import Link
+from rashomon.harness.systems import redact
 from rashomon.harness.systems.compose_file import ComposeFile, preview_compose_file, read_compose_file
 
 FILE = """
@@ -107,6 +108,22 @@ def test_a_preview_has_the_containers_of_a_run(tmp_path: Path) -> None:
     previewed = preview(tmp_path, text + "networks: {front: {}, back: {}}").instances(2)
     assert {"debug", "mailer-3"} <= previewed.keys()
     assert previewed == read_compose_file(tmp_path / "compose.yaml", ["api"], {}).instances(2)
+
+
+@pytest.mark.slow
+@needs_compose
+def test_a_run_redacts_the_passwords_in_the_files_of_the_project(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest
+) -> None:
+    monkeypatch.setattr(redact, "_added_variables", set())
+    request.addfinalizer(redact._secrets.cache_clear)
+    (tmp_path / ".env").write_text("DB_PASSWORD=sesame-1\nOTHER_PASSWORD=postgres\nDB_HOST=database\n")
+    (tmp_path / "api.env").write_text("CACHE=redis://:sesame-2@cache")
+    (tmp_path / "key.txt").write_text("sesame-3\n")
+    api = "{image: postgres, command: '${DB_PASSWORD} ${OTHER_PASSWORD} ${DB_HOST}', env_file: api.env, secrets: [key]}"
+    preview(tmp_path, f"services: {{api: {api}}}\nsecrets: {{key: {{file: key.txt}}}}")
+    read_compose_file(tmp_path / "compose.yaml", ["api"], {})
+    assert redact.redact("sesame-1 sesame-2 sesame-3 postgres database") == "*** *** *** postgres database"
 
 
 @pytest.mark.slow

@@ -21,6 +21,7 @@ from rashomon.faults.services import ServiceMap
 from rashomon.faults.targets import TARGETS
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.compose_format import ComposeService, Project, Variables, awaited_jobs, started_services
+from rashomon.harness.systems.redact import also_redact
 
 _CONFIG_SECONDS = 60
 _OWN_NAMES = ("harness", "network", "assemble", "calls", "setup")
@@ -138,7 +139,12 @@ class ComposeFile:
 
 
 def read_compose_file(path: Path, replicas: Sequence[str], variables: Mapping[str, str]) -> ComposeFile:
-    """Read a file with Compose, which resolves `extends`, `.env` and variables. Raises `ClusterError`."""
+    """Read a file with Compose, which resolves `extends`, `.env` and variables. Raises `ClusterError`.
+
+    Services may print the passwords in the project's other files, so these passwords are redacted from now on.
+    """
+    with suppress(BadInput):  # Compose reports the error
+        also_redact(Project(path, replicas, variables).private_variables())
     command = [*compose_command(), "--profile", "*", "--file", str(path), "config"]
     try:
         done = subprocess.run(

@@ -231,6 +231,20 @@ class Project:
         """Return the names of the services that a test with these replicas starts."""
         return started_services(self.services, self.variables.profiles, replicas)
 
+    def private_variables(self) -> list[tuple[str, str]]:
+        """Return the names and values that services get from `.env`, an `env_file` or a secret.
+
+        A value that is written in the compose file too, such as `postgres`, is not private.
+        """
+        for name in as_mapping(self._file(self.path).get("secrets")):
+            self.secret(name)
+        text = _read_text(self.path)
+        return [
+            (origin.variable or "secret", value)
+            for value, origin in self.variables.origins.items()
+            if origin.file and value not in text
+        ]
+
     def secret(self, path: str) -> str | None:
         """Return the content of the Compose secret that a container finds at `path`, or None if it is unknown."""
         secret = as_mapping(as_mapping(self._file(self.path).get("secrets")).get(path.removeprefix("/run/secrets/")))
