@@ -9,6 +9,7 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.description import HttpDescription
 
 HTTP = "http: {port: 8000, operations: {read: {request: 'GET /{key}', result: ''}}}"
 
@@ -65,3 +66,9 @@ def test_a_client_with_a_syntax_error(tmp_path: Path) -> None:
     assert error_of(tmp_path, "run: store", "client: client.py:Client") == snapshot(
         "client.py:2: not valid Python: invalid syntax"
     )
+
+
+def test_the_create_of_a_custom_workload_needs_no_value() -> None:
+    HttpDescription.model_validate({"port": 80, "operations": {"create": {"request": "PUT /locks/{key}"}}}).check(())
+    with pytest.raises(ValueError, match=r"has no \{value\}"):
+        HttpDescription.model_validate({"port": 80, "operations": {"create": {"request": "POST /orders"}}}).check(())

@@ -231,7 +231,7 @@ class RequestStepPhases(Phases):
         """Inject and heal a fault. If its target is a service, it hits the instance that took part in `seen`."""
         options, now = dict(choice.options), self._history.now()
         instances = services_of(self._cluster).resolve(options.get("target", ""))
-        if hit := next((end for one in seen for end in one.link if end in instances), None):
+        if hit := next((end for message in seen for end in message.link if end in instances), None):
             options["target"] = hit
         seed = subseed(self._spec.seed, "step", len(self.nemesis.plan))
         planned = PlannedInjection(now / 1e9, now / 1e9 + choice.for_seconds, choice.fault, options, 0, seed)
@@ -250,20 +250,20 @@ class RequestStepPhases(Phases):
 
     def _retried_by(self, exchange: Exchange, seen: Sequence[Exchange]) -> list[str]:
         """Return who sent a message again: the caller in `exchange`, the client, or both."""
-        requests = [number for number, one in enumerate(seen) if one.source == CLIENT]
+        requests = [number for number, message in enumerate(seen) if message.source == CLIENT]
         usual_requests = sum(usual.source == CLIENT for usual in self._usual)
         end = requests[usual_requests] if len(requests) > usual_requests else len(seen)
-        repeats = sum(one[:3] == exchange[:3] for one in seen[:end]) > sum(
-            one[:3] == exchange[:3] for one in self._usual
+        repeats = sum(message[:3] == exchange[:3] for message in seen[:end]) > sum(
+            message[:3] == exchange[:3] for message in self._usual
         )
         return [exchange.source] * repeats + [CLIENT] * (end < len(seen))
 
     def _by_service(self, seen: Sequence[SeenExchange]) -> list[Exchange]:
         exchanges: list[Exchange] = []
-        for one in seen:
-            names = self._names(one.link)
+        for message in seen:
+            names = self._names(message.link)
             exchanges.append(
-                Exchange(*names, one.text, 1 + sum(other[:2] == names for other in exchanges), one.has_response)
+                Exchange(*names, message.text, 1 + sum(other[:2] == names for other in exchanges), message.has_response)
             )
         return exchanges
 

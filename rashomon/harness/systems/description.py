@@ -167,7 +167,9 @@ class HttpDescription(BaseModel):
                     f"{name!r} has no {{key}}: without it, the system cannot distinguish the keys that clients use"
                 )
                 raise _problem(sentence, name)
-            if missing := [f"{{{argument}}}" for argument in _REQUIRED_ARGUMENTS.get(name, ()) if argument not in used]:
+            is_custom = name == "create" and "key" in used and "list" not in self.operations  # for a user's workload
+            required = () if is_custom else _REQUIRED_ARGUMENTS.get(name, ())
+            if missing := [f"{{{argument}}}" for argument in required if argument not in used]:
                 is_inside = missing[0] in json.dumps(operation.body)
                 hint = (
                     "a placeholder in `body` must be the entire string"
