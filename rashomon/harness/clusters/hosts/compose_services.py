@@ -25,7 +25,7 @@ from rashomon.faults.cluster import ClusterError, ReplicaState, WipeResult
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.disks.local import LocalDisks
 from rashomon.harness.clusters.hosts.docker.compose import run_compose
-from rashomon.harness.clusters.hosts.docker.compose_project import NETWORK_SUFFIX, Seed
+from rashomon.harness.clusters.hosts.docker.compose_project import NETWORK_SUFFIX, Seed, cannot_copy
 from rashomon.harness.clusters.hosts.docker.engine import Container, Engine, save_log
 from rashomon.harness.clusters.hosts.docker.generated_file import GeneratedFile
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
@@ -482,7 +482,10 @@ def _archive(directory: Path) -> Iterator[Any]:
     """Yield a temporary tar file with the content of `directory`. The archive is empty if the directory does not exist."""
     with TemporaryFile() as file:
         with tarfile.open(fileobj=file, mode="w") as archive:
-            if directory.is_dir():
-                archive.add(directory, ".")
+            try:
+                if directory.is_dir():
+                    archive.add(directory, ".")
+            except OSError as error:
+                raise cannot_copy(directory, error) from error
         file.seek(0)
         yield file
