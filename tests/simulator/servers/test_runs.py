@@ -246,6 +246,14 @@ def test_no_traced_process_survives_the_harness(tmp_path: Path, number: signal.S
 
 
 @pytest.mark.long
+@pytest.mark.skipif(shutil.which("etcd") is None, reason="etcd is not installed")
+def test_a_spare_joins_and_leaves(tmp_path: Path) -> None:
+    faults = {"join": [{"join": {"at_seconds": [6], "for_seconds": 6}}]}  # etcd accepts no change in its first 5 s
+    result = execute(tmp_path, systems="etcd", replicas={"server": 3, "spare": 1}, faults=faults, duration_seconds=14)
+    assert_valid_with_evidence(result, 1)
+
+
+@pytest.mark.long
 @pytest.mark.every_commit
 @pytest.mark.parametrize(("system", "program"), [("etcd", "etcd"), ("redis", "redis-sentinel")])
 def test_a_built_in_system_repeats_down_to_registers_and_memory(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping
 from functools import partial
 from typing import Any, Literal
@@ -36,6 +37,7 @@ class StatusPoller:
         self._statuses: dict[str, tuple[int, dict[str, Any] | None]] = {}
         """The last status of each replica, with its number of wakings at the time of the request."""
         self._responded_at: dict[str, int] = {}
+        self._polls: Counter[str] = Counter()
 
     def start(self) -> None:
         for name in filter(self._system.serves_clients, self._replicas):
@@ -49,8 +51,14 @@ class StatusPoller:
         """Return whether a replica has responded since it was last started or resumed."""
         return self._responded_at.get(name) == self._replicas[name].wakings
 
+    def wait_for_fresh_statuses(self) -> None:
+        """Run the event loop until every replica has been asked again, and has responded or timed out."""
+        polls = dict(self._polls)
+        wait_until(lambda: all(self._polls[name] > count + 1 for name, count in polls.items()), float("inf"))
+
     def _poll(self, name: str) -> None:
         replica = self._replicas[name]
+        self._polls[name] += 1
         if replica.state != "up" or replica.is_preparing:
             self._loop.call_later(POLL_NS, self._poll, name)
             return
@@ -100,7 +108,10 @@ class PolledSystem(ExternalSystem):
         self.poller.runner.request(f, place.replica, {"change": [f, other.replica]}, timeout_seconds, responses.append)
         wait_until(lambda: bool(responses), float("inf"))
         self.poller.runner.close_sessions(f)
-        return Outcome.ok(None) if "ok" in responses[0] else Outcome.info(next(iter(responses[0].values())))
+        if "ok" not in responses[0]:
+            return Outcome.info(next(iter(responses[0].values())))
+        self.poller.wait_for_fresh_statuses()  # they list the members
+        return Outcome.ok(None)
 
 
 def polled(system: System) -> PolledSystem:
