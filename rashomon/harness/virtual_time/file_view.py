@@ -27,6 +27,7 @@ class InodeTable:
     """The files that the programs of a run have seen, numbered in the order of first sight."""
 
     def __init__(self, run_directory: Path) -> None:
+        self.run_directory = bytes(run_directory) + b"/"
         self.began_ns = run_directory.stat().st_mtime_ns
         """The real time at which the run began, on the clock that stamps files."""
         self.used_paths: set[bytes] = set()
@@ -65,7 +66,7 @@ class FileView:
         self.listing_count = 0
         self._mounts = [(os.fsencode(seen), os.fsencode(real)) for seen, real in mounts.items()]
         self._mounted = tuple(seen for seen, _ in self._mounts)
-        self._unmounted = tuple(os.fsencode(path) + b"/" for path in unmounted)
+        self._unmounted = tuple(os.fsencode(path) + b"/" for path in unmounted) + (inodes.run_directory,)
 
     def may_be_mounted(self, path: bytes) -> bool:
         return path.startswith(self._mounted)

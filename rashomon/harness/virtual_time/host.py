@@ -113,6 +113,8 @@ class HostNetwork(Protocol):
 
     def new_socket(self, is_stream: bool, is_ipv6: bool) -> NetworkSocket: ...
 
+    def listening_ports(self) -> list[int]: ...
+
 
 class HostDisk(Protocol):
     """The disk that holds a replica's directory. Only files that it `holds` may be passed to it."""

@@ -49,6 +49,17 @@ def test_metadata_does_not_depend_on_the_real_file_system(machines: Machines) ->
     assert machines.run() == ["0.0 s: []"]
 
 
+def test_scripts_in_private_directories_see_only_virtual_paths(machines: Machines) -> None:
+    commands = """
+        cp /bin/sh /tmp/shell; cp /proc/sys/kernel/random/uuid id; wc -c < id
+        printf '#!/tmp/shell -e\\necho $0 $- "$@"; cd /; test -e $0' > script; chmod +x script
+        $PWD/script a 'b c'; ./script || true; cd /; /rashomon-node/script
+    """
+    program = machines.execute("n1", "/bin/sh", "-ec", commands)
+    assert machines.run() == ["37", "/rashomon-node/script e a b c", "./script e", "/rashomon-node/script e"]
+    assert program.exit_code == 0
+
+
 def test_a_power_loss_keeps_exactly_what_was_synced(machines: Machines) -> None:
     (machines.site.machines["n1"].directory / "replaced").write_text("old")
     program = machines.python(

@@ -74,11 +74,14 @@ def test_a_machine_knows_only_the_names_and_interfaces_of_the_run(machines: Mach
         import fcntl
         show(gethostname(), gethostbyname("n1"), gethostbyname("n2"), attempt(gethostbyname, "n3"))
         show(if_nameindex(), if_nametoindex("eth0"), inet_ntoa(fcntl.ioctl(socket(), 0x8915, b"eth0".ljust(40, b"\\0"))[20:24]))
+        listener = socket(); listener.bind(("", 0x1234)); listener.listen()
+        show([line.split()[1] for line in open("/proc/net/tcp")])
         """,
     )
     assert machines.run() == [
         "0.0 s: n2 10.0.0.1 10.0.0.2 [Errno -2] Name or service not known",
         "0.0 s: [(1, 'lo'), (2, 'eth0')] 2 10.0.0.2",
+        "0.0 s: ['local_address', '00000000:1234']",
     ]
 
 

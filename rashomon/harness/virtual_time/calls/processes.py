@@ -92,11 +92,11 @@ def _check_command(call: SystemCall) -> None:
         startup.reject_build_tool(call.memory.read_path(path), first_argument)
 
 
-def _exec(call: SystemCall) -> int | None:
-    """Handle execve and execveat. On success, the caller becomes the only thread of its process; see execve(2)."""
+def replace_program(call: SystemCall, arguments: list[int]) -> int | None:
+    """Run execve or execveat, with other arguments if any are given. On success, the caller is its process's only thread."""
     program, process, thread = call.program, call.process, call.thread
     _check_command(call)
-    if (result := call.execute(*translate_paths(call))) < 0:
+    if (result := call.execute(*arguments)) < 0:
         return result
     for other in [other for other in process.threads if other is not thread]:
         program.remove_thread(other)
@@ -184,7 +184,7 @@ def _waitid(call: SystemCall) -> WaitingResult:
 
 HANDLERS: dict[int, CallHandler] = {
     **dict.fromkeys((Syscall.CLONE, Syscall.FORK, Syscall.VFORK), _clone),
-    **dict.fromkeys((Syscall.EXECVE, Syscall.EXECVEAT), _exec),
+    **dict.fromkeys((Syscall.EXECVE, Syscall.EXECVEAT), lambda call: replace_program(call, translate_paths(call))),
     Syscall.WAIT4: _wait4,
     Syscall.WAITID: _waitid,
 }

@@ -10,6 +10,7 @@
 | storage      | writes, syncs and locks of files |
 | metadata     | inode numbers, times and owners of files, and the order of directories |
 | proc_files   | the files in /proc that describe a process or the network |
+| executables  | executes programs and scripts in private directories |
 | accounts     | the user, the host name and the resource limits |
 | ipc          | signalfd and System V shared memory |
 | pairs        | creates a socket pair of which the tracer keeps one end |
@@ -18,7 +19,7 @@ These features behave differently than in Linux, in addition to those that `virt
 
 - `rdrand` and `rdseed`: return real random numbers, so a program that uses them does not repeat
 - IPv6: exists only on the loopback interface; a listener on `::` also accepts IPv4 unless it sets `IPV6_V6ONLY`
-- TCP: has no TIME_WAIT, no urgent data and no limit on the backlog, and its sockets are missing from /proc/net
+- TCP: has no TIME_WAIT, no urgent data and no limit on the backlog, and /proc/net lists only its listeners
 - UDP: has no broadcast and no multicast
 - the sender's address of a datagram on a Unix socket: is not the name that the sender has bound
 - files: all belong to the program's user, and a time that the program sets with `utimensat` may be ignored

@@ -18,6 +18,7 @@ _SIZE_KB, _RESIDENT_KB = 102_400, 10_240
 _PAGE_KB = 4
 _MOUNTS = "/dev/vda / ext4 rw 0 0\n"
 _ROUTES = "Iface\tDestination\tGateway\tFlags\tRefCnt\tUse\tMetric\tMask\tMTU\tWindow\tIRTT\n"
+_ROUTES += "eth0\t00000000\t00000000\t0001\t0\t0\t0\t00000000\t0\t0\t0\n"
 
 
 def generated_text(call: SystemCall, path: bytes) -> str | None:
@@ -31,11 +32,23 @@ def generated_text(call: SystemCall, path: bytes) -> str | None:
     if path == b"/proc/sys/kernel/hostname":
         return f"{call.host.network.name}\n"
     if match := _NETWORK_FILE.fullmatch(path):
-        return _ROUTES + "eth0\t00000000\t00000000\t0001\t0\t0\t0\t00000000\t0\t0\t0\n" if match[1] == b"route" else ""
+        return _listeners(call) if match[1] == b"tcp" else _ROUTES if match[1] == b"route" else ""
     if match := _PROCESS_FILE.fullmatch(path):
         process = call.program.processes.get(int(match[1])) if match[1].isdigit() else call.process
         return _process_file(call, process if process and process.threads else call.process, match[2])
     return None
+
+
+def _listeners(call: SystemCall) -> str:
+    """Return /proc/net/tcp, in which scripts look whether a server listens. In /proc, all sockets have the inode 1."""
+    queues, user_id = "00000000:00000000 00:00000000 00000000", call.host.user_id
+    return (
+        "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode\n"
+        + "".join(
+            f"{number:4}: 00000000:{port:04X} 00000000:0000 0A {queues} {user_id:5} 0 1 1 0000000000000000 100 0 0 10 0\n"
+            for number, port in enumerate(call.host.network.listening_ports())
+        )
+    )
 
 
 def _process_file(call: SystemCall, process: TracedProcess, name: bytes) -> str | None:

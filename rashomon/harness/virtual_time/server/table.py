@@ -6,7 +6,7 @@ import errno
 
 from rashomon.harness.virtual_time.calls import table
 from rashomon.harness.virtual_time.calls.call import CallHandler
-from rashomon.harness.virtual_time.server import accounts, interfaces, ipc, metadata, sockets, storage
+from rashomon.harness.virtual_time.server import accounts, executables, interfaces, ipc, metadata, sockets, storage
 from rashomon.harness.virtual_time.x86_64 import Syscall
 
 _ABSENT = (Syscall.STATX, Syscall.OPENAT2, Syscall.COPY_FILE_RANGE, Syscall.GETDENTS)
@@ -19,6 +19,7 @@ _FORBIDDEN = (Syscall.UNSHARE, Syscall.SETNS, Syscall.MOUNT, Syscall.CHROOT)
 
 _HANDLERS: dict[int, CallHandler] = {
     **accounts.HANDLERS,
+    **executables.HANDLERS,
     **ipc.HANDLERS,
     **metadata.HANDLERS,
     **sockets.HANDLERS,
