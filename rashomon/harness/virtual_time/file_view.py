@@ -66,7 +66,7 @@ class FileView:
         self.listing_count = 0
         self._mounts = [(os.fsencode(seen), os.fsencode(real)) for seen, real in mounts.items()]
         self._mounted = tuple(seen for seen, _ in self._mounts)
-        self._unmounted = tuple(os.fsencode(path) + b"/" for path in unmounted) + (inodes.run_directory,)
+        self._unmounted = (inodes.run_directory, *(os.fsencode(path) + b"/" for path in unmounted))
 
     def may_be_mounted(self, path: bytes) -> bool:
         return path.startswith(self._mounted)

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import socket
 import subprocess
-import tempfile
 from pathlib import Path
 
 import pytest
@@ -33,9 +33,12 @@ def test_one_program_observes_the_same_on_the_kernel_and_under_the_tracer(machin
     assert len({line.partition(":")[0] for line in real}) == len(socket_cases.CASES) - len(skipped)
 
 
-def test_sockets_of_the_real_machine_cannot_be_reached(machines: Machines) -> None:
+def test_sockets_of_the_real_machine_cannot_be_reached(
+    machines: Machines, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path / "system")  # the directory of the description, which is not private
+    name = f"rashomon-test-{os.getpid()}"
     with (
-        tempfile.TemporaryDirectory(dir=Path(__file__).parent) as directory,  # not in /tmp, which is private
         socket.create_server(("127.0.0.1", 0)) as tcp,
         socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as udp,
         socket.socket(socket.AF_UNIX) as named,
@@ -43,19 +46,20 @@ def test_sockets_of_the_real_machine_cannot_be_reached(machines: Machines) -> No
         socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as datagrams,
     ):
         udp.bind(("127.0.0.1", 0))
-        named.bind(f"{directory}/s")
-        abstract.bind(f"\0{directory}")
-        datagrams.bind(f"{directory}/d")
+        named.bind("s")
+        abstract.bind(f"\0{name}")
+        datagrams.bind("d")
         named.listen()
         abstract.listen()
         machines.python(
             "n1",
             f"""
+            os.chdir("{Path.cwd()}"); os.stat("s")
             show(attempt(socket().connect, {tcp.getsockname()}))
             show(attempt(socket(AF_INET, SOCK_DGRAM).sendto, b"x", {udp.getsockname()}))
-            show(attempt(socket(AF_UNIX).connect, "{directory}/s"))
-            show(attempt(socket(AF_UNIX).connect, "\\0{directory}"))
-            show(attempt(socket(AF_UNIX, SOCK_DGRAM).sendto, b"x", "{directory}/d"))
+            show(attempt(socket(AF_UNIX).connect, "s"))
+            show(attempt(socket(AF_UNIX).connect, "\\0{name}"))
+            show(attempt(socket(AF_UNIX, SOCK_DGRAM).sendto, b"x", "d"))
             show(attempt(socket, AF_INET, SOCK_RAW, IPPROTO_ICMP), attempt(socket, AF_PACKET, SOCK_RAW))
             """,
         )

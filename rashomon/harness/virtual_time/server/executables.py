@@ -1,4 +1,4 @@
-"""Handles the exec of a file in a private directory, whose real path differs between runs and must not reach the new program."""
+"""Handles the exec of a file in a private directory, whose real path differs between runs and must stay hidden."""
 
 from __future__ import annotations
 
