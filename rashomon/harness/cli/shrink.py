@@ -304,7 +304,9 @@ def narrate_shrunk_run(shrunk: ShrinkResult) -> list[Line]:
     """Describe the shrunk run step by step, up to its finding."""
     simulated = shrunk.simulated
     if shrunk.spec.cluster_kind.runs_servers:
-        return narrate_servers(simulated.events, simulated.statuses, simulated.logs, shrunk.finding.time_ns)
+        return narrate_servers(
+            simulated.events, simulated.statuses, simulated.logs, shrunk.finding.time_ns, shrunk.finding.keys
+        )
     protocol = PROTOCOLS[shrunk.spec.system.name] if shrunk.spec.cluster_kind.simulates_protocol else None
     kind = shrunk.finding.kind
     explained = kind.anomaly if is_invariant(kind.checker) else None  # the finding is printed right after these steps

@@ -43,6 +43,8 @@ class LogLine:
     text: str
     rank: int = 0
     """The line's priority for display. A lower rank means a more informative line, which is less likely to be hidden."""
+    is_continuation: bool = False
+    """Whether the line is indented, like those of a stack trace. Known only in virtual time."""
 
 
 @dataclass
@@ -137,7 +139,7 @@ def split_virtual_time(log: Iterable[str]) -> Iterator[tuple[int, str]]:
 def virtual_lines(logs: Mapping[str, Iterable[str]]) -> list[LogLine]:
     """Merge the logs of a run in virtual time. The lines of the setup have negative times."""
     lines = [
-        LogLine(time_ns, replica, text)
+        LogLine(time_ns, replica, text, is_continuation=line.startswith(("  ", "\t")))
         for replica, log in logs.items()
         for time_ns, line in split_virtual_time(log)
         if (text := readable(line))

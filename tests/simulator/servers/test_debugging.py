@@ -13,7 +13,7 @@ from inline_snapshot import snapshot
 from rashomon.harness.cli.explore_servers import load_server_cases
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.generate.run import generate_run
-from rashomon.harness.report.narration.servers import MAX_LOG_LINES, select_log_lines
+from rashomon.harness.report.narration.servers import MAX_LOG_LINES, focus_on_keys, select_log_lines
 from rashomon.harness.runs.ordering_from_simulation import adapt_to_cluster
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.runs.server_inputs import changed_inputs
@@ -38,8 +38,18 @@ def test_a_story_prefers_the_first_line_of_each_burst_to_routine_lines() -> None
     assert (len(lines), left_out) == (MAX_LOG_LINES, len(burst) + len(ticks) + 1 - MAX_LOG_LINES)
 
 
-def test_a_story_keeps_the_sign_of_a_log_line() -> None:
-    lines, _ = select_log_lines({"n1": ["1.000000 7:X 01 Jan 2030 00:00:20.313 # -sdown master"]}, 0, None)
+def test_a_long_story_has_only_the_operations_on_the_keys_of_its_finding() -> None:
+    history = [{"process": 1, "type": kind, "key": key} for key in "x" + "y" * 20 for kind in ("invoke", "ok")]
+    history.append({"process": "nemesis", "type": "invoke"})
+    assert focus_on_keys(history, {"x"}) == ([*history[:2], history[-1]], 20)
+    assert focus_on_keys(history[:8], {"x"}) == (history[:8], 0)
+    assert focus_on_keys(history, {"z"}) == (history, 0)
+
+
+def test_a_story_keeps_the_sign_of_a_log_line_and_leaves_out_stack_traces() -> None:
+    lines, _ = select_log_lines(
+        {"n1": ["1.000000 7:X 01 Jan 2030 00:00:20.313 # -sdown master", "1.000000   File x.py"]}, 0, None
+    )
     assert [line.text for line in lines] == ["-sdown master"]
 
 

@@ -121,3 +121,15 @@ def test_a_narrow_link_limits_the_rate(machines: Machines) -> None:
     for name in ("n1", "n2"):
         machines.python(name, TRANSFER)
     assert machines.run(100) == ["True 5"]
+
+
+def test_the_writes_of_a_burst_can_be_read_separately(machines: Machines) -> None:
+    machines.python("n2", "peer = accept(80); show({peer.recv(9) for _ in range(20)} >= {b'a', b'ab'}); time.sleep(99)")
+    source = """
+        peer = connect("n2", 80)
+        for _ in range(20):
+            peer.send(b"a"); peer.send(b"b"); time.sleep(0.1)
+    """
+    machines.python("n1", source)
+    (line,) = machines.run()
+    assert line.endswith("True")

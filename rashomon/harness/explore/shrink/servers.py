@@ -17,12 +17,25 @@ from rashomon.node.machine import Operation
 
 _MAX_PROOFS = 3
 _LATER_READS = 3
+_THINNED_SHARES = (0.3, 0.3, 0.5, 0.5, 0.5, 0.7, 0.7, 0.7)
 
 
 class ServerShrinker(Shrinker):
     def _shrink_coarsely(self) -> None:
-        if len(self._scenario.operations) > MAX_SMALL_OPERATIONS:
-            any(self._try_scenario(operations=operations) for operations in self._guesses())
+        if len(self._scenario.operations) <= MAX_SMALL_OPERATIONS:
+            return
+        any(self._try_scenario(operations=operations) for operations in self._guesses())
+        while len(self._scenario.operations) > MAX_SMALL_OPERATIONS and any(map(self._try_thinning, _THINNED_SHARES)):
+            pass
+
+    def _try_thinning(self, share: float) -> bool:
+        """Try to keep the proof and a random share of the other operations. Some bugs need load, such as a snapshot."""
+        proving = likely_operations(self._scenario, self._latest_finding.proof, self._is_read)[0]
+        needed = set(map(id, self._with_context(proving)))
+        operations = self._scenario.operations
+        return self._try_scenario(
+            operations=[operation for operation in operations if id(operation) in needed or self._rng.random() < share]
+        )
 
     def _guesses(self) -> Iterator[list[ScenarioOperation]]:
         """Yield selections of the operations that may suffice for the finding, beginning with the boldest.
@@ -33,8 +46,7 @@ class ServerShrinker(Shrinker):
         selections = [likely_operations(self._scenario, proof, self._is_read) for proof in proofs[:_MAX_PROOFS]]
         for proving, *_ in selections:
             yield self._with_context(proving)
-        for operations in selections[0][1:]:
-            yield self._with_context(operations)
+        yield self._with_context(selections[0][2])  # all operations on the keys of a proof
 
     def _with_context(self, kept: Sequence[ScenarioOperation]) -> list[ScenarioOperation]:
         """Add the operations that a finding usually needs although they are no part of its proof.

@@ -10,7 +10,7 @@ The protocol's `background_messages` are omitted. A repeated line is shown once,
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 from typing import NamedTuple
 
@@ -27,7 +27,7 @@ from rashomon.harness.report.narration.relevance import (
     without_start_logs,
 )
 from rashomon.harness.report.narration.responses import with_responses
-from rashomon.harness.report.narration.servers import select_log_lines, server_events
+from rashomon.harness.report.narration.servers import focus_on_keys, select_log_lines, server_events
 from rashomon.node.protocol import Protocol
 
 MAX_LINES = 80  # a longer description loses its beginning
@@ -84,9 +84,17 @@ def _narrate_programs(steps: Sequence[Fields], history: Sequence[Event], until_n
 
 
 def narrate_servers(
-    history: Sequence[Event], statuses: Sequence[Fields], logs: Mapping[str, Iterable[str]], until_ns: int | None
+    history: Sequence[Event],
+    statuses: Sequence[Fields],
+    logs: Mapping[str, Iterable[str]],
+    until_ns: int | None,
+    keys: Collection[str],
 ) -> list[Line]:
-    """Describe a run of servers in virtual time up to `until_ns`, with the most informative lines of their logs."""
+    """Describe a run of servers in virtual time up to `until_ns`, with the most informative lines of their logs.
+
+    Of a long run, only the operations on `keys` are shown.
+    """
+    history, other_operations = focus_on_keys(history, keys)
     narrator = Narrator(None, detailed=True)
     log_lines, left_out = select_log_lines(logs, 0, until_ns)
     events = in_order(server_events(history, statuses, None, log_lines, narrator, until_ns))
@@ -96,6 +104,8 @@ def narrate_servers(
     lines = [row.line(narrator) for row in shorten(folded.rows, MAX_LINES)]
     if roles := first_roles(statuses, 0):
         lines.insert(0, narrator.initial_roles(roles))
+    if other_operations:
+        lines.append(narrator.omitted_operations(lines[-1].time_ns, other_operations))
     return [*lines, narrator.omitted_log_lines(lines[-1].time_ns, left_out)] if left_out else lines
 
 

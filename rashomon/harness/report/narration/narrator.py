@@ -256,6 +256,9 @@ class Narrator:
     def repeated(self, line: Line, count: int) -> Line:
         return line if count == 1 else line._replace(text=f"{line.text} [{count} times]")
 
+    def omitted_operations(self, time_ns: int, count: int) -> Line:
+        return Line(time_ns, "note", f"(the run also has {counted(count, 'operation')} on other keys)")
+
     def omitted_log_lines(self, time_ns: int, count: int) -> Line:
         return Line(time_ns, "note", f"(the run's directory has {counted(count, 'more log line')} in logs/)")
 

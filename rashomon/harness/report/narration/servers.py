@@ -1,13 +1,13 @@
 """Selects the events for the story of servers in virtual time. Their log lines take the place of messages.
 
 A server logs in bursts: one line says what has happened, and the following lines say how it deals with that. The story
-therefore prefers the first lines of each burst, and leaves out routine lines.
+therefore prefers the first lines of each burst, and leaves out routine lines and stack traces.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from rashomon.harness.checkers.run.liveness import DIED
 from rashomon.harness.history.events import HARNESS, Event
@@ -19,6 +19,7 @@ from rashomon.harness.spec.run import ScenarioSpec
 from rashomon.harness.systems.log_text import line_pattern
 
 MAX_LOG_LINES = 30
+_MAX_OPERATIONS = 12
 _BURST_GAP_NS = 20_000_000
 _MAX_REPETITIONS = 2
 """How often a story shows similar lines, of all replicas together."""
@@ -45,6 +46,18 @@ def server_events(
             yield StoryEvent(Line(event["time"], "fault", str(event.get("value")), replica), process_state="down")
 
 
+def focus_on_keys(history: Sequence[Event], keys: Collection[str]) -> tuple[Sequence[Event], int]:
+    """Return a long history with only the operations on the keys of a finding, and the number of the others."""
+    invoked = [event.get("key") in keys for event in history if _is_operation(event) and event.get("type") == "invoke"]
+    if len(invoked) <= _MAX_OPERATIONS or not any(invoked):
+        return history, 0
+    return [event for event in history if not _is_operation(event) or event["key"] in keys], invoked.count(False)
+
+
+def _is_operation(event: Event) -> bool:
+    return isinstance(event.get("process"), int) and isinstance(event.get("key"), str)
+
+
 def select_log_lines(
     logs: Mapping[str, Iterable[str]], first_ns: int, last_ns: int | None
 ) -> tuple[list[LogLine], int]:
@@ -62,7 +75,7 @@ def select_log_lines(
             positions[line.replica] = 0
         previous_ns[line.replica] = line.time
         is_routine = totals[line.replica, pattern] >= _ROUTINE_REPETITIONS
-        if shown[pattern] < (1 if is_routine else _MAX_REPETITIONS):
+        if not line.is_continuation and shown[pattern] < (1 if is_routine else _MAX_REPETITIONS):
             ranks.append((positions[line.replica] + 2 * shown[pattern], index))
             shown[pattern] += 1
             positions[line.replica] += 1

@@ -41,7 +41,7 @@ from rashomon.harness.report.narration.folding import StoryRow, fold_events, sho
 from rashomon.harness.report.narration.narrator import CLIENT, Narrator, ProgramNarrator
 from rashomon.harness.report.narration.point import CheckedPoint, PointEvidence, check_against_run
 from rashomon.harness.report.narration.responses import with_responses
-from rashomon.harness.report.narration.servers import select_log_lines, server_events
+from rashomon.harness.report.narration.servers import focus_on_keys, select_log_lines, server_events
 from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.report.text import as_dictionary, as_integer, plain_text
 from rashomon.harness.report.trace_file import (
@@ -280,6 +280,8 @@ class _StoryReader:
 class _ServerStoryReader(_StoryReader):
     """Assembles the story of servers in virtual time."""
 
+    _other_operations = 0
+
     def read(self) -> Story | None:
         if self.scenario is not None:
             return self.whole_story()
@@ -289,8 +291,15 @@ class _ServerStoryReader(_StoryReader):
     def _events(self, first_ns: int, last_ns: int | None) -> list[StoryEvent]:
         run, narrator = self.run, self.narrator
         log_lines, _ = select_log_lines(read_virtual_logs(run.path)[0], first_ns, last_ns)
-        events = server_events(run.events, run.statuses, self.scenario, log_lines, narrator, last_ns)
+        history = run.events
+        if run.results.findings and not (self.scenario and self.scenario.point):  # a point may refer to any operation
+            first = min(run.results.findings, key=lambda finding: finding.prefix_end or 0)
+            history, self._other_operations = focus_on_keys(
+                history, {str(proving.get("key")) for proving in first.operations}
+            )
+        events = server_events(history, run.statuses, self.scenario, log_lines, narrator, last_ns)
         return in_order([*events, *finding_events(run.results.findings, narrator)])
 
     def _limitation(self) -> str:
-        return "Only some log lines are shown: logs/ has all of them, and trace.jsonl has the TCP segments."
+        keys = "Only the operations on the keys of the first finding are shown. " if self._other_operations else ""
+        return f"{keys}Only some log lines are shown: logs/ has all of them, and trace.jsonl has the TCP segments."
