@@ -113,6 +113,13 @@ def command(directory: Path, *arguments: str) -> tuple[dict[str, Any], str]:
     return json.loads(output), f"{cost.cpu_seconds:.0f} CPU-s"
 
 
+def check_client(directory: Path, system: str) -> None:
+    """Check the client in real time, which the first measured command would otherwise do."""
+    subprocess.run(
+        [sys.executable, "-m", "rashomon", "check-client", system], cwd=directory, capture_output=True, check=True
+    )
+
+
 def replay_and_shrink(run: str, times: int, directory: Path) -> None:
     replayed, cost = command(directory, "replay", run)
     print(f"  replay: {'the same' if replayed['same'] else 'DIFFERENT'}, {cost}", flush=True)
@@ -125,7 +132,7 @@ def replay_and_shrink(run: str, times: int, directory: Path) -> None:
 
 def redis(directory: Path) -> None:
     campaign = str(write_campaign(directory, REDIS_BUG))
-    command(directory, "check-client", campaign)  # otherwise the first run includes this check in real time
+    check_client(directory, "redis")
     found, cost = command(directory, "run", campaign, "--cluster", "simulated")
     print(f"redis: {', '.join(found['runs'][0]['anomalies'])}, found and run twice in {cost}", flush=True)
     replay_and_shrink(found["runs"][0]["directory"], 1, directory)
@@ -133,7 +140,7 @@ def redis(directory: Path) -> None:
 
 def pysyncobj(directory: Path) -> None:
     campaign = str(write_campaign(directory, PYSYNCOBJ_BUG))
-    command(directory, "check-client", campaign)
+    check_client(directory, "pysyncobj")
     explored, cost = command(directory, "explore", campaign, "--cluster", "simulated", "--jobs", "1")
     (case,) = explored["cases"]
     print(f"pysyncobj: {case['verdict']} after {case['runs']} runs, {cost}", flush=True)

@@ -18,6 +18,7 @@ from rich.padding import Padding
 from rich.table import Table
 from rich.text import Text
 
+from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.load import Overrides, campaign_entries, load_campaign, names_external_system
 from rashomon.harness.checkers.text.finding_lines import describe_kind, split_finding
@@ -196,7 +197,9 @@ def _cases_in_virtual_time(
         systems = [entry["systems"] for entry in entries]
         sources = [source_of(next(iter(system)) if isinstance(system, dict) else system) for system in systems]
         if not all(source.is_python_class or source.cluster_kind("simulated", {}).runs_programs for source in sources):
-            is_simulated = all((cluster or entry.get("cluster")) == "simulated" for entry in entries)
+            is_simulated = all(
+                CLUSTER_KINDS[cluster or entry.get("cluster", "local")].is_simulated for entry in entries
+            )
             return load_server_cases(campaign, only) if is_simulated else None
     cases = [prefer_virtual_time(case) for case in select_cases(load_simulated_cases(campaign), only)]
     try:

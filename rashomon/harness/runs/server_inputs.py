@@ -11,6 +11,7 @@ import os
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
+from typing import cast
 
 from rashomon.harness.files import write_atomically
 from rashomon.harness.sources import files_of_system
@@ -60,8 +61,9 @@ def _digest_variables(spec: RunSpec) -> dict[str, str]:
     """Return the hash of each inherited variable. Secrets are left out, because a short one can be guessed from its hash."""
     from rashomon.harness.simulator.servers.environment import inherited_variables  # cannot be imported on Windows
 
-    system = make_system(spec.system.name, spec.system.options, spec.machine)
-    variables = inherited_variables(system) if isinstance(system, ExternalSystem) else {}
+    variables = inherited_variables(
+        cast(ExternalSystem, make_system(spec.system.name, spec.system.options, spec.machine))
+    )
     return {
         f"${name}": hashlib.sha256(os.fsencode(redact(f"{name}={value}"))).hexdigest()[:_DIGITS]
         for name, value in sorted(variables.items())
