@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import random
 import threading
+from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import closing
 from dataclasses import replace
@@ -253,9 +254,11 @@ class RequestStepPhases(Phases):
         requests = [number for number, message in enumerate(seen) if message.source == CLIENT]
         usual_requests = sum(usual.source == CLIENT for usual in self._usual)
         end = requests[usual_requests] if len(requests) > usual_requests else len(seen)
-        repeats = sum(message[:3] == exchange[:3] for message in seen[:end]) > sum(
-            message[:3] == exchange[:3] for message in self._usual
+        usual, sent = (
+            Counter(message.text for message in messages if message[:2] == exchange[:2])
+            for messages in (self._usual, seen[:end])
         )
+        repeats = any(sent[text] > count for text, count in usual.items())
         return [exchange.source] * repeats + [CLIENT] * (end < len(seen))
 
     def _by_service(self, seen: Sequence[SeenExchange]) -> list[Exchange]:
