@@ -46,6 +46,8 @@ _RETRY_SECONDS = 0.2
 _QUIET_SECONDS = 0.04
 """A request is over when no exchange has begun for this long. A worker may still be handling it after the response."""
 _MAX_QUIET_WAITS = 5
+_FILL_SECONDS = 20.0
+"""How long the clients may work after the steps, in order to reach `minimum_operations`."""
 _KEEP_SENDING_SECONDS = 1.5
 """Killing a container takes a while. The client keeps sending meanwhile, so that an acknowledgment just precedes the kill."""
 
@@ -102,9 +104,7 @@ class RequestStepPhases(Phases):
         self._faults.stop()
         self._faults.join(self._healing_seconds)
         outcomes = self.clients.outcomes
-        self._runtime.wait(
-            spec.duration_seconds, lambda: outcomes.counts()["ok"] >= spec.minimum_operations, self._tick
-        )
+        self._runtime.wait(_FILL_SECONDS, lambda: outcomes.counts()["ok"] >= spec.minimum_operations, self._tick)
         self.seconds["work"] = round(self._runtime.now() - began, 3)
 
     def _try_steps(self, client: ClientProcess) -> Task[None]:
