@@ -18,7 +18,7 @@ _MAX_CANDIDATES = 200
 _MAX_SKIPPED = 30
 _ENOUGH_OPERATIONS = 60
 """After this many operations, the probe no longer waits for the workload to generate a rare kind of operation."""
-_QUICK_STEPS = 4
+_QUICK_STEPS = 5
 """This many operations of the workload's `round_trip` are sent without a pause, even if time is up."""
 _PAUSE_SECONDS = 0.1
 
@@ -97,6 +97,7 @@ class ProbeClient(ClientProcess):
             purpose, operation = next(steps)
             for sent in count():
                 pause_seconds = max(self.selector.delay_seconds(), _PAUSE_SECONDS * (sent >= _QUICK_STEPS))
+                operation = self.context.workload.bind(operation, self._memory)
                 if (yield Wait(pause_seconds)) or (outcome := (yield from self.perform(operation))) is None:
                     return
                 error = {OperationKind(purpose, True): outcome.error or "it returned nothing"}

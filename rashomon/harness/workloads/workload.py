@@ -261,8 +261,8 @@ class Workload(ABC):
     def round_trip(self, process: int, number: int) -> Generator[tuple[str, Operation], Outcome, None]:
         """Yield operations until they show that the system works again after healing, if mere success does not show that.
 
-        Each operation comes with a name for its purpose, and its outcome is sent back. `number` and all later operation
-        numbers are unused.
+        Each operation comes with a name for its purpose, is passed to `bind`, and has its outcome sent back. `number` and
+        all later operation numbers are unused.
         """
         yield from ()
 

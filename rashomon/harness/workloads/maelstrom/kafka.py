@@ -104,23 +104,24 @@ class KafkaWorkload(EventualWorkload):
         return operation["f"], operation["value"] if operation["f"] == SEND else None
 
     def round_trip(self, process: int, number: int) -> Generator[tuple[str, Operation], Outcome, None]:
-        """Send two messages to a new log, and poll the second, which also commits its offset.
+        """Consume a message from the start of a new log, and then a second message from the consumer's offset.
 
         Any single poll may return nothing, so a consumer that is stuck forever would otherwise go unnoticed.
         """
         messages = (self.unique_number(process, later) for later in count(number))
         while True:
             key = str(message := next(messages))
-            first = yield SEND, {"f": SEND, "key": key, "value": message}
-            second = yield SEND, {"f": SEND, "key": key, "value": next(messages)}
-            if first.type == second.type == "ok":
-                break
-        if type(offset := second.result) is not int:
-            return
-        while True:
-            polled = yield "poll of a new message", {"f": POLL, "key": "", "value": {key: offset}}
-            if polled.type == "ok" and key in highest_offsets(polled.result):
-                return
+            poll: tuple[str, Operation] = "poll of a new message", {"f": POLL, "key": "", "value": {key: 0}}
+            while (yield ASSIGN, {"f": ASSIGN, "key": "", "value": [key]}).type != "ok":
+                pass
+            if (yield SEND, {"f": SEND, "key": key, "value": message}).type != "ok":
+                continue
+            while key not in highest_offsets((yield poll).result):
+                pass
+            outcome = yield SEND, {"f": SEND, "key": key, "value": next(messages)}
+            while outcome.type == "ok":  # after an error, the consumer may start at 0 again
+                if key in highest_offsets((outcome := (yield poll)).result):
+                    return
 
     def final_operations(self, keys: Sequence[str], replicas: Sequence[str]) -> list[FinalOperation]:
         limit = 2 * self.options.writes_per_key + 1  # leaves room for duplicates
