@@ -17,7 +17,6 @@ from rashomon.harness.checkers.run.liveness import CRASHED, DIED, NO_PROGRESS, R
 from rashomon.harness.engine.phases import ProgressDisplay, show_phase
 from rashomon.harness.errors import RashomonError
 from rashomon.harness.history.events import Event, HistoryWriter
-from rashomon.harness.runs.simulated import NoProgress
 from rashomon.harness.simulator.event_loop import SECOND
 from rashomon.harness.simulator.programs.clock_choice import NeedsRealTime, needs_virtual_time, with_clock
 from rashomon.harness.simulator.run import SimulationResult, simulate
@@ -117,6 +116,7 @@ def _failures_in_real_time(spec: RunSpec, interrupt: threading.Event) -> set[str
     from rashomon.harness.runs.ordering_from_simulation import adapt_to_cluster
     from rashomon.harness.runs.real import RealRun, create_cluster
     from rashomon.harness.runs.results import RunRecord
+    from rashomon.harness.runs.simulated import NoProgress
 
     real = adapt_to_cluster(spec, "local").model_copy(update={"until_violation": False})
     check_requirements([real])

@@ -5,12 +5,11 @@ from __future__ import annotations
 import itertools
 import os
 import re
-import shutil
 import subprocess
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import cache, lru_cache
+from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +19,7 @@ from rashomon.faults.cluster import CLIENT, ClusterError, Link
 from rashomon.faults.services import ServiceMap
 from rashomon.faults.targets import TARGETS
 from rashomon.harness.errors import BadInput
+from rashomon.harness.systems.compose_command import compose_command, compose_error
 from rashomon.harness.systems.compose_format import ComposeService, Project, Variables, awaited_jobs, started_services
 from rashomon.harness.systems.redact import also_redact
 
@@ -202,22 +202,3 @@ def _resolved(
 
 def _is_reserved(name: str, more: Collection[str | None]) -> bool:
     return name in (*TARGETS, CLIENT, *more) or bool(re.fullmatch(r"n\d+", name))
-
-
-def compose_error(output: str) -> str:
-    """Return the line of Compose's error output that best explains its failure."""
-    lines = [line.strip() for line in output.splitlines() if line.strip()]
-    lines = [line for line in lines if not line.startswith("Encountered errors")]  # the last line of docker-compose
-    errors = [line for line in lines if "error" in line.lower() or "denied" in line.lower()] or lines
-    return errors[-1] if errors else "no error message was printed"
-
-
-@cache
-def compose_command() -> tuple[str, ...]:
-    if shutil.which("docker"):
-        probe = subprocess.run(["docker", "compose", "version"], capture_output=True, timeout=30, check=False)
-        if probe.returncode == 0:
-            return ("docker", "compose")
-    if shutil.which("docker-compose"):
-        return ("docker-compose",)
-    raise ClusterError("neither `docker compose` nor `docker-compose` is installed: install Docker Compose")

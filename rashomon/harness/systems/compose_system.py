@@ -11,7 +11,8 @@ from pathlib import Path
 from typing import Any, Self
 
 from rashomon.faults.services import ServiceMap
-from rashomon.harness.systems.compose_file import ComposeFile, compose_error, preview_compose_file, read_compose_file
+from rashomon.harness.systems.compose_command import compose_error
+from rashomon.harness.systems.compose_file import ComposeFile, preview_compose_file, read_compose_file
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.place import Place
 from rashomon.harness.systems.upgrades import problem_of_changes

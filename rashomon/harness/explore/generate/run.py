@@ -53,7 +53,6 @@ from rashomon.harness.explore.generate.option_values import (
 )
 from rashomon.harness.explore.generate.program_settings import MAX_PROGRAM_SECONDS, program_clients, program_network
 from rashomon.harness.explore.generate.programs import implied_faults
-from rashomon.harness.explore.generate.servers import ExploredServers, generate_server_run
 from rashomon.harness.explore.generate.targeted_faults import add_targeted_faults, is_long_isolation
 from rashomon.harness.fault_catalog import FAULTS, fault_problem, fault_traits
 from rashomon.harness.spec.require import RequireSpec
@@ -107,8 +106,11 @@ _OLD_OPTION_NAMES = {"replication_interval_seconds": "ship_seconds", "failure_ti
 
 def generate_run(case: RunSpec, seed: int) -> RunSpec:
     """Generate the randomized run for a seed. The result depends only on the case and the seed."""
-    if isinstance(case, ExploredServers):
-        return generate_server_run(case, seed)
+    if case.cluster_kind.runs_servers:
+        from rashomon.harness.explore.generate.servers import ExploredServers, generate_server_run  # needs Unix
+
+        if isinstance(case, ExploredServers):
+            return generate_server_run(case, seed)
     name = f"{without_seed(case.case)}, seed {seed}"
     if case.require and seed % 2:
         return case.model_copy(update={"case": name, "seed": seed, "cluster": "simulated", "explore": None})
