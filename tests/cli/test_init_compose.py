@@ -117,6 +117,17 @@ faults:
 """)
 
 
+@pytest.mark.parametrize(("volumes", "has_records"), [("[data:/data]", True), ("[]", False)])
+def test_an_application_on_a_storage_service_of_its_own(volumes: str, has_records: bool) -> None:
+    said(f"""
+        api1: &api {{build: ., command: [api], ports: [8080], depends_on: [memos]}}
+        api2: *api
+        memos: {{build: ., command: [store], volumes: {volumes}}}
+    """)
+    assert ("create: {request" in Path("store.yaml").read_text()) is has_records
+    assert ("kill: {target: memos}" in Path("break-store.yaml").read_text()) is has_records
+
+
 def test_the_example_assertion_can_be_switched_on() -> None:
     said(SHOP)
     keys, _, example = Path("store.yaml").read_text().partition("# assertions")

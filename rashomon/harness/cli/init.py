@@ -17,7 +17,7 @@ from rashomon.faults.cluster import CLIENT
 from rashomon.faults.targets import TARGETS
 from rashomon.harness.cli.compose.choice import Guess, size_of
 from rashomon.harness.cli.compose.logins import login_of
-from rashomon.harness.cli.compose.roles import Role, database_of
+from rashomon.harness.cli.compose.roles import database_of
 from rashomon.harness.cli.compose.summary import describe_choice, describe_services, warnings_about
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.compose_format import ComposeService, Project
@@ -285,7 +285,7 @@ def _read_compose_file(path: Path, replicas: str | None) -> ReplicaSetup:
     chosen = [project.services[name] for name in names]
     click.echo(" ".join(describe_choice(guess, chosen, is_guessed=not replicas and ",".join(names) == default)))
     database = database_of(chosen[0]) if chosen[0] in guess.databases else None
-    used = guess.databases_of(chosen[0]) if guess.roles[names[0]] is not Role.DATABASE else []
+    used = [] if chosen[0] in guess.databases else guess.databases_of(chosen[0]) or guess.stores_of(chosen)
     started = project.started(names)
     return ReplicaSetup(
         {"compose": os.path.relpath(path), "replicas": names},

@@ -73,6 +73,18 @@ class Guess:
         used = [database for database in reachable if application.uses(database)] or reachable
         return sorted(used, key=lambda used: (_is_cache(used), _is_standby(used)))
 
+    def stores_of(self, replicas: Group) -> list[ComposeService]:
+        """Return the services that the replicas use, and that seem to store data although they are no known database."""
+        return [
+            service
+            for service in self.services
+            if self.roles[service.name] in (Role.APPLICATION, Role.UNKNOWN)
+            and service.keys.get("volumes")
+            and not self._belongs(service, replicas)
+            and service not in replicas
+            and replicas[0].uses(service)
+        ]
+
     def port_of(self, service: ComposeService) -> int | None:
         """Return the port on which a service serves its clients, or None if nothing reveals it."""
         if database := database_of(service):
