@@ -87,6 +87,59 @@ def test_a_finding_is_attributed_to_the_step_that_hit_its_request_or_followed_it
     )
 
 
+@pytest.mark.parametrize(
+    ("acknowledged", "cause"),
+    [
+        ([15], "store was killed just after the client's acknowledgment"),
+        ([25, 15], "store was killed just after the client's acknowledgment"),
+        ([25], "it was acknowledged while store was being killed"),
+        ([25, 35, 45], "it was acknowledged while store was down"),
+        ([45], "it was acknowledged just after store was restarted"),
+    ],
+)
+def test_a_kill_follows_the_acknowledgment_only_if_the_lost_record_was_acknowledged_before(
+    acknowledged: list[int], cause: str
+) -> None:
+    step = TriedStep(0, describe_step("kill", {"target": "store"}, "acknowledgment", None), 10, [])
+    history = [
+        {"process": "nemesis", "type": "invoke", "f": "inject", "time": 20},
+        {"process": "nemesis", "type": "ok", "f": "inject", "time": 31, "applied": 30},
+        {"process": "nemesis", "type": "ok", "f": "heal", "time": 41, "applied": 40},
+        {**step.as_event(), "time": 50},
+    ]
+    creates = [{"type": "ok", "call": time - 4, "return": time} for time in acknowledged]
+    findings = [Finding("records", "lost element", "Lost.", operations=[create]) for create in creates]
+    (found,) = explain_findings(findings, history)
+    assert found.sentence == f"The record was acknowledged but lost: {cause}."
+    assert found.step is not None
+    assert (found.step.description == step.description) is (15 in acknowledged)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("do_replicas_talk", [False, True])
+def test_the_watched_request_decides_the_fault_patterns_of_an_application(
+    tmp_path: Path, do_replicas_talk: bool
+) -> None:
+    services = "{api: {image: a, deploy: {replicas: 2}}, store: {image: b}, unused: {image: c}}"
+    (tmp_path / "compose.yaml").write_text(f"services: {services}")
+    description = DESCRIPTION.replace("run: exec sleep 100", "compose: compose.yaml\nreplicas: [api]")
+    (tmp_path / "app.yaml").write_text(description % "")
+    subjects = subjects_of(tmp_path / "app.yaml")
+    search = Search(subjects, new_state(subjects, 1))
+    assert not {"the leader is replaced", "one replica connects two sides"} & {*search.plans[0].reason_by_skipped_shape}
+
+    exchanges = [Exchange("client", "api", "", 1), Exchange("api", "store", "", 1)]
+    exchanges += [Exchange("api", "api", "", 1)] * do_replicas_talk
+    search.record(next(search.step_trials()), RunOutcome("valid", "", "", exchanges=exchanges))
+    (plan,) = search.plans
+    assert plan.shapes[:3] == ["store is isolated", "store is paused", "store is killed"]
+    assert Search(subjects, search.state).plans[0].shapes == plan.shapes
+    assert "leader" not in " ".join(map(plan.describe, plan.shapes))
+    faults = [item for trial in search.first_pass() for item in faults_of(trial.entry)]
+    isolated = {item["partition"]["target"] for item in faults if "partition" in item}
+    assert isolated == ({"store", "one"} if do_replicas_talk else {"store"})
+
+
 def test_steps_in_words() -> None:
     commit, opaque = Exchange("api", "db", "COMMIT", 4), Exchange("api", "service primary", "", 12)
     assert [

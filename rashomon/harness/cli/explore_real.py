@@ -30,6 +30,7 @@ from rashomon.harness.cli.terminal import VERDICT_STYLE, console, print_indented
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, BadInput, RashomonError, most_severe_exit_code
 from rashomon.harness.explore.exploration import ExplorationBudget
 from rashomon.harness.explore.real.estimate import estimate_first_pass, measured_overhead
+from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.resume import (
     STATE,
     Resumption,
@@ -46,12 +47,12 @@ from rashomon.harness.explore.real.trigger_events import TriggerEventCounter
 from rashomon.harness.explore.saved_searches import describe_retried_seeds
 from rashomon.harness.files import locked
 from rashomon.harness.history.events import SavedHistory
-from rashomon.harness.history.request_steps import describe_request, find_steps
+from rashomon.harness.history.request_steps import describe_request, find_steps, name_of
 from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummarySection
 from rashomon.harness.runs.directories import campaign_directory, make_results_directory, make_run_directory
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.sources import short_name, source_of
-from rashomon.harness.text import counted
+from rashomon.harness.text import counted, join_names
 
 MINUTES = 10.0
 _PLANNED_RUNS = 8  # the number of runs that --dry-run prints by default
@@ -201,10 +202,13 @@ def _explore(
         failures = failures + 1 if outcome.verdict == "failed" else 0
         new_runs += 1
         was_measured = measured_overhead(state, trial.subject) is not None
+        plan = search.plans[trial.subject]
         finding = search.record(trial, outcome)
         state.seconds = round(seconds_before + time.monotonic() - began, 3)
         save_state(directory, state)
         _print_outcome(out, state, trial, outcome, finding)
+        if search.plans[trial.subject].shapes != plan.shapes:
+            print_indented(out, f"  {escape(_describe_new_plan(search.plans[trial.subject]))}", "    ")
         if not was_measured and measured_overhead(state, trial.subject) is not None:
             runs_left = budget.runs and budget.runs - new_runs
             minutes_left = budget.minutes and budget.minutes - (time.monotonic() - began) / 60
@@ -233,6 +237,8 @@ def _run(
     outcome = RunOutcome(
         result.verdict, result.reason, str(directory), result.anomalies, trigger_events.counts, overhead
     )
+    if result.verdict == "violation" and result.faults and 0 < result.faults.ineffective == result.faults.injected:
+        outcome = replace(outcome, reason=f"{result.reason}\nNo fault of this run took effect.")
     if not case.has_request_steps:
         return outcome
     history = SavedHistory(directory / "history.jsonl")
@@ -271,8 +277,17 @@ def _print_plan(out: Console, search: Search, budget: ExplorationBudget, notes: 
         faults = f"{counted(len(plan.shapes), 'fault pattern')}{within}"
         out.print(f"  {subject.name}: {', '.join(subject.workloads)}; {faults}", markup=False)
         for reason in dict.fromkeys(plan.reason_by_skipped_shape.values()):
-            shapes = ", ".join(shape for shape, why in plan.reason_by_skipped_shape.items() if why == reason)
+            shapes = ", ".join(
+                plan.describe(shape) for shape, why in plan.reason_by_skipped_shape.items() if why == reason
+            )
             print_indented(out, f"  [dim]skipped: {escape(shapes)} ({escape(reason)})[/]", "    ")
+
+
+def _describe_new_plan(plan: Plan) -> str:
+    """Say how the watched request has changed the fault patterns."""
+    services = join_names([name_of(service) for service in plan.used_services])
+    text = f"now {counted(len(plan.shapes), 'fault pattern')}: the request used {services}"
+    return text + ", and no link between replicas" * plan.has_independent_replicas
 
 
 def _print_estimate(out: Console, search: Search, budget: ExplorationBudget, label: str) -> None:
@@ -298,7 +313,7 @@ def _describe_coverage(search: Search) -> Iterator[str]:
             trial.words for trial in search.step_trials() if (trial.purpose, trial.subject) == ("step", number)
         ]:
             yield f"Not tried yet on {plan.subject.name}: the steps of a request ({', '.join(steps)})."
-        if untried := [shape for subject, shape in search.untried_shapes() if subject == number]:
+        if untried := [plan.describe(shape) for subject, shape in search.untried_shapes() if subject == number]:
             share = f"{len(untried)} of {counted(len(plan.shapes), 'fault pattern')}"
             yield f"Not tried yet on {plan.subject.name}: {share} ({', '.join(untried)})."
         else:

@@ -13,9 +13,10 @@ from typing import Any, NamedTuple
 from rashomon.faults.cluster import CLIENT
 from rashomon.faults.services import SERVICE_PREFIX
 from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.history.events import HARNESS, Event
+from rashomon.harness.history.events import HARNESS, NEMESIS, Event
 
 _WATCHED, _STEP = "watched request", "request step"
+AFTER_ACKNOWLEDGMENT = " just after the client's acknowledgment"
 
 
 class Exchange(NamedTuple):
@@ -53,6 +54,8 @@ class TriedStep(NamedTuple):
     failed_assertions: Sequence[str] = ()
     """The assertions that did not hold just after the step."""
     ended: int = 0
+    fault_times: Sequence[int] = ()
+    """When the injection began, when the fault was certainly in effect, and when it was healed, as far as recorded."""
 
     def as_event(self) -> Event:
         fields = {name: getattr(self, name) for name in ("stream", "began", "retried_by", "failed_assertions")}
@@ -77,12 +80,17 @@ def describe_request(exchanges: Sequence[Exchange]) -> str:
 def find_steps(history: Iterable[Event]) -> tuple[list[Exchange], list[TriedStep]]:
     """Return the exchanges of the request that a run watched, and the steps that it tried."""
     exchanges, steps = list[Exchange](), list[TriedStep]()
+    fault_times: list[int] = []
     for event in history:
-        if event.get("process") == HARNESS and event.get("f") == _WATCHED:
+        if event.get("process") == NEMESIS and (event.get("type"), event.get("f")) == ("invoke", "inject"):
+            fault_times = [event["time"]]
+        elif event.get("process") == NEMESIS and "applied" in event:
+            fault_times.append(event["applied"])
+        elif event.get("process") == HARNESS and event.get("f") == _WATCHED:
             exchanges = [Exchange(*fields) for fields in event["exchanges"]]
         elif event.get("process") == HARNESS and event.get("f") == _STEP:
             names = ("stream", "value", "began", "retried_by", "failed_assertions", "time")
-            steps.append(TriedStep(*(event[name] for name in names)))
+            steps.append(TriedStep._make([*(event[name] for name in names), tuple(fault_times)]))
     return exchanges, steps
 
 
@@ -91,7 +99,7 @@ def describe_step(fault: str, options: Mapping[str, Any], step: str | None, exch
     traits, target = recorded_fault_traits(fault), name_of(str(options.get("target", "a replica")))
     effect = f"{target} {'lost power' if options.get('power') else traits.outage_phrase or f'had the fault {fault}'}"
     if exchange is None:
-        return f"{effect} just after the client's acknowledgment"
+        return effect + AFTER_ACKNOWLEDGMENT
     caller, callee = name_of(exchange.source), name_of(exchange.target)
     owner = "its" if target == caller and traits.loses_step != step else f"{caller}'s"
     message = f"{owner} {exchange.message}"

@@ -15,10 +15,21 @@ import random
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Literal, NamedTuple
 
+from rashomon.faults.cluster import CLIENT
 from rashomon.faults.randomness import rng_for
-from rashomon.harness.explore.real.playbook import OPTIONAL_SHAPES, SHAPES, FaultPattern, Faults, Reaction
+from rashomon.harness.explore.real.playbook import (
+    CLUSTER_SHAPES,
+    FAULTS_BETWEEN_REPLICAS,
+    OPTIONAL_SHAPES,
+    SERVICE_SHAPES,
+    SHAPES,
+    FaultPattern,
+    Faults,
+    Reaction,
+)
 from rashomon.harness.explore.real.subject import Entry, FaultItem, Subject, named, why_impossible
 from rashomon.harness.fault_catalog import fault_traits
+from rashomon.harness.history.request_steps import Exchange, name_of
 from rashomon.harness.workloads import WORKLOADS
 
 _LIGHT_CLIENTS = {"concurrency": 10, "rate_per_second": 200}
@@ -53,13 +64,28 @@ class Plan:
 
     quiet_seconds = _QUIET_SECONDS
 
-    def __init__(self, subject: Subject, seed: int) -> None:
+    def __init__(self, subject: Subject, seed: int, exchanges: Sequence[Exchange] = ()) -> None:
+        """Create the plan. `exchanges` are those of a watched request, which reveal an application's services."""
         self.subject = subject
         self._seed = seed
         self.shapes: list[str] = []
         self.reason_by_skipped_shape: dict[str, str] = {}
         """The fault patterns that the campaign allows but that cannot be run, each with the reason."""
-        self._patterns = {**SHAPES, **OPTIONAL_SHAPES}
+        services = subject.system.services(subject.cases[0].replicas)
+        calls = [(exchange.source, exchange.target) for exchange in exchanges if exchange.source != CLIENT]
+        ends = dict.fromkeys(end for call in calls for end in call)
+        self.used_services = [end for end in ends if set(services.resolve(end)) & set(services.others)]
+        """The services other than the replicas that took part in the watched request."""
+        may_be_application = bool(services.others) and subject.system.leader_role is None
+        do_replicas_talk = any(set(call).isdisjoint(self.used_services) for call in calls)
+        self.has_independent_replicas = may_be_application and bool(self.used_services) and not do_replicas_talk
+        """Whether the replicas seem to talk only to other services, so that faults between them would have no effect."""
+        self._patterns = {
+            name: pattern
+            for name, pattern in {**SHAPES, **OPTIONAL_SHAPES}.items()
+            if not self.has_independent_replicas or FAULTS_BETWEEN_REPLICAS.isdisjoint(pattern.faults)
+        }
+        self._patterns = _service_patterns(self.used_services) | self._patterns
         self._add_survived_faults()
         for shape in self._patterns:
             reason = None
@@ -68,10 +94,15 @@ class Plan:
                 if entry is not None and not (reason := why_impossible(entry)):
                     self.shapes.append(shape)
                     break
-            if reason:
+            if reason and not (may_be_application and shape in CLUSTER_SHAPES):
                 self.reason_by_skipped_shape[shape] = reason
         self.shapes += [name for name in subject.campaign_faults if name not in self.shapes]
         self.shapes = self.shapes or ["none"]
+
+    def describe(self, shape: str) -> str:
+        """Return the name of a fault pattern for the user. It mentions a leader only if the system has one."""
+        is_renamed = shape in self._patterns and not self.subject.system.leader_role
+        return shape.replace("the leader", "a replica") if is_renamed else shape
 
     def _add_survived_faults(self) -> None:
         """Add a pattern for each fault that the system should survive, unless a pattern has it with the same options."""
@@ -169,6 +200,8 @@ class Plan:
         item = self.subject.allowed(reaction.fault, reaction.options)
         if item is None or (reaction.is_alone and not self.subject.can_be_alone):
             return None
+        if self.has_independent_replicas and reaction.fault in FAULTS_BETWEEN_REPLICAS:
+            return None
         item[reaction.fault]["trigger"] = {**trigger, "cooldown_seconds": _QUIET_SECONDS}
         faults = [*faults_of(seen_in), item]
         if not (reaction.keeps_faults and keep and self.subject.can_overlap([next(iter(fault)) for fault in faults])):
@@ -202,8 +235,7 @@ class Plan:
         starts = [self.quiet_seconds + number * (seconds + self.quiet_seconds) for number in range(times)]
         items = list(self._items(pattern.faults, [start * scale for start in starts], seconds * scale, rng))
         items += self._items(afterwards, [end * scale], 0, rng)
-        name = shape if self.subject.system.leader_role else shape.replace("the leader", "a replica")
-        return self._entry(workload, is_heavy, rng, duration * scale, name, items)
+        return self._entry(workload, is_heavy, rng, duration * scale, self.describe(shape), items)
 
     def _allowed_items(self, faults: Faults) -> list[FaultItem]:
         return list(self._items(faults, [], 1, random.Random(0)))
@@ -248,6 +280,16 @@ class Plan:
         if self.subject.cases[0].cluster_kind.runs_programs:
             return _HEAVY_PROGRAM_CLIENTS if is_heavy else _LIGHT_PROGRAM_CLIENTS
         return _HEAVY_CLIENTS if is_heavy else _LIGHT_CLIENTS
+
+
+def _service_patterns(services: Sequence[str]) -> dict[str, FaultPattern]:
+    return {
+        name.format(name_of(service)): FaultPattern(
+            {fault: {**options, "target": service} for fault, options in faults.items()}
+        )
+        for name, faults in SERVICE_SHAPES.items()
+        for service in services
+    }
 
 
 def _workload_options(workload: str, rng: random.Random) -> dict[str, Any]:

@@ -38,6 +38,9 @@ class Reaction(NamedTuple):
 
 SHAPES = {name: FaultPattern(faults) for name, faults in _PLAYBOOK["shapes"].items()}
 OPTIONAL_SHAPES = {name: FaultPattern(**fields) for name, fields in _PLAYBOOK["optional_shapes"].items()}
+SERVICE_SHAPES: Mapping[str, Faults] = _PLAYBOOK["service_shapes"]
+CLUSTER_SHAPES = frozenset(_PLAYBOOK["cluster_shapes"])
+FAULTS_BETWEEN_REPLICAS = frozenset(_PLAYBOOK["between_replicas"])
 FAULT_BY_STEP: Mapping[str, str] = _PLAYBOOK["steps"]
 """The fault that loses a `request`, and the fault that loses a `response`."""
 DEFAULT_FAULTS = frozenset(

@@ -68,6 +68,21 @@ optional_shapes:
   the holder of a lock is paused:
     faults: {pause-client: {}}
 
+# These patterns come first for an application. `{}` and the target are each other service that its watched request used.
+service_shapes:
+  "{} is isolated":
+    partition: {shape: isolate}
+  "{} is paused":
+    pause: {}
+  "{} is killed":
+    kill: {}
+
+# In `shapes` and `reactions`, these faults affect only the links between replicas, which many applications do not use.
+between_replicas: [partition, packet-loss]
+
+# An application is not told that these patterns are impossible, because they are meant for clusters.
+cluster_shapes: [one replica connects two sides, the leader is replaced]
+
 # The faults that lose a single message of a request. See `steps.py`.
 steps: {request: reset, response: lose-response}
 

@@ -94,7 +94,9 @@ class Search:
         self.state = state
         self.regressions = list(regressions)
         """The runs that failed before, and that this invocation has not repeated yet."""
-        self.plans = [Plan(subject, state.seed) for subject in subjects]
+        self.plans = [
+            Plan(subject, state.seed, state.exchanges.get(number, ())) for number, subject in enumerate(subjects)
+        ]
 
     def next_trial(self) -> Trial | None:
         """Return the next run to execute, or None if every fault pattern has a finding and nothing else remains to be
@@ -210,8 +212,9 @@ class Search:
     def _count_steps(self, trial: Trial, outcome: RunOutcome) -> RealFinding | None:
         """Record a run with steps. Each of its anomalies becomes a finding whose run has only the step that caused it."""
         self.state.step_runs.append(trial.shape_key)
-        if outcome.exchanges:
-            self.state.exchanges.setdefault(trial.subject, list(outcome.exchanges))
+        if outcome.exchanges and trial.subject not in self.state.exchanges:
+            self.state.exchanges[trial.subject] = list(outcome.exchanges)
+            self.plans[trial.subject] = Plan(self.plans[trial.subject].subject, self.state.seed, outcome.exchanges)
         new = None
         for anomaly, sentence, step in outcome.step_findings:
             entry = trial.entry if step is None else with_single_step(self.plans[trial.subject], trial.entry, step)

@@ -7,6 +7,7 @@ than a step. `rashomon.harness.engine.request_steps` executes the steps.
 from __future__ import annotations
 
 import re
+from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
@@ -16,7 +17,7 @@ from rashomon.harness.explore.real.plan import Plan, faults_of
 from rashomon.harness.explore.real.playbook import FAULT_BY_STEP
 from rashomon.harness.explore.real.subject import Entry, FaultItem, Subject, why_impossible
 from rashomon.harness.history.events import Event
-from rashomon.harness.history.request_steps import Exchange, TriedStep, find_steps, name_of
+from rashomon.harness.history.request_steps import AFTER_ACKNOWLEDGMENT, Exchange, TriedStep, find_steps, name_of
 from rashomon.harness.text import join_names
 
 _RECORDS = "records"
@@ -28,6 +29,8 @@ _HEADLINES = {
     "failed write seen": "The {} was refused but exists",
 }
 """The headline of each anomaly of a record. The application's own word for a record takes the place of `{}`."""
+_OUTCOMES = {"ok": "acknowledged", "fail": "refused"}
+_BEING_KILLED, _DOWN, _RESTARTED = "while {} was being killed", "while {} was down", "just after {} was restarted"
 
 
 class StepFinding(NamedTuple):
@@ -109,14 +112,21 @@ def _at_step(subject: Subject, fault: str, options: dict[str, Any], **trigger: A
 
 
 def explain_findings(findings: Sequence[Finding], history: Iterable[Event]) -> list[StepFinding]:
-    """Return one finding for each anomaly of a run, preferably one that concerns the very request that a step hit."""
+    """Return one finding for each anomaly of a run, preferably one that concerns the very request that a step hit.
+
+    A request that overlaps a kill or a restart is the last choice, because their order is uncertain.
+    """
     exchanges, steps = find_steps(history)
-    best: dict[str, tuple[bool, StepFinding]] = {}
+    best: dict[str, tuple[tuple[bool, bool], StepFinding]] = {}
     for finding in findings:
         step, is_direct = _cause(finding, steps)
-        if finding.anomaly not in best or is_direct > best[finding.anomaly][0]:
-            sentence = _sentence(finding, step, exchanges) if step else finding.sentence
-            best[finding.anomaly] = is_direct, StepFinding(finding.anomaly, sentence, step)
+        period = _period(finding, step) if step else ""
+        rank = step is not None and period in ("", _DOWN), is_direct or bool(period)
+        if finding.anomaly not in best or rank > best[finding.anomaly][0]:
+            sentence = _sentence(finding, step, period, exchanges) if step else finding.sentence
+            if step and period:
+                step = step._replace(description=step.description.replace(AFTER_ACKNOWLEDGMENT, " during requests"))
+            best[finding.anomaly] = rank, StepFinding(finding.anomaly, sentence, step)
     return [explained for _, explained in best.values()]
 
 
@@ -136,14 +146,30 @@ def _cause(finding: Finding, steps: Sequence[TriedStep]) -> tuple[TriedStep | No
     return next(iter(failing), None), False
 
 
-def _sentence(finding: Finding, step: TriedStep, exchanges: Sequence[Exchange]) -> str:
+def _period(finding: Finding, step: TriedStep) -> str:
+    """Return when a record's request ended, unless that was before the step's kill began.
+
+    The client keeps sending after the acknowledgment that triggers a kill, so the record may belong to a later request.
+    """
+    if finding.checker != _RECORDS or not finding.operations or not step.description.endswith(AFTER_ACKNOWLEDGMENT):
+        return ""
+    request = finding.operations[0]
+    ended = request["return"] if request["type"] in _OUTCOMES else request["call"]
+    return ("", _BEING_KILLED, _DOWN, _RESTARTED)[bisect_left(step.fault_times, ended)]
+
+
+def _sentence(finding: Finding, step: TriedStep, period: str, exchanges: Sequence[Exchange]) -> str:
     headline, _, facts = finding.sentence.partition("\n")
     if finding.checker == _RECORDS and finding.anomaly in _HEADLINES:
         headline = _HEADLINES[finding.anomaly].format(_noun(exchanges))
     retries = (
         f", and {join_names([name_of(sender) for sender in step.retried_by])} tried again" if step.retried_by else ""
     )
-    return f"{headline.rstrip('.')}: {step.description}{retries}.\n{facts}".strip()
+    cause = step.description
+    if period:
+        service = step.description.split()[0]
+        cause = f"it was {_OUTCOMES.get(finding.operations[0]['type'], 'sent')} {period.format(service)}"
+    return f"{headline.rstrip('.')}: {cause}{retries}.\n{facts}".strip()
 
 
 def _noun(exchanges: Sequence[Exchange]) -> str:
