@@ -130,7 +130,7 @@ class Records(EventualModel):
     def _explain_missing(self, element: Element, finals: Sequence[HistoryOperation]) -> Finding:
         create, read = element.add, element.lacking_reads[0]
         lacking = list(dict.fromkeys(map(node_of, element.lacking_reads)))
-        holder = next((other for other in finals if other not in element.lacking_reads), None)
+        holder = _holder(element, finals)
         record = f"The acknowledged record {show(create.value)}"
         lines = [
             f"{record} was lost." if holder is None else f"{record} is still missing on {list_names(lacking)}.",
@@ -177,20 +177,27 @@ def _doubt_about_lists(operations: KeyOperations, created: dict[Hashable, Any], 
 def find_missing_records(history: Sequence[Event], model: Model) -> Iterator[ReplicaGap]:
     """Yield an acknowledged record for each replica whose latest final list lacks some."""
     for operations in split_operations(pair_events(history), LIST):
-        finals = operations.final.reads
-        elements = follow_elements(replace(operations, reads=finals), Budget(Limits()))
-        lacking = {read: element for element in elements.added.values() for read in element.lacking_reads}
-        for read, element in lacking.items():
-            holder = next((other for other in finals if other not in element.lacking_reads), None)
-            yield ReplicaGap(operations.key, element.add, read, holder)
+        yield from _gaps(operations)
 
 
 def unsettled_keys(history: Sequence[Event]) -> set[str]:
     """Return the keys whose latest final lists lack an acknowledged record, or differ from each other."""
-    keys = {
-        operations.key for operations in split_operations(pair_events(history), LIST) if not _lists_agree(operations)
-    }
-    return keys | {gap.key for gap in find_missing_records(history, Records())}
+    keys = split_operations(pair_events(history), LIST)
+    return {operations.key for operations in keys if not _lists_agree(operations) or _gaps(operations)}
+
+
+def _gaps(operations: KeyOperations) -> list[ReplicaGap]:
+    finals = operations.final.reads
+    elements = follow_elements(replace(operations, reads=finals), Budget(Limits()))
+    lacking = {read: element for element in elements.added.values() for read in element.lacking_reads}
+    return [
+        ReplicaGap(operations.key, element.add, read, _holder(element, finals)) for read, element in lacking.items()
+    ]
+
+
+def _holder(element: Element, finals: Sequence[HistoryOperation]) -> HistoryOperation | None:
+    """Return a final list that contains the record, or None."""
+    return next((read for read in finals if read not in element.lacking_reads), None)
 
 
 class RecordsChecker(RuleChecker):

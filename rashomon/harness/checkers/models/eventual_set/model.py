@@ -29,7 +29,7 @@ from rashomon.harness.checkers.text.maelstrom_gaps import MaelstromGap
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations
 from rashomon.harness.history.values import canonical, describe_unexpected_value, show
-from rashomon.harness.text import list_names
+from rashomon.harness.text import counted, list_names
 
 
 class EventualSet(EventualModel):
@@ -89,7 +89,7 @@ class EventualSet(EventualModel):
             return f"the final reads of {describe_nodes(counts['nodes'])} contain {acknowledged_elements}"
         problems = {"missing": "missing from a final read", "unexpected": "read without having been added"}
         return ", and ".join(
-            f"{counts[name]:,} {'element was' if counts[name] == 1 else 'elements were'} {problem}"
+            f"{counted(counts[name], 'element was', 'elements were')} {problem}"
             for name, problem in problems.items()
             if counts[name]
         )
