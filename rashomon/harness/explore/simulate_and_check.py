@@ -204,9 +204,8 @@ def _summarize(
             )
             if kind in findings:
                 findings[kind] = replace(findings[kind], other_proofs=(*findings[kind].other_proofs, proof))
-            findings.setdefault(
-                kind,
-                RunFinding(
+            else:
+                findings[kind] = RunFinding(
                     kind,
                     finding.sentence,
                     finding.prefix_end,
@@ -215,8 +214,7 @@ def _summarize(
                     proof,
                     simulated.first_success_ns,
                     frozenset(str(operation.get("key")) for operation in finding.operations),
-                ),
-            )
+                )
         if result.verdict == "unknown" and not _is_too_short(result):
             undecided.append(f"{result.checker}: {result.sentence}")
     return tuple(findings.values()), tuple(undecided)

@@ -1,4 +1,4 @@
-"""Executes a run of a system description in virtual time, and makes sure that the emulation accuses no system.
+"""Executes a run of a system description in virtual time, and rules out the emulation as the cause of a finding.
 
 The run is recorded as it happens. A crash or a stall has to be confirmed in real time, and a run with a finding is executed a
 second time to see whether it repeats.

@@ -1,4 +1,4 @@
-"""The `records` workload, which tests an application in its own terms, such as the orders of a shop."""
+"""The `records` workload, which creates and lists an application's records, such as the orders of a shop."""
 
 from __future__ import annotations
 

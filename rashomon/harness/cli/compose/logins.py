@@ -153,10 +153,9 @@ def _setting(service: ComposeService, project: Project, names: str) -> tuple[str
         for word, following in zip(arguments, [*arguments[1:], ""], strict=False):
             if name.startswith("-") and (match := re.fullmatch(rf"{name}(?:[= ](.*))?", word)):
                 value = (match[1] or following).strip('"')
-                variable = re.fullmatch(r"\$\{?(\w+)\}?", value)  # the container's shell replaces it
-                return name, environment.get(variable[1], "") if variable else "" if value.startswith(
-                    ("$(", "--")
-                ) else value
+                if variable := re.fullmatch(r"\$\{?(\w+)\}?", value):  # the container's shell replaces it
+                    return name, environment.get(variable[1], "")
+                return name, "" if value.startswith(("$(", "--")) else value
         if f"{name}_FILE" in environment:
             return f"{name}_FILE", project.secret(environment[f"{name}_FILE"]) or ""
         if name in environment:

@@ -33,6 +33,9 @@ def words_of(name: str) -> list[str]:
     return re.findall(r"k6|[a-z]+", name.lower())
 
 
+_DATABASE_IMAGE_WORDS = images.IMAGE_VARIANTS | {word for database in DATABASES for word in words_of(database.names)}
+
+
 def database_of(service: ComposeService) -> Database | None:
     """Return the database server that a service's image contains or its command starts, or None."""
     image = without_tag(service.base_image).lower()
@@ -47,8 +50,7 @@ def database_of(service: ComposeService) -> Database | None:
 
 
 def _database_named(name: str) -> Database | None:
-    known = {word for database in DATABASES for word in words_of(database.names)}
-    if not set(words_of(re.sub(r"\b(pg|v)\d+", "", name))) <= known | images.IMAGE_VARIANTS:
+    if not set(words_of(re.sub(r"\b(pg|v)\d+", "", name))) <= _DATABASE_IMAGE_WORDS:
         return None
     name = re.sub(r"[_.]|\d+$", "-", f"-{name.lower()}") + "-"
     matches = [database for database in DATABASES if any(f"-{alias}-" in name for alias in database.names.split())]

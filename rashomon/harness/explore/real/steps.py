@@ -45,7 +45,7 @@ class StepFinding(NamedTuple):
 def step_runs(plan: Plan, exchanges: Sequence[Exchange]) -> dict[str, Entry]:
     """Return the runs that try the steps of a request, by name. Only the first needs no `exchanges`.
 
-    There are none unless the system is an application: it keeps records, or has services besides its replicas.
+    There are none unless the system is an application: it keeps records, or has services other than its replicas.
     """
     subject = plan.subject
     services = subject.system.services(subject.cases[0].replicas)

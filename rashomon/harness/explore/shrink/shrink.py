@@ -104,9 +104,8 @@ def shrink(
     simulated, finding = _simulate_until_found(spec, kind, found_at_ns, deadline)
     search = _ShrinkSearch(spec, finding, budget, progress, min_replicas, search_number)
     scenario_run = spec if spec.scenario is not None else as_scenario(spec, simulated, finding.kind)
-    is_trusted = (
-        scenario_run is spec or spec.cluster_kind.runs_servers
-    )  # for servers, a test would take several attempts' time
+    # For servers, testing the converted run would take as long as several attempts.
+    is_trusted = scenario_run is spec or spec.cluster_kind.runs_servers
     kept = finding if is_trusted and finding.sentence else same_finding(scenario_run, finding, deadline)
     was_in_time = not deadline.is_set()
     budget.refund_elapsed_time()
@@ -122,7 +121,7 @@ def shrink(
         operations = RunSize.from_spec(best.smallest).operations
         raise out_of_time_error(cancelled(), f"when the run still had {operations:,} operations, too many to be shown")
     if runs_programs and not any(candidate.kind == best.kind for candidate in findings):
-        if best.smallest is scenario_run is not spec and is_trusted:
+        if is_trusted and scenario_run is not spec and best.smallest is scenario_run:
             raise _lost_in_conversion(finding.kind)
         raise NotReproduced(
             "the smallest run lost its finding when it was repeated, so the program is not deterministic in virtual time: "
