@@ -187,8 +187,8 @@ assertions: {recovered: {service: api, run: ls /data/recovered, output: /data/re
     [
         (
             "tcp', interval: 1s, retries: 3, start_period: 60s",
-            "none || ! echo no quorum', interval: 1s",
-            snapshot("primary is unhealthy (its health check says: no quorum)"),
+            "none 2>/dev/null || { echo no quorum; echo giving up; false; }', interval: 1s",
+            snapshot("primary is unhealthy (its health check says: no quorum / giving up)"),
         ),
         ("command: [store]", "entrypoint: [sleep, '600']", snapshot("primary did not become healthy within")),
         (

@@ -22,7 +22,7 @@ from rashomon.faults.parallel import in_parallel
 from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.hosts.docker.context import engine_address
 from rashomon.harness.errors import root_cause_message
-from rashomon.harness.systems.death import last_line
+from rashomon.harness.systems.death import last_lines
 from rashomon.harness.systems.redact import redact
 
 LABEL = "rashomon.part"
@@ -290,7 +290,8 @@ def _health_failure(health: Mapping[str, Any]) -> str | None:
     latest = (health.get("Log") or [{"ExitCode": 0}])[-1]
     if health.get("Status") != "unhealthy" or latest["ExitCode"] <= 0:
         return None
-    return redact(last_line(latest["Output"])) if latest["Output"].strip() else "its health check failed"
+    # Docker merges standard output and standard error in no fixed order, so the reason need not be in the last line.
+    return redact(last_lines(latest["Output"], 3)) or "its health check failed"
 
 
 @contextlib.contextmanager
