@@ -27,6 +27,7 @@ run: |
   done 2>/dev/null
   exec postgres -D data
 assemble: |
+  PATH=$(ls -d /usr/lib/postgresql/*/bin | sort -V | tail -n 1):$PATH  # Debian's wrapper reads the files of other clusters
   primary="host=n1 dbname=postgres user=postgres"
   test $((COUNT - 1)) = $(psql "$primary" -Atc "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'")
   psql "$primary" -c 'CREATE TABLE IF NOT EXISTS kv (key text PRIMARY KEY, value jsonb)'

@@ -50,6 +50,7 @@ run:
     exec /opt/rashomon/patroni-$patroni/bin/patroni patroni.yaml
 # Wait until all standbys stream from the primary, and in synchronous mode until one standby is synchronous.
 assemble: |
+  PATH=$(ls -d /usr/lib/postgresql/*/bin | sort -V | tail -n 1):$PATH  # Debian's wrapper reads the files of other clusters
   primary="host=$(echo $REPLICAS | tr ' ' ,) port=5432 dbname=postgres user=postgres target_session_attrs=read-write"
   psql "$primary" -c 'CREATE TABLE IF NOT EXISTS kv (key text PRIMARY KEY, value jsonb)'
   test t = $(psql "$primary" -Atc "

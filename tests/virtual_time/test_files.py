@@ -108,6 +108,12 @@ def test_the_harness_keeps_no_descriptors_and_regains_its_cpus(start: Start) -> 
     assert os.sched_getaffinity(0) == cpus
 
 
+def test_an_audit_gets_the_first_cpu() -> None:
+    first = min(os.sched_getaffinity(0))
+    with on_one_cpu(always_first=True):
+        assert os.sched_getaffinity(0) == {first}
+
+
 @pytest.mark.slow
 def test_edge_cases_have_the_results_of_the_manual_pages(start: Start) -> None:
     source = """

@@ -49,6 +49,11 @@ def test_metadata_does_not_depend_on_the_real_file_system(machines: Machines) ->
     assert machines.run() == ["0.0 s: []"]
 
 
+def test_looking_up_the_user_does_not_depend_on_who_started_the_run(machines: Machines) -> None:
+    machines.python("n1", "import pwd; show(pwd.getpwuid(0).pw_dir, os.environ['HOME'], list(open('/etc/shadow')))")
+    assert machines.run() == ["0.0 s: /rashomon-node /rashomon-node []"]
+
+
 def test_scripts_in_private_directories_see_only_virtual_paths(machines: Machines) -> None:
     commands = """
         cp /bin/sh /tmp/shell; cp /proc/sys/kernel/random/uuid id; wc -c < id

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import os
+import pwd
 import re
 import site
 import sys
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from pathlib import Path
 
 from rashomon.harness.files import PACKAGE_DIRECTORY
@@ -65,16 +67,31 @@ def shell_safe_mounts(system: ExternalSystem) -> dict[str, Path]:
     return {name: path for name, path in directories.items() if _SHELL_SPECIAL.search(str(path))}
 
 
-def make_private_files(root: Path, name: str, names_by_address: Mapping[str, str]) -> dict[str, Path]:
+def password_file(user: str, home: str) -> str:
+    """Return the text of /etc/passwd, in which root and `user` have the home directory `home`.
+
+    The JVM and other runtimes ignore `$HOME`, and look for settings in the directory that this file names. In the real
+    directory, the result would depend on the permissions of whoever started the run.
+    """
+    lines = Path("/etc/passwd").read_text("utf-8", "replace").splitlines()
+    for name in filter(None, (user, "root")):
+        with suppress(KeyError):
+            user_id = pwd.getpwnam(name).pw_uid
+            others = (line for line in lines if not line.startswith(f"{name}:"))
+            lines = [f"{name}:x:{user_id}:{user_id}::{home}:/bin/sh", *others]
+    return "".join(f"{line}\n" for line in lines)
+
+
+def make_private_files(root: Path, name: str, names_by_address: Mapping[str, str], accounts: str) -> dict[str, Path]:
     """Create a machine's temporary directories and its files for looking up names below `root`. Returns their mounts."""
     hosts = "127.0.0.1 localhost\n" + "".join(f"{address} {host}\n" for address, host in names_by_address.items())
-    files = {"hosts": hosts, "hostname": f"{name}\n", "nsswitch.conf": _NAME_SERVICES}
-    files |= dict.fromkeys(("resolv.conf", "host.conf", "gai.conf"), "")
+    files = {"hosts": hosts, "hostname": f"{name}\n", "nsswitch.conf": _NAME_SERVICES, "passwd": accounts}
+    files |= dict.fromkeys(("resolv.conf", "host.conf", "gai.conf", "shadow", "gshadow"), "")
     mounts = {path: root / path[1:] for path in (*_PRIVATE_DIRECTORIES, *(f"/etc/{file}" for file in files))}
     for directory in (*_PRIVATE_DIRECTORIES, "/etc"):
         (root / directory[1:]).mkdir(parents=True, exist_ok=True)
     for file, text in files.items():
-        mounts[f"/etc/{file}"].write_text(text, "ascii")
+        mounts[f"/etc/{file}"].write_bytes(os.fsencode(text))
     for path in (root, *root.rglob("*")):
         path.chmod(0o755 if path.is_dir() else 0o644)  # regardless of the caller's umask
     return mounts

@@ -46,6 +46,7 @@ class Site:
         self.failure: VirtualTimeUnavailable | None = None
         """Why the run cannot continue in virtual time. It is stored, because the nemesis would catch an exception."""
         self.variables = environment.inherited_variables(system)
+        self.accounts = environment.password_file(system.description.user, self.variables["HOME"])
         self.inodes = InodeTable(root)
         self.names_by_address = {f"10.0.0.{number}": name for number, name in enumerate(names, 1)}
         self.stacks_by_address: dict[str, NetworkStack] = {}
@@ -101,7 +102,7 @@ class ServerMachine:
 
     def make_private_files(self) -> dict[str, Path]:
         root = self.directory.with_name(f"{self.name}.tmp")
-        return environment.make_private_files(root, self.name, self._site.names_by_address)
+        return environment.make_private_files(root, self.name, self._site.names_by_address, self._site.accounts)
 
     def start(
         self,

@@ -55,7 +55,7 @@ def simulate_servers(spec: RunSpec, controls: RunControls, directory: Path | Non
     try:
         with ExitStack() as cleanup:
             allow_open_files(_OPEN_FILES)
-            cleanup.enter_context(on_one_cpu())
+            cleanup.enter_context(on_one_cpu(always_first=bool(os.environ.get(AUDIT_VARIABLE))))
             simulation = _ServerSimulation(spec, controls, directory, cleanup)
             simulation.run()
     except ClusterError as error:
