@@ -15,6 +15,7 @@ from tests.support.programs import program
 from tests.virtual_time.support import Start, python, shell
 
 EXPECTED_BY_PROBE = {
+    "robust_mutex": ["10 ms: the owner had ended 1", "30 ms: the owner ended meanwhile 1"],
     "timer_file": ["1000 ms: read 1", "1350 ms: read 3", "1400 ms: epoll 1", "2000 ms: epoll 0", "2000 ms: read -11"],
     "timer_signal": ["100 ms: value 7", "450 ms: overruns 2"],
     "timer_thread": ["400 ms: callback 0", "800 ms: callback 0"],

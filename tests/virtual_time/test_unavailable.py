@@ -74,10 +74,6 @@ def test_a_named_pipe_that_other_nodes_could_share(start: Start, tmp_path: Path,
     assert reason == "the program uses a named pipe outside its working directory"
 
 
-def test_a_robust_mutex(start: Start) -> None:
-    assert reason_for(start, program("c/probe", "robust_mutex")) == snapshot("the program waits for a robust mutex")
-
-
 def test_timers_that_share_a_standard_signal(start: Start) -> None:
     assert reason_for(start, program("c/probe", "two_alarms")) == snapshot(
         "several timers of the program send signal 14 at the same time"

@@ -45,8 +45,6 @@ These features behave differently than in Linux, and the tracer does not detect 
   `getpid()`
 - a process that has ended, and for which no parent waits: still exists for `kill(pid, 0)`
 - `timerfd`: is reported as writable, and ignores `TFD_TIMER_CANCEL_ON_SET`
-- `sched_getattr`, `sched_setattr`, `sched_rr_get_interval`, `ioprio_get`, `capget`: fail with `ESRCH` for the result of
-  `getpid()`; the ID 0 works
 - `futimesat`, `chroot`, `name_to_handle_at`: do not find absolute paths below `/rashomon-node`
 - `preadv` on `/dev/urandom`, `openat2` on files such as `/proc/meminfo`: return the real machine's data
 - profiling timers: never send `SIGPROF`

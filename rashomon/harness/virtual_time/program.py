@@ -36,6 +36,8 @@ class FutexWaiter:
     key: Hashable
     """Identifies the futex word."""
     bitset: int
+    is_robust: bool
+    """Whether the word is that of a robust mutex, which also becomes free when its owner ends."""
     woken: bool = False
 
 
@@ -108,6 +110,9 @@ class TracedProgram:
         thread.suspended_call = None
         self.scheduler.remove(thread)
         self.futex_waiters = [waiter for waiter in self.futex_waiters if waiter.thread is not thread]
+        for waiter in self.futex_waiters:
+            if waiter.is_robust:
+                self.scheduler.wake(waiter.thread)
         thread.tracee.tracer.forget(thread.tracee.tid)
 
     def living_processes(self) -> list[TracedProcess]:

@@ -161,6 +161,7 @@ static void socket_timeout(void) {
 
 static void *lock_and_end(void *mutex) {
     pthread_mutex_lock(mutex);
+    usleep(10000);
     return NULL;
 }
 
@@ -173,7 +174,13 @@ static void robust_mutex(void) {
     pthread_mutex_init(&mutex, &attributes);
     pthread_create(&thread, NULL, lock_and_end, &mutex);
     pthread_join(thread, NULL);
-    show("lock", pthread_mutex_lock(&mutex));
+    show("the owner had ended", pthread_mutex_lock(&mutex) == EOWNERDEAD);
+    pthread_mutex_consistent(&mutex);
+    pthread_create(&thread, NULL, lock_and_end, &mutex);
+    usleep(10000); /* the thread waits for a living owner */
+    pthread_mutex_unlock(&mutex);
+    usleep(5000);
+    show("the owner ended meanwhile", pthread_mutex_lock(&mutex) == EOWNERDEAD);
 }
 
 #define PROBE(name) if (!strcmp(argv[1], #name)) name()

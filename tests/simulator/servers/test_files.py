@@ -54,6 +54,22 @@ def test_looking_up_the_user_does_not_depend_on_who_started_the_run(machines: Ma
     assert machines.run() == ["0.0 s: /rashomon-node /rashomon-node []"]
 
 
+def test_calls_accept_the_virtual_id_of_the_process(machines: Machines) -> None:
+    machines.python(
+        "n1",
+        """
+        import ctypes, fcntl
+        libc, pid, buffer = ctypes.CDLL(None), os.getpid(), ctypes.create_string_buffer(64)
+        header, sets = (ctypes.c_int * 2)(0x20080522, pid), (ctypes.c_int * 7)(*[1] * 7)
+        show(libc.capget(header, sets), header[1] == pid, list(sets), libc.capset(header, sets))
+        sched_getattr, ioprio_get = 315, 252
+        show(libc.syscall(sched_getattr, pid, buffer, 48, 0), libc.syscall(ioprio_get, 1, pid) >= 0)
+        show(fcntl.fcntl(os.pipe()[0], fcntl.F_SETOWN, pid))
+        """,
+    )
+    assert machines.run() == ["0.0 s: 0 True [0, 0, 0, 0, 0, 0, 1] 0", "0.0 s: 0 True", "0.0 s: 0"]
+
+
 def test_scripts_in_private_directories_see_only_virtual_paths(machines: Machines) -> None:
     commands = """
         cp /bin/sh /tmp/shell; cp /proc/sys/kernel/random/uuid id; wc -c < id

@@ -25,6 +25,7 @@ _PRIORITY_INHERITANCE = frozenset({6, 8, 11, 12, 13})
 _PRIVATE_FLAG, _CLOCK_REALTIME_FLAG = 128, 256
 _MATCH_ANY = -1
 _WAITERS = 0x80000000  # the word of a contended robust mutex holds this bit and the ID of its owner
+_OWNER_DIED = 0x40000000
 
 # The fields of FUTEX_WAKE_OP's last argument.
 _OPERATIONS = (lambda _, new: new, operator.add, operator.or_, lambda old, new: old & ~new, operator.xor)
@@ -97,19 +98,29 @@ def _wait(call: SystemCall, command: int, bitset: int) -> WaitingResult:
         deadline = ClockDeadline(call.read_time(timeout), on_wall_clock=bool(operation & _CLOCK_REALTIME_FLAG))
     if call.memory.unpack("i", address)[0] != int32(expected):
         return -errno.EAGAIN
-    if not operation & _PRIVATE_FLAG and call.program.has_assigned_id(int32(expected ^ _WAITERS)):
-        # The kernel knows no virtual IDs, so it would not release the mutex if the owner died; see set_robust_list(2).
-        raise VirtualTimeUnavailable("the program waits for a robust mutex")
-    waiter = FutexWaiter(call.thread, _key(call.process, address, operation), bitset)
+    is_robust = not operation & _PRIVATE_FLAG and call.program.has_assigned_id(int32(expected ^ _WAITERS))
+    waiter = FutexWaiter(call.thread, _key(call.process, address, operation), bitset, is_robust)
     call.program.futex_waiters.append(waiter)
-    end = yield from wait_until(call, deadline, condition=lambda: waiter.woken)
-    if end is WaitEnd.READY:
+    end = yield from wait_until(call, deadline, condition=lambda: waiter.woken or (is_robust and _is_abandoned(call)))
+    if waiter.woken:
         return 0
     call.program.futex_waiters.remove(waiter)
+    if end is WaitEnd.READY:
+        call.memory.pack("I", address, _WAITERS | _OWNER_DIED)
+        return 0
     if end is WaitEnd.TIMED_OUT:
         return -errno.ETIMEDOUT
     # After a signal handler, the kernel restarts only a wait without a timeout.
     return -errno.EINTR if timeout else call.fail_with_restart(ERESTARTSYS)
+
+
+def _is_abandoned(call: SystemCall) -> bool:
+    """Say whether the owner of the robust mutex that a call waits for has ended.
+
+    The kernel knows no virtual IDs, so it does not release such a mutex; see set_robust_list(2).
+    """
+    owner = call.memory.unpack("I", call.arguments[0])[0] & ~(_WAITERS | _OWNER_DIED)
+    return call.program.has_assigned_id(owner) and owner not in call.program.threads
 
 
 def _requeue(call: SystemCall, command: int) -> int:

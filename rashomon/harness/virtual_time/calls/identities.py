@@ -14,7 +14,12 @@ from rashomon.harness.virtual_time.tasks import TracedProcess
 from rashomon.harness.virtual_time.x86_64 import Syscall
 
 _INIT_PID = 1
-_PRIO_PROCESS = 0
+
+_PROCESS_SELECTOR: dict[int, int] = {
+    **dict.fromkeys((Syscall.GETPRIORITY, Syscall.SETPRIORITY), 0),  # PRIO_PROCESS
+    **dict.fromkeys((Syscall.IOPRIO_GET, Syscall.IOPRIO_SET), 1),  # IOPRIO_WHO_PROCESS
+}
+"""The value of the first argument which says that the second is the ID of a process, and not of a group or user."""
 
 _ID_ARGUMENT: dict[int, int] = {
     Syscall.PRLIMIT64: 0,
@@ -22,8 +27,13 @@ _ID_ARGUMENT: dict[int, int] = {
     Syscall.SCHED_SETPARAM: 0,
     Syscall.SCHED_GETSCHEDULER: 0,
     Syscall.SCHED_SETSCHEDULER: 0,
-    Syscall.GETPRIORITY: 1,
-    Syscall.SETPRIORITY: 1,
+    Syscall.SCHED_GETATTR: 0,
+    Syscall.SCHED_SETATTR: 0,
+    Syscall.SCHED_RR_GET_INTERVAL: 0,
+    Syscall.GET_ROBUST_LIST: 0,
+    Syscall.PROCESS_VM_READV: 0,
+    Syscall.PROCESS_VM_WRITEV: 0,
+    **dict.fromkeys(_PROCESS_SELECTOR, 1),
 }
 """The calls that the kernel can execute once an ID is translated, with that argument's index. The ID 0 means the caller."""
 
@@ -31,10 +41,20 @@ _ID_ARGUMENT: dict[int, int] = {
 def _translate_id(call: SystemCall) -> int | None:
     index = _ID_ARGUMENT[call.number]
     virtual_id = int32(call.arguments[index])
-    if not virtual_id or (index == 1 and int32(call.arguments[0]) != _PRIO_PROCESS):
+    if not virtual_id or (index == 1 and int32(call.arguments[0]) != _PROCESS_SELECTOR[call.number]):
         return None
     real_id = call.program.real_id(virtual_id)
     return -errno.ESRCH if real_id is None else call.execute_with(index, real_id)
+
+
+def capabilities(call: SystemCall) -> int:
+    """Handle capget and capset, whose ID is the second field of the header that their first argument points to."""
+    address = call.arguments[0] + 4
+    (virtual_id,) = call.memory.unpack("i", address)
+    call.memory.pack("i", address, call.program.real_id(virtual_id) or virtual_id)
+    result = call.execute()
+    call.memory.pack("i", address, virtual_id)
+    return result
 
 
 def _named_process(call: SystemCall) -> TracedProcess:
@@ -82,6 +102,7 @@ def _setsid(call: SystemCall) -> int:
 
 HANDLERS: dict[int, CallHandler] = {
     **dict.fromkeys(_ID_ARGUMENT, _translate_id),
+    **dict.fromkeys((Syscall.CAPGET, Syscall.CAPSET), capabilities),
     Syscall.GETPID: lambda call: call.process.virtual_id,
     Syscall.GETTID: lambda call: call.thread.virtual_id,
     Syscall.GETPPID: _getppid,

@@ -20,8 +20,9 @@ These features behave differently than in Linux, in addition to those that `virt
 - `rdrand` and `rdseed`: return real random numbers, so a program that uses them does not repeat
 - IPv6: exists only on the loopback interface; a listener on `::` also accepts IPv4 unless it sets `IPV6_V6ONLY`
 - TCP: has no TIME_WAIT, no urgent data and no limit on the backlog, and /proc/net lists only its listeners
+- `F_SETOWN`: is accepted, but `SIGIO` is never sent
 - UDP: has no broadcast and no multicast
 - the sender's address of a datagram on a Unix socket: is not the name that the sender has bound
 - files: all belong to the program's user, and a time that the program sets with `utimensat` may be ignored
-- resource limits, priorities, memory locks and changes of owner: are accepted, but have no effect
+- resource limits, priorities, capabilities, memory locks and changes of owner: are accepted, but have no effect
 """

@@ -8,6 +8,7 @@ from __future__ import annotations
 import errno
 
 from rashomon.harness.virtual_time.calls.call import CallHandler, SystemCall
+from rashomon.harness.virtual_time.calls.identities import capabilities
 from rashomon.harness.virtual_time.linux import int32
 from rashomon.harness.virtual_time.x86_64 import Syscall
 
@@ -17,6 +18,7 @@ _LIMIT_COUNT = 16
 STACK_LIMIT = 3
 DEFAULT_LIMITS = {STACK_LIMIT: (8 << 20, _UNLIMITED), 4: (0, 0), 7: (4096, 65_536)}  # also core dumps and open files
 _NORMAL_PRIORITY = 20  # the kernel's encoding of the nice value 0
+_CAPABILITY_VERSION_1 = 0x19980330  # has one set of three words, and later versions have two; see capget(2)
 
 
 def _uname(call: SystemCall) -> int:
@@ -42,6 +44,15 @@ def _set_user(call: SystemCall) -> int:
     return 0
 
 
+def _get_capabilities(call: SystemCall) -> int:
+    """Report that the program has no capabilities."""
+    header_address, data_address, *_ = call.arguments
+    if (result := capabilities(call)) == 0 and data_address:
+        (version,) = call.memory.unpack("I", header_address)
+        call.memory.write(data_address, bytes(12 if version == _CAPABILITY_VERSION_1 else 24))
+    return result
+
+
 def _limits(call: SystemCall) -> int:
     """Report and remember limits, which are never enforced."""
     first, second, third, fourth, *_ = call.arguments
@@ -63,7 +74,7 @@ def _limits(call: SystemCall) -> int:
 
 
 _WITHOUT_EFFECT = """SETGID SETREGID SETRESGID SETGROUPS GETGROUPS CHOWN LCHOWN FCHOWN FCHOWNAT SETPRIORITY SCHED_SETSCHEDULER
-    SCHED_SETPARAM MLOCK MLOCKALL MLOCK2 SETHOSTNAME"""
+    SCHED_SETPARAM SCHED_SETATTR IOPRIO_SET CAPSET MLOCK MLOCKALL MLOCK2 SETHOSTNAME"""
 """The calls whose result would depend on the real user's privileges. They all succeed."""
 
 HANDLERS: dict[int, CallHandler] = {
@@ -72,6 +83,8 @@ HANDLERS: dict[int, CallHandler] = {
     **dict.fromkeys((Syscall.GETRESUID, Syscall.GETRESGID), _get_ids),
     **dict.fromkeys((Syscall.SETUID, Syscall.SETREUID, Syscall.SETRESUID), _set_user),
     **dict.fromkeys((Syscall.PRLIMIT64, Syscall.GETRLIMIT, Syscall.SETRLIMIT), _limits),
+    **dict.fromkeys((Syscall.SETFSUID, Syscall.SETFSGID), lambda call: call.host.user_id),
+    Syscall.CAPGET: _get_capabilities,
     Syscall.GETPRIORITY: lambda _: _NORMAL_PRIORITY,
     **dict.fromkeys((Syscall[name] for name in _WITHOUT_EFFECT.split()), lambda _: 0),
 }

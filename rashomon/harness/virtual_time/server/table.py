@@ -5,7 +5,9 @@ from __future__ import annotations
 import errno
 
 from rashomon.harness.virtual_time.calls import table
-from rashomon.harness.virtual_time.calls.call import CallHandler
+from rashomon.harness.virtual_time.calls.call import CallHandler, SystemCall, WaitingResult
+from rashomon.harness.virtual_time.linux import int32
+from rashomon.harness.virtual_time.seccomp import ArgumentTest
 from rashomon.harness.virtual_time.server import accounts, executables, interfaces, ipc, metadata, sockets, storage
 from rashomon.harness.virtual_time.x86_64 import Syscall
 
@@ -14,8 +16,16 @@ _ABSENT = (Syscall.STATX, Syscall.OPENAT2, Syscall.COPY_FILE_RANGE, Syscall.GETD
 
 _DENIED = (Syscall.IO_SETUP, Syscall.SENDMMSG, Syscall.RECVMMSG, Syscall.ADJTIMEX, Syscall.CLOCK_ADJTIME)
 _UNSUPPORTED = (Syscall.SEMGET, Syscall.MSGGET)  # their objects would outlive the run
-_FORBIDDEN = (Syscall.UNSHARE, Syscall.SETNS, Syscall.MOUNT, Syscall.CHROOT)
-"""Calls that fail with EPERM, as they do in a container. They would undo the translation of paths."""
+_FORBIDDEN = (Syscall.UNSHARE, Syscall.SETNS, Syscall.MOUNT, Syscall.CHROOT, Syscall.PERF_EVENT_OPEN)
+"""Calls that fail with EPERM, as they do in a container. They would undo the translation of paths, or measure real time."""
+
+_SET_OWNER = (8, 15)  # F_SETOWN and F_SETOWN_EX
+
+
+def _fcntl(call: SystemCall) -> int | WaitingResult:
+    """Wait for a lock, or ignore a request for SIGIO, whose virtual process ID the kernel would reject."""
+    return 0 if int32(call.arguments[1]) in _SET_OWNER else storage.lock(call)
+
 
 _HANDLERS: dict[int, CallHandler] = {
     **accounts.HANDLERS,
@@ -34,6 +44,6 @@ SERVER_CALLS = table.PROGRAM_CALLS.extended(
     absent=_ABSENT,
     conditional={
         Syscall.IOCTL: (interfaces.ioctl, [interfaces.SOCKET_IOCTLS]),
-        Syscall.FCNTL: (storage.lock, storage.WAITING_LOCKS),
+        Syscall.FCNTL: (_fcntl, [*storage.WAITING_LOCKS, *(ArgumentTest(1, command) for command in _SET_OWNER)]),
     },
 )
