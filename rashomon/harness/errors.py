@@ -31,6 +31,10 @@ class RunFailed(RashomonError):
     exit_code = EXIT_RUN_FAILED
 
 
+class ServersDidNotStart(RunFailed):
+    """Raised when the servers of a system description do not start in virtual time. The emulation may be the cause."""
+
+
 class MissingAbility(RunFailed):
     """Raised before anything starts if this machine lacks something that a test needs, such as Docker, network
     namespaces, a program or a database driver. The pytest plugin skips such a test.

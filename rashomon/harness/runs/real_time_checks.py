@@ -15,17 +15,19 @@ from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import CheckerTraits, CheckOptions, Limits
 from rashomon.harness.checkers.run.liveness import CRASHED, DIED, NO_PROGRESS, REAL_TIME, STALLED, Liveness, observation
 from rashomon.harness.engine.phases import ProgressDisplay, show_phase
-from rashomon.harness.errors import RashomonError
+from rashomon.harness.errors import RashomonError, ServersDidNotStart
 from rashomon.harness.history.events import Event, HistoryWriter
 from rashomon.harness.simulator.event_loop import SECOND
 from rashomon.harness.simulator.programs.clock_choice import NeedsRealTime, needs_virtual_time, with_clock
 from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.workloads import WORKLOADS, make_workload
 from rashomon.node.registry import declared_traits
 
 _OTHER_SEEDS = 3
 _REAL_TIME_TRIES = 2
+_REAL_TIME_ERRORS = (RashomonError, ClusterError, NetworkError, OSError)
 _CRASH_MARGIN_SECONDS = 2.0
 _HARMLESS_DELAY_NS = SECOND // 10
 """The total delay for busy waiting that a node may have had. A real machine delays a process for this long too."""
@@ -36,6 +38,23 @@ def rule_out_failed_start(spec: RunSpec, interrupt: threading.Event | None = Non
     """Check a program that did not start in virtual time: it must not start in real time either."""
     if not _starts(spec, interrupt) and _starts(with_clock(spec, "real"), interrupt):
         raise NeedsRealTime("the program did not start in virtual time")
+
+
+def rule_out_failed_servers(spec: RunSpec, error: ServersDidNotStart, interrupt: threading.Event) -> None:
+    """Check servers that did not start in virtual time: they must not start on a local cluster either."""
+    from rashomon.harness.runs.real import create_cluster  # slow to import
+
+    system = make_system(spec.system.name, spec.system.options, spec.machine)
+    system.parts = spec.part_by_replica if spec.parts else {}
+    try:
+        cluster = create_cluster("local", spec.replicas, system)
+        cluster.scripts.interrupt = interrupt
+        with cluster:
+            cluster.begin_run("start", spec.seed)
+    except _REAL_TIME_ERRORS:
+        return
+    if not interrupt.is_set():
+        raise NeedsRealTime(f"the servers start only in real time ({error})") from error
 
 
 def rule_out_crash(spec: RunSpec, simulated: SimulationResult, interrupt: threading.Event | None = None) -> None:
@@ -93,7 +112,7 @@ def confirm_in_real_time(
         for _ in range(_REAL_TIME_TRIES):
             if not wanted <= seen and not interrupt.is_set():
                 seen |= _failures_in_real_time(spec, interrupt)
-    except (RashomonError, ClusterError, NetworkError, OSError) as error:
+    except _REAL_TIME_ERRORS as error:
         doubt = f"this was in virtual time, and a run in real time could not confirm it ({error})"
     if interrupt.is_set():
         doubt = "this was in virtual time, and the run was interrupted before real time confirmed it"

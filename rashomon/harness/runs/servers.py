@@ -15,10 +15,10 @@ from itertools import zip_longest
 
 from rashomon.harness.checkers.run.liveness import REAL_TIME
 from rashomon.harness.engine.phases import show_phase
-from rashomon.harness.errors import RashomonError
+from rashomon.harness.errors import RashomonError, ServersDidNotStart
 from rashomon.harness.report.log_lines import split_virtual_time
 from rashomon.harness.runs.known_commands import remember_description
-from rashomon.harness.runs.real_time_checks import confirm_in_real_time, rule_out_delays
+from rashomon.harness.runs.real_time_checks import confirm_in_real_time, rule_out_delays, rule_out_failed_servers
 from rashomon.harness.runs.server_inputs import save_inputs
 from rashomon.harness.runs.simulated import SimulatedRun, simulate_here
 from rashomon.harness.simulator.programs.clock_choice import NeedsRealTime
@@ -60,9 +60,15 @@ class ServerRun(SimulatedRun):
             self._confirm_in_real_time()
 
     def _simulate_and_record(self) -> SimulationResult:
-        if self._simulate is simulate_here:
-            return simulate(self.spec, progress=self.progress, interrupt=self.interrupt, directory=self.directory)
-        recorded = self._simulate(self.spec, self.progress, self.interrupt)
+        try:
+            if self._simulate is simulate_here:
+                return simulate(self.spec, progress=self.progress, interrupt=self.interrupt, directory=self.directory)
+            recorded = self._simulate(self.spec, self.progress, self.interrupt)
+        except ServersDidNotStart as error:
+            if not self.interrupt.is_set():
+                show_phase(self.progress, "confirming in real time")
+                rule_out_failed_servers(self.spec, error, self.interrupt)
+            raise
         write_result(self.directory, recorded)
         if recorded.trace is not None:
             write_trace(self.directory, recorded.trace)

@@ -159,6 +159,15 @@ def test_a_crash_or_a_stall_counts_only_if_real_time_confirms_it(
         assert snapshot("this was in virtual time, and did not happen in 2 runs in real time") in wording(result.reason)
 
 
+@pytest.mark.slow
+def test_a_server_that_starts_only_in_real_time_gives_unknown(tmp_path: Path) -> None:
+    require_networks()
+    result = execute(tmp_path, {"run": f"test $(pwd -P) != /rashomon-node || exit 70; {STORE['run']}"}, replicas=1)
+    assert result.verdict == "unknown"
+    assert snapshot("start only in real time (in virtual time, n1 crashed: exit code 70") in wording(result.reason)
+    assert result.reason.endswith(f"rashomon replay {result.directory} --cluster local")
+
+
 @pytest.mark.long
 def test_a_finding_in_real_time_offers_the_search_in_virtual_time(tmp_path: Path) -> None:
     require_networks()

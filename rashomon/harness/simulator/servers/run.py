@@ -16,7 +16,7 @@ from rashomon.harness.clusters.records import ClusterRecord
 from rashomon.harness.engine.monitor import Leaders, record_deaths
 from rashomon.harness.engine.nemesis import Nemesis
 from rashomon.harness.engine.watched_triggers import triggered_streams
-from rashomon.harness.errors import RunFailed
+from rashomon.harness.errors import RunFailed, ServersDidNotStart
 from rashomon.harness.simulator.event_loop import MILLISECOND, EventLoop
 from rashomon.harness.simulator.programs.clock_choice import NeedsRealTime
 from rashomon.harness.simulator.recording import InMemoryHistory, WrittenHistory, write_lines
@@ -130,7 +130,7 @@ class _ServerSimulation(Simulation):
             name = error.replica or self.cluster.replicas[0]
             line = first_error_of(self._host.end_of_log(name))
             quoted = f"; the first error in the log of {name}: {line}" if line not in str(error) else ""
-            raise RunFailed(f"in virtual time, {error}{quoted}") from error
+            raise ServersDidNotStart(f"in virtual time, {error}{quoted}") from error
         self._setup_delays_ns = self._delays_ns()
 
     def _delays_ns(self) -> dict[str, int]:
