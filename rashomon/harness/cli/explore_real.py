@@ -50,7 +50,7 @@ from rashomon.harness.history.events import SavedHistory
 from rashomon.harness.history.request_steps import describe_request, find_steps, name_of
 from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummarySection
 from rashomon.harness.runs.directories import campaign_directory, make_results_directory, make_run_directory
-from rashomon.harness.runs.run import NoProgress, run
+from rashomon.harness.runs.run import run
 from rashomon.harness.sources import short_name, source_of
 from rashomon.harness.text import counted, join_names
 
@@ -229,8 +229,8 @@ def _run(
     observe = trigger_events.observe if trial.purpose == "shape" or case.replicas == 1 else None
     try:
         with RunProgress(out, case.duration_seconds, interrupt) as progress:
-            shown, client_bug = progress if out.is_terminal else NoProgress(), client_bugs.get(case.system.name)
-            result = run(case, directory, shown, interrupt, observe=observe, client_bug=client_bug)
+            client_bug = client_bugs.get(case.system.name)
+            result = run(case, directory, progress, interrupt, observe=observe, client_bug=client_bug)
     except RashomonError as error:
         return RunOutcome("failed", str(error), str(directory))
     overhead = round(max(0.0, (result.seconds.total or 0.0) - case.duration_seconds), 1)
