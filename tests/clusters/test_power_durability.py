@@ -189,8 +189,8 @@ def test_msync_covers_only_its_range(replica: Replica) -> None:
             OLD,
             snapshot("the order of concurrent writes is not known"),
         ),
-        ([WRITE_A], OLD + b"b", snapshot("changed in a way that strace does not show")),
-        ([], b"9876543210", snapshot("changed in a way that strace does not show")),
+        ([WRITE_A], OLD + b"b", snapshot("changed in a way that system calls do not show")),
+        ([], b"9876543210", snapshot("changed in a way that system calls do not show")),
     ],
     ids=["syncfs", "msync", "direct", "reflink", "chattr", "killed writer", "race", "other content", "unseen write"],
 )

@@ -40,6 +40,8 @@ def write_logs(run: Path, **logs: list[tuple[float, str]]) -> None:
         ("2026-12-25 18:58:22.553 UTC [39] LOG:  last ERROR", False),
         ("7:S 25 Dec 2026 18:58:22.553 # Connection with master lost.", True),
         ("\x1b[31mERROR\x1b[0m no quorum", True),
+        ("2026.12.25 18:58:22.553 [ 1 ] {} <Error> Application: no table", True),
+        ("2026.12.25 18:58:22.553 [ 1 ] {} <Information> no ERROR", False),
         ("panic: index out of range", True),
         ("pysyncobj.syncobj.SyncObjException: Timeout", True),
         ("    raise SyncObjException('Timeout')", False),
@@ -48,6 +50,13 @@ def write_logs(run: Path, **logs: list[tuple[float, str]]) -> None:
 )
 def test_levels_of_usual_logs(line: str, expected: bool) -> None:
     assert is_warning(line) == expected
+
+
+def test_a_routine_line_with_a_new_uuid_does_not_explain_a_stall(tmp_path: Path) -> None:
+    before, after = "a22d6ccd-59aa-47c6-b9be-58b7f42096d1", "0b1c22de-f00d-4e1a-8c3f-77aa01b2c3d4"
+    lines = [(0, "started"), (1, f"query {before}"), (5, f"query {after}"), (6, "2026.12.25 18:58:22.553 no table")]
+    write_logs(tmp_path, n1=lines)
+    assert str(describe_stall_from_logs(tmp_path, ["n1"], 5 * SECOND)).endswith('n1 logged "no table"')
 
 
 def test_new_warnings_come_commonest_first_with_the_faults_before_them(tmp_path: Path) -> None:

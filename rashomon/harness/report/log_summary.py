@@ -38,10 +38,10 @@ _BEFORE_STALL_NS = 500_000_000
 """The cause of a stall may be logged up to this many nanoseconds before the last successful response arrives."""
 
 _LEVEL = re.compile(
-    r"(?P<minor>\b(?:INFO?|DEBUG|DBG|TRACE|NOTICE|LOG|DETAIL|STATEMENT|HINT)\b|(?i:\[(?:info|note|debug)\])"
+    r"(?P<minor>\b(?:INFO?|DEBUG|DBG|TRACE|NOTICE|LOG|DETAIL|STATEMENT|HINT)\b|(?i:[\[<](?:info|information|note|debug|trace)[\]>])"
     r'|(?i:(?:level|severity)"?[=:] ?"?(?:info|debug|trace))|"s":"[ID]|^I\d{4} | [IDNV](?: \| |> ))'
     r"|\b(?:WARN|WARNING|WRN|ERROR|ERR|FATAL|FTL|PANIC|CRITICAL|SEVERE)\b"
-    r'|(?i:(?:^|\[|(?:level|severity)"?[=:] ?"?)(?:warn|warning|error|fatal|panic|critical)\b)'
+    r'|(?i:(?:^|[\[<]|(?:level|severity)"?[=:] ?"?)(?:warn|warning|error|fatal|panic|critical)\b)'
     r'|"s":"[WEF]"|^[WEF]\d{4} | [WECF](?: \| |> )|\.\d{3} # '  # MongoDB, glog, etcd and Tarantool, Redis
     r"|^[\w.]*(?:Error|Exception)\b"
 )

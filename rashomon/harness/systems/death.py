@@ -50,6 +50,7 @@ _FRAME = re.compile(r"^(?:(?:goroutine .*\n)?(\S.*\n\t.+\.(?:go|s):\d+).*|[ \t]+
 """Matches a frame of a stack trace that starts with the innermost call: two lines in Go, or one in Java and Node.js."""
 _RUNTIME_FRAME = re.compile(r"(internal/)?runtime[./]|panic\(|at (java\.base/|.*\bnode:internal/)")
 _QUOTED_FRAMES = 3
+_MAX_QUOTED_CHARACTERS = 300
 
 _POSSIBLE_ERROR = re.compile(
     r"\b(error|exception|panic|fatal|abort(ed|ing)?|fail(ed|ure)?|cannot|can't|could ?n[o']t|unable|denied|refused|invalid|"
@@ -137,7 +138,7 @@ def last_output_of(log: str, count: int) -> str:
     rest = "\n".join(following)
     frames = [" ".join("".join(match).split()) for match in _FRAME.findall(rest)]
     frames = [frame for frame in frames if not _RUNTIME_FRAME.match(frame)]
-    first = [f"{line:.300}" for line in (error.strip(), *frames[:_QUOTED_FRAMES])]
+    first = [_shortened(line) for line in (error.strip(), *frames[:_QUOTED_FRAMES])]
     return " / ".join(filter(None, [*first, "...", last_lines(_FRAME.sub("", rest), count)]))
 
 
@@ -158,8 +159,12 @@ def first_error_of(log: str) -> str:
         for line, following in zip(lines, [*lines[1:], ""], strict=False):
             if pattern.search(line) and not _LOW_SEVERITY.search(line[:_LEVEL_CHARACTERS]):
                 whole = f"{line.strip()} {following.strip()}" if line.rstrip().endswith(":") else line.strip()
-                return f"{whole.strip():.300}"
+                return _shortened(whole.strip())
     return ""
+
+
+def _shortened(line: str) -> str:
+    return line if len(line) <= _MAX_QUOTED_CHARACTERS else f"{line[: _MAX_QUOTED_CHARACTERS - 3]}..."
 
 
 def _signal_number(exit_code: int) -> signal.Signals | None:

@@ -11,11 +11,11 @@ from rashomon.harness.systems.death import ANSI_COLOR
 
 _MAX_LINE_LENGTH = 400
 _USUAL_FIELDS = {"ts", "time", "timestamp", "level", "caller", "logger"}
-_VARIABLE = re.compile(r"\b[0-9a-fA-F]{8,}\b|\d+")
+_VARIABLE = re.compile(r"\b[0-9a-f]{8,}(?:(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})?\b|\d+", re.IGNORECASE)
 _TIMESTAMP = re.compile(
     r"^(\d+:[A-Z] |\W*)"  # Redis starts each line with its process ID and role
     r"([a-z]*)"  # etcd writes `raft2026/12/23`
-    r"(\d{4}[-/]\d\d[-/]\d\d[T ]|\d{1,2} [A-Z][a-z]{2} \d{4} |[A-Z][a-z]{2} +\d{1,2} )?"
+    r"(\d{4}[-/.]\d\d[-/.]\d\d[T ]|\d{1,2} [A-Z][a-z]{2} \d{4} |[A-Z][a-z]{2} +\d{1,2} )?"
     r"\d\d:\d\d:\d\d([.,]\d+)?( ?(Z|[+-]\d\d:?\d\d|UTC)\b)?([\]\s|*#:]|-(?!\w))*"  # a sign stays, as in Sentinel's `-sdown`
 )
 """Matches a timestamp at the start of a log line. The second group is a prefix such as `raft`, which must be kept."""
@@ -38,5 +38,5 @@ def readable(line: str) -> str:
 
 
 def line_pattern(text: str) -> str:
-    """Replace the numbers and hexadecimal IDs in a log line with `#`, so that similar lines compare equal."""
+    """Replace the numbers, hexadecimal IDs and UUIDs in a log line with `#`, so that similar lines compare equal."""
     return _VARIABLE.sub("#", text)

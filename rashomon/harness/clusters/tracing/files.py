@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
 
-UNSEEN = "changed in a way that strace does not show"
+UNSEEN = "changed in a way that system calls do not show"
 
 
 @dataclass(eq=False, slots=True)
