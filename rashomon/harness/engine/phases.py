@@ -53,6 +53,8 @@ _POWER_SECONDS = 90.0
 """Extra time for healing when an external system loses power, because the trace of its replicas' writes has to be
 replayed first.
 """
+_TRACED_GRACE_FACTOR, _MAX_TRACED_GRACE_SECONDS = 3, 60.0
+"""Tracing slows down recovery. A stall of traced replicas is a violation only if it lasts this much beyond `recovery_seconds`."""
 
 
 class ProgressDisplay(Protocol):
@@ -101,7 +103,7 @@ class Phases:
         - `is_enough` ends the run early by returning True.
         - `leaders` tells clients where the leader is, if they cannot find it themselves. `monitoring` keeps it up to
           date.
-        - `is_traced` allows more time for healing, because a power loss has to replay the replicas' system calls.
+        - `is_traced` allows more time for healing and recovery, because the replicas run under `strace`.
         """
         self.seconds: dict[str, float | None] = {"work": None, "recovery": None}
         """The durations of the working and recovery phases in seconds. A value is None if that phase has not completed."""
@@ -120,6 +122,7 @@ class Phases:
         self._after_healing = after_healing
         self._is_enough = is_enough
         self._leaders = leaders
+        self._is_traced = is_traced
         self._healing_seconds = HEALING_SECONDS + _POWER_SECONDS * is_traced
         self._cluster = cluster
         self.serving_replicas: Sequence[str] = getattr(cluster, "serving_replicas", cluster.replicas)
@@ -268,6 +271,9 @@ class Phases:
             tasks.start("pings", pings.run())
         try:
             recovered_at = self.wait_for_recovery(healed_at, limit_seconds)
+            if recovered_at is None and self._is_traced and not self._must_end() and not self._not_running():
+                seconds = min(_TRACED_GRACE_FACTOR * limit_seconds, _MAX_TRACED_GRACE_SECONDS)
+                self._runtime.wait(seconds, lambda: self.clients.outcomes.recovered_at is not None, self._tick)
         finally:
             tasks.stop()
             tasks.join(client_timeout_seconds + 10.0)
@@ -326,13 +332,17 @@ class Phases:
     def _stall_sentence(self) -> str:
         return f"no operation succeeded within {self._spec.recovery_seconds:g} s after everything was healed"
 
+    def _not_running(self) -> list[str]:
+        supervisor = getattr(self._cluster, "supervisor", None)
+        replicas = supervisor.unfinished if supervisor else self._cluster.replicas
+        return [replica for replica in replicas if self._cluster.state(replica) != "up"]
+
     def _doubt_about_stall(self, half_time: int, pings: LinkPings) -> str | None:
         """Return a reason why a stall may not be the fault of the system under test, or None if there is no such reason."""
-        clients, supervisor = self._spec.clients, getattr(self._cluster, "supervisor", None)
-        replicas = supervisor.unfinished if supervisor else self._cluster.replicas
+        clients = self._spec.clients
         if self._unhealed:
             return f"not everything was healed: {self._unhealed[0]}"
-        if down := [replica for replica in replicas if self._cluster.state(replica) != "up"]:
+        if down := self._not_running():
             return f"{', '.join(down)} {'was' if len(down) == 1 else 'were'} not running"
         if doubt := pings.doubt():
             return doubt
