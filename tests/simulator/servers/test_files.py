@@ -70,6 +70,21 @@ def test_calls_accept_the_virtual_id_of_the_process(machines: Machines) -> None:
     assert machines.run() == ["0.0 s: 0 True [0, 0, 0, 0, 0, 0, 1] 0", "0.0 s: 0 True", "0.0 s: 0"]
 
 
+def test_the_resolution_of_the_clock_can_be_measured_at_any_phase(machines: Machines) -> None:
+    machines.python(
+        "n1",
+        """
+        for phase in range(10):
+            for _ in range(2):  # a thread yields at every 256th reading, either within a pair or before it
+                time.sleep(0.001)
+                while time.time_ns() // 100 % 10 != phase: pass
+                assert any(time.time_ns() // 1000 != time.time_ns() // 1000 for _ in range(1000))
+        show("measured")
+        """,
+    )
+    assert machines.run() == ["0.0 s: measured"]
+
+
 def test_scripts_in_private_directories_see_only_virtual_paths(machines: Machines) -> None:
     commands = """
         cp /bin/sh /tmp/shell; cp /proc/sys/kernel/random/uuid id; wc -c < id

@@ -49,6 +49,10 @@ def _sleep_for(call: SystemCall, duration_ns: int, remainder_address: int, delay
 
 def _sched_yield(call: SystemCall) -> WaitingResult:
     """Let all other ready threads run, and a moment pass."""
+    if call.program.host is not None:  # stored runs of Maelstrom programs must keep their times
+        # MariaDB measures the clock's resolution by comparing pairs of readings. All delays are multiples of two readings, so
+        # without this extra reading, every tick could fall between two pairs.
+        call.program.clock.read(wall_clock=False)
     yield from wait_until(call, call.program.clock.after(0), minimum_delay_ns=MICROSECOND)
     return 0
 
