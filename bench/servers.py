@@ -145,7 +145,7 @@ def pysyncobj(directory: Path) -> None:
     (case,) = explored["cases"]
     print(f"pysyncobj: {case['verdict']} after {case['runs']} runs, {cost}", flush=True)
     if case["findings"]:
-        replay_and_shrink(case["findings"][0]["directory"], 10, directory)
+        replay_and_shrink(case["findings"][0]["folder"], 10, directory)
 
 
 def main() -> None:
