@@ -54,7 +54,7 @@ _POWER_SECONDS = 90.0
 replayed first.
 """
 _TRACED_GRACE_FACTOR, _MAX_TRACED_GRACE_SECONDS = 3, 60.0
-"""Tracing slows down recovery. A stall of traced replicas is a violation only if it lasts this much beyond `recovery_seconds`."""
+"""Tracing slows down recovery. A stall is then a violation only if it lasts this much beyond `recovery_seconds`."""
 
 
 class ProgressDisplay(Protocol):
