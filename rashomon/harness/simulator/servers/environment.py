@@ -71,7 +71,7 @@ def password_file(user: str, home: str) -> str:
     """Return the text of /etc/passwd, in which root and `user` have the home directory `home`.
 
     The JVM and other runtimes ignore `$HOME`, and look for settings in the directory that this file names. In the real
-    directory, the result would depend on the permissions of whoever started the run.
+    directory, the result would depend on the permissions of the user who started the run.
     """
     lines = Path("/etc/passwd").read_text("utf-8", "replace").splitlines()
     for name in filter(None, (user, "root")):
