@@ -60,6 +60,11 @@ def test_exceptions_that_only_carry_another_error_are_left_out() -> None:
     relayed = OperationError.parse("cannot connect: ConnectionError: KeyError (mistake in client.py:3): 'port'")
     assert relayed == OperationError("KeyError", "'port'", "client.py:3", is_mistake=True, while_connecting=True)
     assert OperationError.parse("RuntimeError: status 503: busy") == OperationError("status 503", "busy")
+    for request, body in [("GET /leader:0?timeout=5s", "no: such key"), ("POST /notes", "")]:
+        error = OperationError.parse(f"NotDone: {unexpected_status(404, request=request)}: {body}".strip(": "))
+        assert error == OperationError("status 404", body, request=request)
+        assert not error.is_timeout
+        assert not error.suggests_missing_replicas
 
 
 @pytest.mark.parametrize(

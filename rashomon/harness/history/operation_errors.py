@@ -10,6 +10,7 @@ the string itself.
 | `RuntimeError (client.py:45): no leader`                        | raised on purpose at this line of the client       |
 | `IndexError (mistake in client.py:14): list index out of range` | a bug in the client                                |
 | `RuntimeError: status 500: no leader`                           | an HTTP status that the description does not list  |
+| `RuntimeError: status 500 for GET /kv/{key}: no leader`         | the same, with the request from the description    |
 | `cannot connect: TimeoutError: timed out`                       | the operation was never sent                       |
 
 Any other string is valid too, and becomes the `name` of an error that has no other fields.
@@ -44,7 +45,7 @@ _ERROR = re.compile(
     rf"(?:ConnectionError: )?([A-Z]\w*|\w+(?= \({_MISTAKE}))(?: \(({_MISTAKE})?((?:[^()]|\([^()]*\))+)\))?(?:: (.*))?",
     re.DOTALL,
 )
-_STATUS_MESSAGE = re.compile(rf"({_STATUS} \d{{3}})(?:: )?(.*)", re.DOTALL)
+_STATUS_MESSAGE = re.compile(rf"({_STATUS} \d{{3}})(?: for (\w+ \S*?)(?=: |$))?(?:: )?(.*)", re.DOTALL)
 _ANY_STATUS = re.compile(rf"\b{_STATUS} (\d{{3}})\b")
 _ANY_ROLE_STATUS = re.compile(rf"{_ROLE_STATUS} (\d{{3}})")
 
@@ -84,6 +85,8 @@ class OperationError(NamedTuple):
     """Whether the exception is a bug in the client, according to the rules in `harness.systems.executables.clients`."""
     while_connecting: bool = False
     """Whether the error occurred while opening the connection, which means that the operation was never sent."""
+    request: str = ""
+    """The HTTP request that got the status, as the description states it, such as `GET /kv/{key}`. `str` omits it."""
 
     @classmethod
     def parse(cls, text: str) -> OperationError:
@@ -95,10 +98,11 @@ class OperationError(NamedTuple):
         if match is None:
             return cls(text, while_connecting=while_connecting)
         name, bug_marker, location, message = match.groups("")
+        request = ""
         if not location and (status := _STATUS_MESSAGE.match(message)):
             # All errors of the generic `http` client have the same class, so the status is the better name.
-            name, message = status.groups()
-        return cls(name, message, location, bool(bug_marker), while_connecting)
+            name, request, message = status.groups("")
+        return cls(name, message, location, bool(bug_marker), while_connecting, request)
 
     def __str__(self) -> str:
         location = f" ({_MISTAKE if self.is_mistake else ''}{self.place})" if self.place else ""
@@ -203,9 +207,9 @@ def no_response(timeout_seconds: float) -> str:
     return f"no answer within {timeout_seconds:g} s"
 
 
-def unexpected_status(status: int, is_role: bool = False) -> str:
+def unexpected_status(status: int, is_role: bool = False, request: str = "") -> str:
     """Return the start of the error message for an HTTP status that the system description does not map to a result."""
-    return f"{_ROLE_STATUS if is_role else _STATUS} {status}"
+    return f"{_ROLE_STATUS if is_role else _STATUS} {status}" + (f" for {request}" if request else "")
 
 
 def early_timeout(seconds: float, timeout_seconds: float) -> str:

@@ -96,13 +96,14 @@ class HttpOperations:
         is_not_done = status in self.options["not_done"]
         # The harness later redacts passwords and then shortens the message. The limit here is large, because a password
         # that is cut in half would not be redacted.
-        quoted = "" if is_not_done else f": {body[:2000].decode('utf-8', 'replace')}"
+        quoted = f": {body[:2000].decode('utf-8', 'replace')}"
         if function == "role":
             return RuntimeError(
                 f"{operation_errors.unexpected_status(status, is_role=True)}, which is not in its `results`: add the status "
                 f"there, as in `results: {{{status}: follower}}`, or fix the request{quoted}"
             )
-        return (NotDone if is_not_done else RuntimeError)(operation_errors.unexpected_status(status) + quoted)
+        start = operation_errors.unexpected_status(status, request=self.options["operations"][function]["request"])
+        return (NotDone if is_not_done else RuntimeError)(start + quoted)
 
     def headers(self, operation_headers: dict[str, str], values: dict[str, Any]) -> dict[str, bytes]:
         """Return the headers of a request, with environment variables, options and operation arguments substituted."""
