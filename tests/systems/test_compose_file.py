@@ -10,8 +10,10 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import Link
+from rashomon.harness.errors import BadInput
 from rashomon.harness.systems import redact
 from rashomon.harness.systems.compose_file import ComposeFile, preview_compose_file, read_compose_file
+from rashomon.harness.systems.compose_format import Project
 
 FILE = """
 services:
@@ -129,4 +131,7 @@ def test_a_run_redacts_the_passwords_in_the_files_of_the_project(
 @pytest.mark.slow
 @needs_compose
 def test_a_file_that_only_compose_can_read(tmp_path: Path) -> None:
-    assert preview(tmp_path, "x-names: {1: one}\nservices: {api: {image: a, scale: 2}}").replica_count == 2
+    aliases = f"x-row: &row [{'0,' * 300}]\nx-table: [{'*row, ' * 50}]\n"
+    assert preview(tmp_path, aliases + "services: {api: {image: a, scale: 2}}").replica_count == 2
+    with pytest.raises(BadInput, match="too many values"):
+        Project(tmp_path / "compose.yaml")
