@@ -38,7 +38,6 @@ LONG_FILES = {
     "harness/history/formats/rows.py",
     "harness/simulator/network.py",
     "harness/simulator/replica.py",
-    "harness/spec/run.py",
     "harness/systems/executables/clients.py",
     "node/protocols/multi_paxos.py",
     "node/protocols/primary_backup.py",

@@ -15,7 +15,7 @@ from rashomon.harness.explore.simulate_and_check import check_run, findings_of
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.simulator.programs.elections import ElectionObserver
 from rashomon.harness.simulator.run import simulate
-from rashomon.harness.spec.failover import FailoverPlan, FaultStep, HoldStep, RepairStep, RequestStep, WaitStep
+from rashomon.harness.spec.failover import FailoverPlan, FaultStep, HoldStep, OperationStep, RepairStep, WaitStep
 from rashomon.harness.spec.run import RunSpec
 from tests.explore.test_programs import NO_TIME_LIMIT, case_of
 from tests.simulator.programs.support import needs_tracer
@@ -33,8 +33,8 @@ LEADER, RESPONSES, PAUSE = (
 DEPOSE = [RepairStep(do="heal"), FaultStep(node="leader", fault="partition", options={"shape": "isolate"})]
 
 
-def request(f: str, key: int) -> RequestStep:
-    return RequestStep(node="leader", f=f, key=str(key), value=1 if f == "write" else None)
+def request(f: str, key: int) -> OperationStep:
+    return OperationStep(node="leader", f=f, key=str(key), value=1 if f == "write" else None)
 
 
 OVERTAKEN = [request("write", 2), WaitStep(until="time", seconds=0.002), HoldStep(node="leader"), request("write", 1)]

@@ -1,5 +1,5 @@
 """Runs scenarios, which list every operation and fault explicitly instead of generating them
-(`rashomon.harness.spec.run.ScenarioSpec`).
+(`rashomon.harness.spec.scenario.ScenarioSpec`).
 
 Shrinking a simulated run produces a scenario. A scenario can be replayed on real replicas, with the same operations and
 faults at the same times or in the same order (see `rashomon.harness.engine.ordering`). Individual messages cannot be

@@ -3,7 +3,7 @@ time.
 
 A bug may need a fault between two specific messages, such as after one vote is sent and before the next is requested.
 Faults at random times rarely hit such a window. The run and its seed alone determine which events trigger a fault (see
-`rashomon.harness.spec.run.Trigger`). When the run is saved as a scenario, these faults are listed with their times, like
+`rashomon.harness.spec.trigger.Trigger`). When the run is saved as a scenario, these faults are listed with their times, like
 any other faults.
 """
 

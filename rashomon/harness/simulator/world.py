@@ -33,7 +33,7 @@ _TRIED_READS = (8, 64, 512)
 _LAST_CHANGES = 100
 
 OnReplicaEvent = Callable[[str, str, str, str], None]
-"""The type of a callback for trigger events. It takes the event (see `rashomon.harness.spec.run.Trigger`), the type of the
+"""The type of a callback for trigger events. It takes the event (see `rashomon.harness.spec.trigger.Trigger`), the type of the
 message or record, the replica and its peer.
 """
 

@@ -37,7 +37,7 @@ class WaitStep(_PlanPart):
     seconds: float = Field(ge=0)
 
 
-class RequestStep(_PlanPart):
+class OperationStep(_PlanPart):
     """Sends an operation to a node, and does not wait for the response."""
 
     do: Literal["request"] = "request"
@@ -77,7 +77,7 @@ class RepairStep(_PlanPart):
     do: Literal["heal", "release"]
 
 
-PlanStep = Annotated[WaitStep | RequestStep | FaultStep | HoldStep | RepairStep, Field(discriminator="do")]
+PlanStep = Annotated[WaitStep | OperationStep | FaultStep | HoldStep | RepairStep, Field(discriminator="do")]
 
 
 class FailoverPlan(_PlanPart):

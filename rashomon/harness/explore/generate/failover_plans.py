@@ -26,9 +26,9 @@ from rashomon.harness.spec.failover import (
     FaultStep,
     HoldStep,
     NodeRole,
+    OperationStep,
     PlanStep,
     RepairStep,
-    RequestStep,
     WaitStep,
 )
 from rashomon.harness.spec.run import ExploreSpec, FaultChoice, RunSpec
@@ -225,12 +225,12 @@ class _Planner:
             options |= traits.isolation.for_long_isolation("one", options, fault.stated, self._rng)
         return FaultStep(node=node, fault=fault.fault, options=options)
 
-    def _updates(self, counts: Sequence[int]) -> Iterator[RequestStep]:
+    def _updates(self, counts: Sequence[int]) -> Iterator[OperationStep]:
         if self._bursts_left and self._chance(0.3):
             self._bursts_left -= 1
             counts = _BURSTS
         for _ in range(self._rng.choice(counts)):
-            yield RequestStep(
+            yield OperationStep(
                 node="follower" if self._chance(self._share_forwarded) else "leader", **self._next_update()
             )
 
@@ -244,11 +244,11 @@ class _Planner:
         self._keys += keys_of(operation)
         return operation
 
-    def _reads(self, node: NodeRole, key_count: int) -> Iterator[RequestStep]:
+    def _reads(self, node: NodeRole, key_count: int) -> Iterator[OperationStep]:
         """Read the keys that were updated last."""
         for key in islice(dict.fromkeys(reversed(self._keys)), key_count):
             for read in self._workload.final_operations([key], self._nodes)[:1]:
-                yield RequestStep(node=node, **read.operation)
+                yield OperationStep(node=node, **read.operation)
 
     def _wait_for_leader(self) -> WaitStep:
         # The first election can be much faster than later ones. After a one-way partition, there may be no election.

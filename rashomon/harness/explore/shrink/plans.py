@@ -20,7 +20,7 @@ from rashomon.harness.explore.shrink.size import MAX_PROGRAM_STEPS
 from rashomon.harness.explore.simulate_and_check import RunFinding, same_finding
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.simulator.programs.clock_choice import NeedsRealTime
-from rashomon.harness.spec.failover import FailoverPlan, FaultStep, HoldStep, PlanStep, RequestStep
+from rashomon.harness.spec.failover import FailoverPlan, FaultStep, HoldStep, OperationStep, PlanStep
 from rashomon.harness.spec.run import FaultChoice, RunSpec, SimulationSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.workload import keys_of
@@ -77,7 +77,7 @@ class PlanShrinker:
         for steps in reversed(self._plan.rounds):
             self._try_without([step for step in self._unrelated_requests() if step in steps])
         for step in reversed(self._plan.steps if self._size <= 2 * MAX_PROGRAM_STEPS else ()):
-            if isinstance(step, RequestStep | FaultStep | HoldStep):
+            if isinstance(step, OperationStep | FaultStep | HoldStep):
                 self._try_without([step])
 
     def _choose_steps(self) -> Collection[PlanStep]:
@@ -86,13 +86,13 @@ class PlanShrinker:
         if rng.random() < 0.3:
             first = rng.choice((0, rng.randrange(len(rounds))))
             return [step for steps in rounds[first : first + rng.choice((1, 1, 2))] for step in steps]
-        counted: list[PlanStep] = [step for step in self._plan.steps if isinstance(step, RequestStep | FaultStep)]
+        counted: list[PlanStep] = [step for step in self._plan.steps if isinstance(step, OperationStep | FaultStep)]
         pool = rng.choice((counted, [*self._unrelated_requests()])) or counted
         return rng.sample(pool, max(1, round(len(pool) * rng.choice(_REMOVED_SHARES))))
 
-    def _unrelated_requests(self) -> list[RequestStep]:
+    def _unrelated_requests(self) -> list[OperationStep]:
         """Return the requests that use no key of the finding's proof."""
-        requests = [step for step in self._plan.steps if isinstance(step, RequestStep)]
+        requests = [step for step in self._plan.steps if isinstance(step, OperationStep)]
         return [step for step in requests if self._finding.keys.isdisjoint(keys_of(step.operation))]
 
     def _try_without(self, removed: Collection[PlanStep], seed: int | None = None) -> bool:
@@ -124,7 +124,7 @@ class PlanShrinker:
 
     @property
     def _size(self) -> int:
-        return sum(isinstance(step, RequestStep | FaultStep) for step in self._plan.steps)
+        return sum(isinstance(step, OperationStep | FaultStep) for step in self._plan.steps)
 
 
 def similar_planned_runs(spec: RunSpec, first_number: int, min_replicas: int) -> Iterator[RunSpec]:

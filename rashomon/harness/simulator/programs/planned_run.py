@@ -19,7 +19,7 @@ from rashomon.harness.spec.failover import (
     FaultStep,
     HoldStep,
     NodeRole,
-    RequestStep,
+    OperationStep,
     WaitStep,
 )
 from rashomon.harness.spec.run import ScenarioSpec
@@ -131,7 +131,7 @@ class PlanExecutor:
                     self._wait(step)
                     yield True
                     continue
-                if isinstance(step, RequestStep):
+                if isinstance(step, OperationStep):
                     self._request(step)
                 elif isinstance(step, FaultStep):
                     self._inject(step)
@@ -183,7 +183,7 @@ class PlanExecutor:
 
     # ---- requests and faults
 
-    def _request(self, step: RequestStep) -> None:
+    def _request(self, step: OperationStep) -> None:
         node, token = self._node(step.node), object()
         if node not in self._outages:
             self._pending.add(token)

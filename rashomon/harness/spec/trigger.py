@@ -1,0 +1,184 @@
+"""Defines `Trigger`, the event that causes a fault to be injected.
+
+Each kind of event has a class with its keys. A campaign writes them in one mapping, so `Trigger` inherits all of them.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any, Literal
+
+from pydantic import Field, SerializerFunctionWrapHandler, model_serializer, model_validator
+from pydantic_core import PydanticCustomError
+
+from rashomon.harness.spec.base import Spec
+
+TriggerEvent = Literal["send", "deliver", "append"]
+_REAL_TRIGGER_KEYS = {"log", "file", "is_", "of"}
+_STEP_KEYS = {"step", "from_", "to", "message"}
+
+
+class _LogEvent(Spec):
+    """A real replica logs a line."""
+
+    log: str = Field(
+        default="",
+        max_length=400,
+        description="Inject the fault when a replica logs a line that contains this string. `*` matches any characters. "
+        "Local clusters only. Cannot be combined with `file`.",
+    )
+
+    def _log_problem(self) -> str:
+        return "`log` matches part of a single line: remove the line break" if "\n" in self.log else ""
+
+
+class _FileEvent(Spec):
+    """A file of a real replica changes."""
+
+    file: str = Field(
+        default="",
+        max_length=400,
+        description="Inject the fault when a file in a replica's directory changes. The value is a pattern for the end of the "
+        "file's path, such as `*.dump` or `wal/*.log`. Local clusters on Linux only.",
+    )
+    is_: Literal["created", "written", "replaced", "removed"] | None = Field(
+        default=None,
+        alias="is",
+        description="The change to `file` that triggers the fault: `created`, `written`, `removed`, or `replaced` (another "
+        "file is renamed to this name). By default, any change triggers it.",
+    )
+
+    def _file_problem(self) -> str:
+        parts = Path(self.file).parts
+        if self.file and (self.file.startswith("/") or ".." in parts or not parts):
+            return (
+                f"file {self.file!r}: only the replica's directory is watched: name a file in it, such as `data/*.dump`"
+            )
+        return ""
+
+
+class _StepEvent(Spec):
+    """A client's request reaches one of its steps."""
+
+    step: Literal["request", "response", "acknowledgment"] | None = Field(
+        default=None,
+        description="Inject the fault once, during a request that a client sends alone: before a message arrives (`request`), "
+        "before the `response` to that message arrives, or just after the client's `acknowledgment`. `reset` then loses only "
+        "that request, and `lose-response` only that response. Such faults take turns, and the run lasts until all are done.",
+    )
+    from_: str = Field(
+        default="",
+        alias="from",
+        description="With `step`, the sender of the message: `client` or a service. By default, the fault's own `from`.",
+    )
+    to: str = Field(
+        default="", description="With `step`, the receiver of the message. By default, the fault's own `to`."
+    )
+    message: int = Field(
+        default=1, ge=1, description="With `step`, the position of the message among those from `from` to `to`."
+    )
+
+
+class _ProtocolEvent(Spec):
+    """A simulated replica sends or receives a message, or appends a record to its journal."""
+
+    event: TriggerEvent = Field(
+        default="send",
+        description="On a simulated cluster, the event that triggers the fault: a replica sends a message (`send`), receives "
+        "a message (`deliver`), or appends a record to its journal and has not synced it yet (`append`).",
+    )
+    kind: str = Field(
+        default="",
+        max_length=80,
+        description="On a simulated cluster, the type of message or journal record that triggers the fault. If empty, every "
+        "type does.",
+    )
+
+
+class Trigger(_ProtocolEvent, _StepEvent, _FileEvent, _LogEvent):
+    """An event on a replica that causes a fault to be injected.
+
+    On a local cluster, the trigger event is a line in the replica's log (`log`), a change to one of its files (`file`),
+    or a step of a client's request (`step`). On a simulated cluster, it is a message or a journal record (`event` and `kind`).
+    """
+
+    of: Literal["any", "leader"] = Field(
+        default="any",
+        description="Which replicas can trigger the fault through `log` or `file`: `any` replica, or only the `leader`.",
+    )
+    share: float = Field(
+        default=1.0,
+        gt=0,
+        le=1,
+        description="The probability that a matching event triggers the fault. The random choice depends on the run's seed.",
+    )
+    after_ms: float = Field(
+        default=0.001,
+        ge=0.001,
+        le=60_000,
+        description="The delay between the trigger event and the injection, in milliseconds. By default, the fault is "
+        "injected immediately.",
+    )
+    cooldown_seconds: float = Field(
+        default=0.0,
+        ge=0,
+        description="How many seconds must pass after the fault is healed before it can be triggered again.",
+    )
+    hits: Literal["replica", "peer", "target"] = Field(
+        default="replica",
+        description="The replica that the fault hits: the replica on which the event occurred (`replica`), the replica at the "
+        "other end of the message (`peer`, simulated clusters only), or the fault's `target` option (`target`). With `log` "
+        "or `file`, a `target` that the campaign sets explicitly always takes precedence.",
+    )
+    leader_event: str = Field(
+        default="",
+        pattern=r"^((send|deliver) .{1,80})?$",
+        description="On a simulated cluster, an event that identifies the leader, such as `deliver append_ok`. Only the "
+        "replica on which that event occurred last can then trigger the fault.",
+    )
+    per_replica: bool = Field(
+        default=False,
+        description="On a simulated cluster, whether a replica can trigger the fault while the fault that another replica "
+        "triggered is still active.",
+    )
+
+    @property
+    def watches_real_replicas(self) -> bool:
+        return bool(self.log or self.file or self.step)
+
+    @model_validator(mode="after")
+    def _check_event(self) -> Trigger:
+        given = self.model_fields_set
+        others = [key for key in sorted(given - _STEP_KEYS) if getattr(self, key) != Trigger.model_fields[key].default]
+        if self.step:
+            problem = f"a trigger with `step` cannot have `{others[0].rstrip('_')}`: remove it" if others else ""
+        elif given & _STEP_KEYS:
+            problem = "`from`, `to` and `message` describe a step of a request: add `step: request` or `step: response`"
+        elif self.log and self.file:
+            problem = "a trigger cannot have both `log` and `file`: keep one, or write two faults"
+        elif self.is_ and not self.file:
+            problem = 'the key `is` describes a change to a file: name the file, as in `file: "*.dump"`'
+        elif not self.watches_real_replicas:
+            problem = "the trigger has no event: set `log` to part of a log line, or `file` to a file name" * bool(
+                given & _REAL_TRIGGER_KEYS
+            )
+        elif given & {"event", "kind"} or self.hits == "peer":
+            problem = "`event`, `kind` and `hits: peer` apply only to simulated replicas: remove them"
+        elif self.leader_event or self.per_replica:
+            problem = "`leader_event` and `per_replica` apply only to simulated replicas: remove them"
+        else:
+            problem = self._log_problem() or self._file_problem()
+        if problem:
+            raise PydanticCustomError("problem", "{sentence}", {"sentence": problem})
+        return self
+
+    @model_serializer(mode="wrap")
+    def _omit_unused_keys(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
+        """Serialize only the keys that apply to this kind of trigger: `event` and `kind` for a simulated cluster, or
+        `log`, `file`, `is` and `of` for a real cluster. Keys that both kinds use are always included.
+        """
+        if self.step:
+            return {key.rstrip("_"): value for key, value in serialize(self).items() if key in {*_STEP_KEYS, "from"}}
+        unused = {*_STEP_KEYS, "from"} | ({"event", "kind"} if self.watches_real_replicas else _REAL_TRIGGER_KEYS)
+        unused = unused | {key for key in ("leader_event", "per_replica") if not getattr(self, key)}
+        return {key.rstrip("_"): value for key, value in serialize(self).items() if key not in unused}
