@@ -20,9 +20,10 @@ from rashomon.harness.cli import explore_real, shrink
 from rashomon.harness.cli.campaign import run_campaign
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.exploration import Exploration, ExplorationBudget
-from rashomon.harness.explore.real.search import RunOutcome, Search
+from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.subject import subjects_of
+from rashomon.harness.explore.real.trials import RunOutcome
 from rashomon.harness.explore.simulate_and_check import ExploredRun, FindingKind, RunFinding, explore_run
 from rashomon.harness.explore.summary import exit_code
 from rashomon.harness.home.explorations import read_exploration

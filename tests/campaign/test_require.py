@@ -20,9 +20,10 @@ from rashomon.harness.explore.exploration import CaseResult
 from rashomon.harness.explore.generate.run import generate_run
 from rashomon.harness.explore.real.plan import Plan, Reaction
 from rashomon.harness.explore.real.reduce import smaller_versions
-from rashomon.harness.explore.real.search import RunOutcome, Search
+from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.subject import load_entry, subjects_of
+from rashomon.harness.explore.real.trials import RunOutcome
 from rashomon.harness.explore.shrink.shrink import shrink
 from rashomon.harness.explore.simulate_and_check import explore_run, findings_of
 from rashomon.harness.runs.replay import read_spec

@@ -19,9 +19,10 @@ from rashomon.harness.explore.real import subject as subject_module
 from rashomon.harness.explore.real.playbook import SHAPES
 from rashomon.harness.explore.real.reduce import smaller_versions
 from rashomon.harness.explore.real.resume import campaign_path, find_resumption, new_state, save_state
-from rashomon.harness.explore.real.search import RunOutcome, Search
+from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import REPETITIONS
 from rashomon.harness.explore.real.subject import load_entry, subjects_of
+from rashomon.harness.explore.real.trials import RunOutcome
 from rashomon.harness.explore.real.trigger_events import file_pattern, line_pattern
 from rashomon.harness.systems.redact import _secrets
 from tests.support.snapshots import wording

@@ -13,9 +13,10 @@ from rashomon.harness.checkers.result import Finding
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real.plan import faults_of
 from rashomon.harness.explore.real.resume import new_state
-from rashomon.harness.explore.real.search import RunOutcome, Search
+from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.steps import StepFinding, explain_findings
 from rashomon.harness.explore.real.subject import subjects_of
+from rashomon.harness.explore.real.trials import RunOutcome
 from rashomon.harness.history.request_steps import Exchange, TriedStep, describe_step, watched_request
 
 DESCRIPTION = """
@@ -54,7 +55,7 @@ def test_a_finding_whose_step_does_not_repeat_it_goes_back_to_all_steps_and_halv
 
     twice = StepFinding("created twice", "sentence", TriedStep(1, "a step", 0, []))
     assert [run(), run(twice)] == [("step", 1), ("step", 5)]
-    assert [run()[0], run(), run(), run()] == ["step", ("step", 2), ("repetition", 1), ("repetition", 1)]
+    assert [run()[0], run(), run(), run()] == ["step", ("step", 2), ("isolation", 1), ("isolation", 1)]
     (finding,) = search.state.findings
     assert len(faults_of(finding.best.entry)) == 5
     assert run()[0] == "shape"
@@ -63,7 +64,7 @@ def test_a_finding_whose_step_does_not_repeat_it_goes_back_to_all_steps_and_halv
 @pytest.mark.slow
 @pytest.mark.parametrize(("key", "resends"), [("{request_id}", True), ("none", False)])
 def test_a_request_is_resent_only_if_it_has_an_id(tmp_path: Path, key: str, resends: bool) -> None:
-    assert next(search_of(tmp_path, key).step_trials()).entry["clients"].get("resend", False) is resends
+    assert next(search_of(tmp_path, key).targeted_trials()).entry["clients"].get("resend", False) is resends
 
 
 def test_a_finding_is_attributed_to_the_step_that_hit_its_request_or_followed_it() -> None:
@@ -130,7 +131,7 @@ def test_the_watched_request_decides_the_fault_patterns_of_an_application(
 
     exchanges = [Exchange("client", "api", "", 1), Exchange("api", "store", "", 1)]
     exchanges += [Exchange("api", "api", "", 1)] * do_replicas_talk
-    search.record(next(search.step_trials()), RunOutcome("valid", "", "", exchanges=exchanges))
+    search.record(next(search.targeted_trials()), RunOutcome("valid", "", "", exchanges=exchanges))
     (plan,) = search.plans
     assert plan.shapes[:3] == ["store is isolated", "store is paused", "store is killed"]
     assert Search(subjects, search.state).plans[0].shapes == plan.shapes

@@ -39,10 +39,11 @@ from rashomon.harness.explore.real.resume import (
     new_state,
     save_state,
 )
-from rashomon.harness.explore.real.search import RunOutcome, Search, Trial
+from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import RealFinding, SearchState
 from rashomon.harness.explore.real.steps import explain_findings
 from rashomon.harness.explore.real.subject import Subject, load_entry, subjects_of
+from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.real.trigger_events import TriggerEventCounter
 from rashomon.harness.explore.saved_searches import describe_retried_seeds
 from rashomon.harness.files import locked
@@ -78,7 +79,7 @@ def explore_real(
     if dry_run:
         search = Search(subjects, new_state(subjects, first.seed if seed is None else seed))
         fields["planned"] = []
-        trials = chain(search.step_trials(), search.first_pass(), map(search.shape, count(1)))
+        trials = chain(search.targeted_trials(), search.first_pass(), map(search.shape, count(1)))
         for number, entry in enumerate(trial.entry for trial in islice(trials, budget.runs or _PLANNED_RUNS)):
             fields["planned"].append(entry)
             text = yaml.safe_dump(entry, explicit_start=number > 0, sort_keys=False, default_flow_style=None, width=120)
@@ -258,7 +259,7 @@ def _describe(trial: Trial) -> str:
     size = f"({size}, {length})"
     if trial.purpose == "regression":
         return f"{case.case}, which showed {trial.words} before {size}"
-    if trial.purpose == "repetition":
+    if trial.purpose in ("repetition", "isolation"):
         return f"finding {trial.number + 1} again, with seed {case.seed} {size}"
     if trial.purpose == "reduction":
         return f"finding {trial.number + 1} reduced: {trial.words} {size}"
@@ -310,7 +311,7 @@ def _describe_coverage(search: Search) -> Iterator[str]:
     """Yield a sentence for each system that says which of its fault patterns have not been tried."""
     for number, plan in enumerate(search.plans):
         if steps := [
-            trial.words for trial in search.step_trials() if (trial.purpose, trial.subject) == ("step", number)
+            trial.words for trial in search.targeted_trials() if (trial.purpose, trial.subject) == ("step", number)
         ]:
             yield f"Not tried yet on {plan.subject.name}: the steps of a request ({', '.join(steps)})."
         if untried := [plan.describe(shape) for subject, shape in search.untried_shapes() if subject == number]:
@@ -324,7 +325,7 @@ def _print_outcome(
     out: Console, state: SearchState, trial: Trial, outcome: RunOutcome, finding: RealFinding | None
 ) -> None:
     verdict = f"[{VERDICT_STYLE.get(outcome.verdict, 'bold red')}]{outcome.verdict}[/]"
-    if trial.purpose in ("repetition", "reduction") and outcome.verdict == "violation":
+    if trial.examines_finding and outcome.verdict == "violation":
         out.print(f"  {verdict}: {escape(', '.join(outcome.anomalies))}")
     else:
         print_indented(out, f"  {verdict}: {escape(first_line(outcome.reason))}", "    ")
@@ -340,10 +341,10 @@ def _print_outcome(
             f"anyway, name it in a campaign: `workloads: {trial.words}`",
             markup=False,
         )
-    if trial.purpose in ("shape", "moment", "step", "regression") and outcome.verdict == "violation":
+    elif not trial.examines_finding and outcome.verdict == "violation":
         new = f"[bold red]finding {len(state.findings)}[/]: {escape(', '.join(outcome.anomalies))}"
         out.print(f"    {new if finding else 'same as an earlier finding'}")
-    if outcome.verdict != "valid" and trial.purpose not in ("repetition", "reduction"):
+    if outcome.verdict != "valid" and not trial.examines_finding:
         print_plain(out, f"    run: {outcome.folder}")
 
 

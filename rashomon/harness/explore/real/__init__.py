@@ -11,9 +11,12 @@ The modules:
     playbook         the fault patterns ("shapes"), and the faults that follow trigger events
     plan             the runs that are generated from the playbook
     steps            the runs that try every step of an application's request
+    step_search      tries those runs, and isolates the step behind each finding
     trigger_events   patterns of log lines and file changes, learned while replicas run
     reduce           smaller versions of a run
-    search           decides which run is next, and collects findings
+    trials           a requested run, and its outcome
+    findings         turns violations into distinct findings
+    search           decides which run is next
     state            the runs and findings so far, as they are stored
     estimate         how many fault patterns fit into the budget
     resume           saves a search, and decides which one is resumed and which earlier findings are tried first

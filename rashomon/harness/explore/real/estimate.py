@@ -35,7 +35,7 @@ def measured_overhead(state: SearchState, subject: int) -> float | None:
 
 def estimate_first_pass(search: Search, budget: ExplorationBudget) -> FirstPassEstimate:
     """Estimate the rest of the first pass, including the runs that precede it and the triggered runs in between."""
-    trials = [*search.regressions, *search.step_trials(), *search.first_tries()]
+    trials = [*search.regressions, *search.targeted_trials(), *search.first_tries()]
     for number, trial in enumerate(search.first_pass()):
         subject = search.plans[trial.subject].subject
         has_triggers = subject.system.can_be_watched and subject.explore.triggers != {}

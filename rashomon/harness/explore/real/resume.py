@@ -15,10 +15,10 @@ from pathlib import Path
 
 import yaml
 
-from rashomon.harness.explore.real.search import Trial
 from rashomon.harness.explore.real.state import RealFinding, SearchState
 from rashomon.harness.explore.real.stored_entries import rebuild_entry, system_of
 from rashomon.harness.explore.real.subject import Entry, Subject, why_impossible
+from rashomon.harness.explore.real.trials import Trial
 from rashomon.harness.explore.saved_searches import (
     SETTINGS,
     Digests,

@@ -4,7 +4,7 @@
 Each run has one of these purposes, in order of priority:
 
 - `regression`: repeats a run that failed in an earlier invocation, with the same seed.
-- `step`: tries the steps of an application's request (`steps.py`). A finding is then repeated with its step alone.
+- the purposes of a `TargetedSearch`, such as `step`, which tries the steps of a request (`step_search.py`).
 - `first try`: runs a workload that the campaign does not name, without faults, to see whether the client supports it.
 - `repetition`: repeats a new finding with another seed, to measure in how many of `REPETITIONS` runs it occurs.
 - `reduction`: tries a smaller version of a finding, in every second run. The version is kept if it reproduces the
@@ -20,71 +20,29 @@ The first pass lasts until every fault pattern has been tried. It has no repetit
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Iterator, Sequence
 from itertools import chain, zip_longest
-from typing import Literal
 
-from rashomon.harness.checkers.result import Verdict
+from rashomon.harness.explore.real.findings import add_finding, count_attempt, use_as_example
 from rashomon.harness.explore.real.plan import Plan, faults_of
 from rashomon.harness.explore.real.playbook import REACTIONS
 from rashomon.harness.explore.real.reduce import smaller_versions
 from rashomon.harness.explore.real.state import (
     REPETITIONS,
-    Purpose,
     RealFinding,
     Run,
     SavedTrigger,
     SearchState,
     Version,
 )
-from rashomon.harness.explore.real.steps import StepFinding, step_runs, with_single_step
-from rashomon.harness.explore.real.subject import Entry, Subject, load_entry, why_impossible
-from rashomon.harness.explore.real.trigger_events import MAX_TRIGGER_EVENTS, TriggerKey, is_from_harness
-from rashomon.harness.history.request_steps import Exchange
+from rashomon.harness.explore.real.step_search import StepSearch
+from rashomon.harness.explore.real.subject import Subject, load_entry, why_impossible
+from rashomon.harness.explore.real.trials import RunOutcome, TargetedSearch, Trial
+from rashomon.harness.explore.real.trigger_events import MAX_TRIGGER_EVENTS, is_from_harness
 
 SHAPES_PER_TRIGGER = 6
-_TRIES_OF_SINGLE_STEP = 2
 _MIN_SIGHTINGS = 2  # an event that was seen only once may contain a random name, and never occur again
 _MAX_SKIPPED = 100  # consecutive planned runs that may be skipped because their shape already has a finding
-
-
-@dataclass(frozen=True)
-class Trial:
-    """A run that the search wants to have executed, together with its purpose."""
-
-    purpose: Purpose
-    subject: int
-    entry: Entry
-    words: str = ""
-    """The name of the fault pattern, the workload of a first try, the change that a reduction makes, or the anomalies
-    that a regression run showed before.
-    """
-    number: int = 0
-    """The index of the planned run, trigger event or finding that this trial belongs to, depending on `purpose`."""
-    reaction: int = 0
-    is_first_pass: bool = False
-    """Whether the run comes from `Plan.first_pass`, and therefore has no `number`."""
-
-    @property
-    def shape_key(self) -> str:
-        """The fault pattern with the index of its system, as `SearchState` stores it: `0 the leader is paused`."""
-        return f"{self.subject} {self.words}"
-
-
-@dataclass(frozen=True)
-class RunOutcome:
-    """The result of executing a `Trial`: its verdict, its anomalies, and the trigger events that were observed."""
-
-    verdict: Verdict | Literal["failed"]
-    reason: str
-    folder: str
-    anomalies: Sequence[str] = ()
-    moments: Mapping[TriggerKey, int] = field(default_factory=dict)
-    overhead_seconds: float | None = None
-    exchanges: Sequence[Exchange] = ()
-    """The exchanges of the request that the run watched, if its faults had steps."""
-    step_findings: Sequence[StepFinding] = ()
 
 
 class Search:
@@ -97,6 +55,7 @@ class Search:
         self.plans = [
             Plan(subject, state.seed, state.exchanges.get(number, ())) for number, subject in enumerate(subjects)
         ]
+        self._targeted: list[TargetedSearch] = [StepSearch(self.plans, state)]
 
     def next_trial(self) -> Trial | None:
         """Return the next run to execute, or None if every fault pattern has a finding and nothing else remains to be
@@ -104,7 +63,7 @@ class Search:
         """
         if self.regressions:
             return self.regressions[0]
-        if trial := next(chain(self.step_trials(), self.first_tries()), None):
+        if trial := next(chain(self.targeted_trials(), self.first_tries()), None):
             return trial
         purposes = [run.purpose for run in self.state.runs if run.purpose != "regression"]
         searches = [purpose for purpose in purposes if purpose in ("shape", "moment")]
@@ -137,13 +96,14 @@ class Search:
         )
         if trial.purpose == "regression":
             return self._count_regression(trial, outcome)
-        if outcome.verdict == "failed" and trial.purpose in ("step", "first try", "repetition", "reduction"):
+        if outcome.verdict == "failed" and trial.purpose not in ("shape", "moment"):
             return None  # a failed run says nothing about the workload or finding, and is repeated
         if trial.purpose in ("repetition", "reduction"):
             self._count_version(state.findings[trial.number], trial, outcome)
             return state.findings[trial.number]
-        if trial.purpose == "step":
-            return self._count_steps(trial, outcome)
+        for search in self._targeted:
+            if trial.purpose in search.purposes:
+                return search.record(trial, outcome)
         if trial.purpose == "first try":
             state.first_tries[f"{trial.subject} {trial.words}"] = "" if outcome.verdict == "valid" else outcome.reason
             return None
@@ -156,7 +116,7 @@ class Search:
             state.moments[trial.number].tried += 1
             state.moments[trial.number].next_reaction = trial.reaction + 1
             self._skip_events_that_need_peers(trial, outcome)
-        return self._add_finding(trial, outcome) if outcome.verdict == "violation" else None
+        return add_finding(state, trial, outcome) if outcome.verdict == "violation" else None
 
     def workloads(self) -> list[tuple[int, str]]:
         """Return a pair of system index and workload name for each workload, unless its first run without faults did
@@ -199,37 +159,10 @@ class Search:
         tried = {*self.state.runs_by_shape, *self.state.shapes_with_findings}
         return [(number, shape) for number, shape in shapes if f"{number} {shape}" not in tried]
 
-    def step_trials(self) -> Iterator[Trial]:
-        """Yield the remaining runs that try the steps of a request, and then those that repeat a single step."""
-        for number, plan in enumerate(self.plans):
-            for name, entry in step_runs(plan, self.state.exchanges.get(number, ())).items():
-                if f"{number} {name}" not in self.state.step_runs:
-                    yield Trial("step", number, entry, name)
-        for number, finding in enumerate(self.state.findings):
-            if finding.step_run:
-                yield Trial("repetition", finding.subject, finding.best.next_entry, number=number)
-
-    def _count_steps(self, trial: Trial, outcome: RunOutcome) -> RealFinding | None:
-        """Record a run with steps. Each of its anomalies becomes a finding whose run has only the step that caused it."""
-        self.state.step_runs.append(trial.shape_key)
-        if outcome.exchanges and trial.subject not in self.state.exchanges:
-            self.state.exchanges[trial.subject] = list(outcome.exchanges)
-            self.plans[trial.subject] = Plan(self.plans[trial.subject].subject, self.state.seed, outcome.exchanges)
-        new = None
-        for anomaly, sentence, step in outcome.step_findings:
-            entry = trial.entry if step is None else with_single_step(self.plans[trial.subject], trial.entry, step)
-            part = replace(outcome, anomalies=[anomaly], reason=sentence)
-            if finding := self._add_finding(replace(trial, entry=entry), part):
-                finding.step_run, new = trial.words if step else "", finding
-        return new
-
-    def _confirm_step(self, finding: RealFinding) -> None:
-        """Go back to the run with many steps if a finding's single step does not reproduce it."""
-        if finding.best.showed:
-            finding.step_run = ""
-        elif finding.best.tried >= _TRIES_OF_SINGLE_STEP:
-            runs = step_runs(self.plans[finding.subject], self.state.exchanges.get(finding.subject, ()))
-            finding.best, finding.step_run = Version(entry=runs.get(finding.step_run, finding.best.entry)), ""
+    def targeted_trials(self) -> Iterator[Trial]:
+        """Yield the remaining runs of the targeted searches."""
+        for search in self._targeted:
+            yield from search.trials()
 
     def first_tries(self) -> Iterator[Trial]:
         """Yield the remaining runs that test whether the client supports a workload."""
@@ -301,31 +234,6 @@ class Search:
             if event.seen_in == awaited.seen_in and _event_kind(event) == _event_kind(awaited):
                 event.next_reaction = max(event.next_reaction, trial.reaction + 1)
 
-    def _add_finding(self, trial: Trial, outcome: RunOutcome) -> RealFinding | None:
-        """Record a violation. Return the new finding, or None if the violation duplicates a known finding.
-
-        A violation is a duplicate if it shares an anomaly with a known finding, and its run has all kinds of faults
-        that the known finding needs.
-        """
-        faults = _kinds_of_faults(trial.entry)
-        for known in self.state.findings:
-            is_similar = known.subject == trial.subject and not set(outcome.anomalies).isdisjoint(known.anomalies)
-            needed = _kinds_of_faults(known.best.entry)
-            if is_similar and set(needed) <= set(faults):
-                known.runs += 1
-                return None
-        if trial.purpose == "shape":
-            self.state.shapes_with_findings.append(trial.shape_key)
-        finding = RealFinding(
-            subject=trial.subject,
-            anomalies=list(outcome.anomalies),
-            sentence=outcome.reason,
-            folder=outcome.folder,
-            best=Version(entry=trial.entry),
-        )
-        self.state.findings.append(finding)
-        return finding
-
     def _count_regression(self, trial: Trial, outcome: RunOutcome) -> RealFinding | None:
         """Record the repetition of a run that failed before. Return the finding if it is new to this search."""
         del self.regressions[:1]
@@ -337,14 +245,11 @@ class Search:
             if is_same_run and not set(outcome.anomalies).isdisjoint(known.anomalies):
                 known.folder, known.sentence = outcome.folder, outcome.reason  # the earlier directory may be gone
                 return None
-        return self._add_finding(trial, outcome)
+        return add_finding(self.state, trial, outcome)
 
     def _count_version(self, finding: RealFinding, trial: Trial, outcome: RunOutcome) -> None:
         version = finding.smaller or finding.best
-        version.tried += 1
-        has_shown = not set(outcome.anomalies).isdisjoint(finding.anomalies)
-        if has_shown:
-            version.showed.append(trial.entry["seeds"])
+        has_shown = count_attempt(version, finding, trial, outcome)
         if version is finding.smaller:
             missed = version.tried - len(version.showed)
             # Few findings need no fault at all, so one run is enough to reject that version.
@@ -357,10 +262,7 @@ class Search:
                 finding.best = version
                 finding.changes.append(version.change)
         if has_shown and version is finding.best:
-            sentences = (found.sentence for found in outcome.step_findings if found.anomaly in finding.anomalies)
-            finding.folder, finding.sentence = outcome.folder, next(sentences, outcome.reason)
-        if finding.step_run:
-            self._confirm_step(finding)
+            use_as_example(finding, outcome)
         finding.smaller = _next_version(finding) if finding.is_repeated and finding.best.showed else None
 
 
@@ -373,12 +275,3 @@ def _next_version(finding: RealFinding) -> Version | None:
 
 def _event_kind(event: SavedTrigger) -> str:
     return "file" if "file" in event.trigger else "log"
-
-
-def _kinds_of_faults(entry: Entry) -> list[str]:
-    """Return the kinds of faults in a run: the names of its faults, plus `power` and `trigger` if it uses these features."""
-    (case,) = load_entry(entry)
-    kinds = {"power"} if case.loses_power else set()
-    for stream in case.nemesis.streams:
-        kinds |= {choice.fault for choice in stream.choices} | ({"trigger"} if stream.trigger else set())
-    return sorted(kinds)

@@ -14,7 +14,7 @@ from rashomon.harness.text import counted
 
 REPETITIONS = 4
 
-Purpose = Literal["shape", "moment", "step", "first try", "repetition", "reduction", "regression"]
+Purpose = Literal["shape", "moment", "step", "isolation", "first try", "repetition", "reduction", "regression"]
 
 
 class Run(BaseModel):

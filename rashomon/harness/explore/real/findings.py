@@ -1,0 +1,57 @@
+"""Turns the violations of real runs into distinct findings."""
+
+from __future__ import annotations
+
+from rashomon.harness.explore.real.state import RealFinding, SearchState, Version
+from rashomon.harness.explore.real.subject import Entry, load_entry
+from rashomon.harness.explore.real.trials import RunOutcome, Trial
+
+
+def add_finding(state: SearchState, trial: Trial, outcome: RunOutcome) -> RealFinding | None:
+    """Record a violation. Return the new finding, or None if the violation duplicates a known finding.
+
+    A violation is a duplicate if it shares an anomaly with a known finding, and its run has all kinds of faults
+    that the known finding needs.
+    """
+    faults = _kinds_of_faults(trial.entry)
+    for known in state.findings:
+        is_similar = known.subject == trial.subject and not set(outcome.anomalies).isdisjoint(known.anomalies)
+        needed = _kinds_of_faults(known.best.entry)
+        if is_similar and set(needed) <= set(faults):
+            known.runs += 1
+            return None
+    if trial.purpose == "shape":
+        state.shapes_with_findings.append(trial.shape_key)
+    finding = RealFinding(
+        subject=trial.subject,
+        anomalies=list(outcome.anomalies),
+        sentence=outcome.reason,
+        folder=outcome.folder,
+        best=Version(entry=trial.entry),
+    )
+    state.findings.append(finding)
+    return finding
+
+
+def count_attempt(version: Version, finding: RealFinding, trial: Trial, outcome: RunOutcome) -> bool:
+    """Count a run of a version of a finding. Return whether the run showed the finding."""
+    version.tried += 1
+    has_shown = not set(outcome.anomalies).isdisjoint(finding.anomalies)
+    if has_shown:
+        version.showed.append(trial.entry["seeds"])
+    return has_shown
+
+
+def use_as_example(finding: RealFinding, outcome: RunOutcome) -> None:
+    """Make a run that has shown a finding the run from which the finding is reported."""
+    sentences = (found.sentence for found in outcome.step_findings if found.anomaly in finding.anomalies)
+    finding.folder, finding.sentence = outcome.folder, next(sentences, outcome.reason)
+
+
+def _kinds_of_faults(entry: Entry) -> list[str]:
+    """Return the kinds of faults in a run: the names of its faults, plus `power` and `trigger` if it uses these features."""
+    (case,) = load_entry(entry)
+    kinds = {"power"} if case.loses_power else set()
+    for stream in case.nemesis.streams:
+        kinds |= {choice.fault for choice in stream.choices} | ({"trigger"} if stream.trigger else set())
+    return sorted(kinds)

@@ -1,0 +1,70 @@
+"""The runs that a search on real replicas asks for, their outcomes, and the interface of a search for one kind of bug."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Literal, Protocol
+
+from rashomon.harness.checkers.result import Verdict
+from rashomon.harness.explore.real.state import Purpose, RealFinding
+from rashomon.harness.explore.real.steps import StepFinding
+from rashomon.harness.explore.real.subject import Entry
+from rashomon.harness.explore.real.trigger_events import TriggerKey
+from rashomon.harness.history.request_steps import Exchange
+
+
+@dataclass(frozen=True)
+class Trial:
+    """A run that the search wants to have executed, together with its purpose."""
+
+    purpose: Purpose
+    subject: int
+    entry: Entry
+    words: str = ""
+    """The name of the fault pattern, the workload of a first try, the change that a reduction makes, or the anomalies
+    that a regression run showed before.
+    """
+    number: int = 0
+    """The index of the planned run, trigger event or finding that this trial belongs to, depending on `purpose`."""
+    reaction: int = 0
+    is_first_pass: bool = False
+    """Whether the run comes from `Plan.first_pass`, and therefore has no `number`."""
+
+    @property
+    def examines_finding(self) -> bool:
+        """Whether the run is a version of the known finding with the index `number`."""
+        return self.purpose in ("isolation", "repetition", "reduction")
+
+    @property
+    def shape_key(self) -> str:
+        """The fault pattern with the index of its system, as `SearchState` stores it: `0 the leader is paused`."""
+        return f"{self.subject} {self.words}"
+
+
+@dataclass(frozen=True)
+class RunOutcome:
+    """The result of executing a `Trial`: its verdict, its anomalies, and the trigger events that were observed."""
+
+    verdict: Verdict | Literal["failed"]
+    reason: str
+    folder: str
+    anomalies: Sequence[str] = ()
+    moments: Mapping[TriggerKey, int] = field(default_factory=dict)
+    overhead_seconds: float | None = None
+    exchanges: Sequence[Exchange] = ()
+    """The exchanges of the request that the run watched, if its faults had steps."""
+    step_findings: Sequence[StepFinding] = ()
+
+
+class TargetedSearch(Protocol):
+    """A finite search whose runs precede the fault patterns. It keeps its progress in the `SearchState`."""
+
+    purposes: tuple[Purpose, ...]
+    """The purposes of its trials. No other part of the search uses them."""
+
+    def trials(self) -> Iterator[Trial]:
+        """Yield the remaining runs that are known so far, the most urgent first."""
+
+    def record(self, trial: Trial, outcome: RunOutcome) -> RealFinding | None:
+        """Record a run that did not fail. Return the finding that it discovered or examined, or None."""
