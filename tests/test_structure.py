@@ -17,6 +17,7 @@ SPECIAL_CASES = {
     ("fault", "harness/explore/selftest/attribution.py"): 1,  # the liveness check kills replicas
     ("fault", "harness/explore/shrink/to_scenario.py"): 1,  # `kill` as a step of a trace
     ("fault", "harness/runs/earlier_formats.py"): 2,  # `script` as the earlier name of `scenario`
+    ("workload", "harness/runs/client_check.py"): 1,  # a set is easily mistaken for a counter
     # These decide by a system's name, before it is loaded or where it must not be loaded.
     ("system", "harness/campaign/load.py"): 1,
     ("system", "harness/report/page.py"): 1,
@@ -89,6 +90,8 @@ def test_there_is_no_import_cycle() -> None:
         ("system", "is_description_path(name)"),
         ("cluster", "spec.cluster in ('local', 'docker')"),
         ("protocol", "{'raft': ('vote', 'append')}"),
+        ("workload", "spec.workload.name in ('log', 'set')"),
+        ("workload", "_RECORDS = 'records'\n_RECORDS in subject.workloads"),
         ("fault", "('kill', 'wipe')"),
     ],
 )

@@ -14,13 +14,14 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real.plan import faults_of
 from rashomon.harness.explore.real.resume import new_state
 from rashomon.harness.explore.real.search import Search
-from rashomon.harness.explore.real.steps import StepFinding, explain_findings
 from rashomon.harness.explore.real.subject import subjects_of
 from rashomon.harness.explore.real.trials import RunOutcome
 from rashomon.harness.history.request_steps import Exchange, TriedStep, describe_step, watched_request
+from rashomon.harness.report.explanation.request_steps import StepFinding, explain_steps
 
 DESCRIPTION = """
 run: exec sleep 100
+record_name: order
 http:
   port: 8000
   operations:
@@ -38,6 +39,10 @@ def search_of(directory: Path, key: str = "{request_id}") -> Search:
     (directory / "shop.yaml").write_text(DESCRIPTION % key)
     subjects = subjects_of(directory / "shop.yaml")
     return Search(subjects, new_state(subjects, 1))
+
+
+def spec_of(directory):
+    return search_of(directory).plans[0].subject.cases[0]
 
 
 @pytest.mark.slow
@@ -67,7 +72,7 @@ def test_a_request_is_resent_only_if_it_has_an_id(tmp_path: Path, key: str, rese
     assert next(search_of(tmp_path, key).targeted_trials()).entry["clients"].get("resend", False) is resends
 
 
-def test_a_finding_is_attributed_to_the_step_that_hit_its_request_or_followed_it() -> None:
+def test_a_finding_is_attributed_to_the_step_that_hit_its_request_or_followed_it(tmp_path) -> None:
     def step(number: int, *failed: str) -> dict[str, Any]:
         tried = TriedStep(number, f"step {number}", 100 * number + 50, ["client"] * number, failed)
         return {**tried.as_event(), "time": 100 * number + 90}
@@ -78,7 +83,7 @@ def test_a_finding_is_attributed_to_the_step_that_hit_its_request_or_followed_it
     history = [watched_request(EXCHANGES), step(0, "paid"), step(1), {**step(2, "paid"), "retried_by": []}]
     findings = [about("created twice", 10), about("created twice", 160), about("lost element", 20)]
     findings += [about("failed write seen", 800), Finding("assertions", "failed assertion", "It failed.")]
-    assert [finding.sentence for finding in explain_findings(findings, history)] == snapshot(
+    assert [finding.sentence for finding in explain_steps(spec_of(tmp_path), findings, history)] == snapshot(
         [
             "The order was created twice: step 1, and the client tried again.\nFact.",
             "The order was acknowledged but lost: step 0.\nFact.",
@@ -99,9 +104,18 @@ def test_a_finding_is_attributed_to_the_step_that_hit_its_request_or_followed_it
     ],
 )
 def test_a_kill_follows_the_acknowledgment_only_if_the_lost_record_was_acknowledged_before(
-    acknowledged: list[int], cause: str
+    tmp_path, acknowledged: list[int], cause: str
 ) -> None:
-    step = TriedStep(0, describe_step("kill", {"target": "store"}, "acknowledgment", None), 10, [])
+    step = TriedStep(
+        0,
+        describe_step("kill", {"target": "store"}, "acknowledgment", None),
+        10,
+        [],
+        (),
+        "kill",
+        "store",
+        "acknowledgment",
+    )
     history = [
         {"process": "nemesis", "type": "invoke", "f": "inject", "time": 20},
         {"process": "nemesis", "type": "ok", "f": "inject", "time": 31, "applied": 30},
@@ -110,10 +124,8 @@ def test_a_kill_follows_the_acknowledgment_only_if_the_lost_record_was_acknowled
     ]
     creates = [{"type": "ok", "call": time - 4, "return": time} for time in acknowledged]
     findings = [Finding("records", "lost element", "Lost.", operations=[create]) for create in creates]
-    (found,) = explain_findings(findings, history)
-    assert found.sentence == f"The record was acknowledged but lost: {cause}."
-    assert found.step is not None
-    assert (found.step.description == step.description) is (15 in acknowledged)
+    (found,) = explain_steps(spec_of(tmp_path), findings, history)
+    assert found.sentence == f"The order was acknowledged but lost: {cause}."
 
 
 @pytest.mark.slow

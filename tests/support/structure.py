@@ -6,6 +6,7 @@ python -m tests.support.structure      prints every special case with its line
 from __future__ import annotations
 
 import ast
+import re
 from collections import defaultdict
 from collections.abc import Iterator
 from functools import cache
@@ -14,6 +15,7 @@ from typing import NamedTuple
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.fault_catalog import FAULTS
+from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocols import PROTOCOLS
 from tests.support import ROOT
 
@@ -31,7 +33,7 @@ FAULT_USERS = tuple(
 
 
 class SpecialCase(NamedTuple):
-    """A line of generic code that tests for a specific model, system, cluster, protocol or fault."""
+    """A line of generic code that tests for a specific model, system, cluster, protocol, workload or fault."""
 
     kind: str
     path: str
@@ -63,7 +65,10 @@ def _special_nodes(path: str, source: str) -> Iterator[tuple[str, ast.expr]]:
     nodes = list(ast.walk(_parse(source)))
     is_generic_checker = path.startswith("harness/checkers/") and not path.startswith("harness/checkers/models/")
     models = _imported_models(nodes) if is_generic_checker else set()
+    constants = _string_constants(source)
     for node in nodes:
+        if not path.startswith("harness/workloads/") and _tests_for_workload(node, constants):
+            yield "workload", node
         if isinstance(node, ast.Name) and node.id in models:
             yield "model", node
         if (
@@ -90,6 +95,26 @@ def _imported_models(nodes: list[ast.AST]) -> set[str]:
         node for node in nodes if isinstance(node, ast.ImportFrom) and ".checkers.models." in (node.module or "")
     ]
     return {alias.asname or alias.name for node in imports for alias in node.names if alias.name in MODEL_CLASSES}
+
+
+def _string_constants(source: str) -> dict[str, str]:
+    """The strings that a module assigns to names at its top level."""
+    return {
+        ast.unparse(node.targets[0]): node.value.value
+        for node in _parse(source).body
+        if isinstance(node, ast.Assign) and isinstance(getattr(node.value, "value", None), str)
+    }
+
+
+def _tests_for_workload(node: ast.AST, constants: dict[str, str]) -> bool:
+    """Whether a comparison about workloads names one. Elsewhere, "log" or "set" may be another word."""
+    if not isinstance(node, ast.Compare):
+        return False
+    names = [name.value for name in _compared_or_listed(node)]
+    names += [constants.get(child.id) for child in ast.walk(node) if isinstance(child, ast.Name)]
+    if not any(name in WORKLOADS.paths for name in names):
+        return False
+    return re.search(r"workload(?!\.options)", ast.unparse(node), re.IGNORECASE) is not None
 
 
 def _tests_for_system(node: ast.AST) -> bool:

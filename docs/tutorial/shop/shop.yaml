@@ -1,5 +1,6 @@
 compose: docker-compose.yml
 replicas: [api]            # the services that clients talk to; each instance is a replica
+record_name: order
 http:
   port: 8000
   operations:

@@ -41,7 +41,6 @@ from rashomon.harness.explore.real.resume import (
 )
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import RealFinding, SearchState
-from rashomon.harness.explore.real.steps import explain_findings
 from rashomon.harness.explore.real.subject import Subject, load_entry, subjects_of
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.real.trigger_events import TriggerEventCounter
@@ -49,6 +48,7 @@ from rashomon.harness.explore.saved_searches import describe_retried_seeds
 from rashomon.harness.files import locked
 from rashomon.harness.history.events import SavedHistory
 from rashomon.harness.history.request_steps import describe_request, find_steps, name_of
+from rashomon.harness.report.explanation.request_steps import explain_steps
 from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummarySection
 from rashomon.harness.runs.directories import campaign_directory, make_results_directory, make_run_directory
 from rashomon.harness.runs.run import run
@@ -243,7 +243,7 @@ def _run(
     if not case.has_request_steps:
         return outcome
     history = SavedHistory(directory / "history.jsonl")
-    found = explain_findings(result.findings if result.verdict == "violation" else (), history)
+    found = explain_steps(case, result.findings if result.verdict == "violation" else (), history)
     exchanges, steps = find_steps(history)
     reason = found[0].sentence if found else result.reason
     if result.verdict == "valid" and (missed := len(case.nemesis.streams) - len(steps)):

@@ -30,7 +30,7 @@ from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.injector import Cause
 from rashomon.harness.engine.phases import Phases, show_phase
 from rashomon.harness.fault_catalog import fault_traits
-from rashomon.harness.history.request_steps import Exchange, TriedStep, describe_step, watched_request
+from rashomon.harness.history.request_steps import Exchange, TriedStep, describe_step, describe_target, watched_request
 from rashomon.harness.spec.run import FaultChoice, FaultStream, Trigger
 from rashomon.harness.workloads.client_process import ClientProcess, Task, Wait
 from rashomon.node.machine import Operation
@@ -207,7 +207,9 @@ class RequestStepPhases(Phases):
             return False
         description = describe_step(choice.fault, choice.options, trigger.step, exchange)
         failed = self._scripts.failing_assertions(self._spec)
-        self._history.append(TriedStep(number, description, began, retried_by, failed).as_event())
+        target = describe_target(choice.options)
+        tried = TriedStep(number, description, began, retried_by, failed, choice.fault, target, trigger.step)
+        self._history.append(tried.as_event())
         return True
 
     def _wait_for_healing(self, is_over: threading.Event | None = None) -> Task[None]:

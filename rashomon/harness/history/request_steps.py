@@ -16,7 +16,7 @@ from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import HARNESS, NEMESIS, Event
 
 _WATCHED, _STEP = "watched request", "request step"
-AFTER_ACKNOWLEDGMENT = " just after the client's acknowledgment"
+_STEP_FIELDS = ("stream", "began", "retried_by", "failed_assertions", "fault", "target", "step")
 
 
 class Exchange(NamedTuple):
@@ -53,12 +53,18 @@ class TriedStep(NamedTuple):
     """The senders that sent a message again."""
     failed_assertions: Sequence[str] = ()
     """The assertions that did not hold just after the step."""
+    fault: str = ""
+    """The name of the fault. This field and the next two are empty in the histories of earlier versions."""
+    target: str = ""
+    """The target of the fault, as `describe_target` words it."""
+    step: str | None = None
+    """The `step` of the fault's trigger."""
     ended: int = 0
     fault_times: Sequence[int] = ()
     """When the injection began, when the fault was certainly in effect, and when it was healed, as far as recorded."""
 
     def as_event(self) -> Event:
-        fields = {name: getattr(self, name) for name in ("stream", "began", "retried_by", "failed_assertions")}
+        fields = {name: getattr(self, name) for name in _STEP_FIELDS}
         return {"type": "info", "process": HARNESS, "f": _STEP, "value": self.description, **fields}
 
 
@@ -89,22 +95,28 @@ def find_steps(history: Iterable[Event]) -> tuple[list[Exchange], list[TriedStep
         elif event.get("process") == HARNESS and event.get("f") == _WATCHED:
             exchanges = [Exchange(*fields) for fields in event["exchanges"]]
         elif event.get("process") == HARNESS and event.get("f") == _STEP:
-            names = ("stream", "value", "began", "retried_by", "failed_assertions", "time")
-            steps.append(TriedStep._make([*(event[name] for name in names), tuple(fault_times)]))
+            fields = {name: event[name] for name in _STEP_FIELDS if name in event}
+            steps.append(
+                TriedStep(description=event["value"], ended=event["time"], fault_times=tuple(fault_times), **fields)
+            )
     return exchanges, steps
 
 
 def describe_step(fault: str, options: Mapping[str, Any], step: str | None, exchange: Exchange | None) -> str:
     """Describe a fault at a step, as in "db's response to api's 4th message (`COMMIT`) was lost"."""
-    traits, target = recorded_fault_traits(fault), name_of(str(options.get("target", "a replica")))
+    traits, target = recorded_fault_traits(fault), describe_target(options)
     effect = f"{target} {'lost power' if options.get('power') else traits.outage_phrase or f'had the fault {fault}'}"
     if exchange is None:
-        return effect + AFTER_ACKNOWLEDGMENT
+        return f"{effect} just after the client's acknowledgment"
     caller, callee = name_of(exchange.source), name_of(exchange.target)
     owner = "its" if target == caller and traits.loses_step != step else f"{caller}'s"
     message = f"{owner} {exchange.message}"
     message = f"{message} to {callee}" if step == "request" else f"{callee}'s response to {message}"
     return f"{message} was lost" if traits.loses_step == step else f"{effect} before {message} arrived"
+
+
+def describe_target(options: Mapping[str, Any]) -> str:
+    return name_of(str(options.get("target", "a replica")))
 
 
 def name_of(end: str) -> str:

@@ -288,6 +288,11 @@ class Description(BaseModel):
         description="Commands by name that must print a certain output after the recovery. Each is repeated until it does, "
         "or until `recovery_seconds` end. Not allowed with `addresses`.",
     )
+    record_name: str = Field(
+        default="record",
+        pattern=r"^\S([^\n]{0,38}\S)?$",
+        description="The application's word for a record, such as `order`, for the sentence that names a finding's cause.",
+    )
     survives: list[Any] = Field(
         default=[],
         description="The faults that `rashomon explore` should try in addition to its defaults, as in "

@@ -87,6 +87,7 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     members["assertions"] = description.assertions
     members["runs_scripts"], members["cluster_scripts"] = not description.addresses, description.cluster_scripts
     members["survived_faults"] = parse_survived_faults(description.survives)
+    members["record_name"] = description.record_name
     members["is_embedded"] = description.is_embedded
     members["needs_docker"] = bool(description.compose)
     if description.starts_replicas:

@@ -112,6 +112,8 @@ class System(ABC):
     """The faults that `rashomon explore` tries if the campaign names none. None selects the default faults."""
     survived_faults: ClassVar[Sequence[tuple[str, Mapping[str, Any]]]] = ()
     """Further faults that the system should survive, with their options. A search on real replicas tries them too."""
+    record_name: ClassVar[str] = "record"
+    """The application's word for a record, such as `order`."""
     runs_scripts: ClassVar[bool] = False
     """Whether the replicas have a directory and a network namespace in which the user's shell scripts can run."""
     cluster_scripts: ClassVar[Mapping[str, str]] = {}

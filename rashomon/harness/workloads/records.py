@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Sequence
-from typing import Any
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any, ClassVar
 
 from pydantic import Field
 
@@ -51,6 +51,12 @@ class RecordsWorkload(EventualWorkload):
     checkers = ("records", "availability", "faults")
     only_if_named = False
     Options = RecordsOptions
+    is_for_applications = True
+    record_headlines: ClassVar[Mapping[str, str]] = {
+        "created twice": "The {} was created twice",
+        "lost element": "The {} was acknowledged but lost",
+        "failed write seen": "The {} was refused but exists",
+    }
 
     def plan(self, process: int, number: int) -> Operation:
         list_share = _FIRST_LIST_SHARE * _FIRST_OPERATIONS / max(number, _FIRST_OPERATIONS)

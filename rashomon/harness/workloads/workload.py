@@ -153,6 +153,10 @@ class Workload(ABC):
     """Whether a run is `unknown` if no call of some function succeeded, however few calls there were."""
     is_eventual: ClassVar[bool] = False
     """Whether reads may be stale until the quiet period is over. A shrunk run then keeps that period and the final reads."""
+    is_for_applications: ClassVar[bool] = False
+    """Whether a system with this workload is an application, so that `rashomon explore` tries the steps of a request."""
+    record_headlines: ClassVar[Mapping[str, str]] = {}
+    """A headline for each anomaly of a single record. The system's `record_name` takes the place of `{}`."""
     traits: ClassVar[WorkloadTraits] = WorkloadTraits()
     """The option values that `rashomon explore` randomizes. Subclasses do not inherit traits."""
 

@@ -8,10 +8,10 @@ from typing import Literal, Protocol
 
 from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.explore.real.state import Purpose, RealFinding
-from rashomon.harness.explore.real.steps import StepFinding
 from rashomon.harness.explore.real.subject import Entry
 from rashomon.harness.explore.real.trigger_events import TriggerKey
 from rashomon.harness.history.request_steps import Exchange
+from rashomon.harness.report.explanation.request_steps import StepFinding
 
 
 @dataclass(frozen=True)

@@ -9,4 +9,6 @@ summary if the trace shows no cause.
 - `missing_update.py` explains why a node lacks an update.
 - `proof_messages.py` selects the messages behind the operations of any proof.
 - `store_accesses.py` finds stale reads and overwritten values in the key-value services.
+
+`request_steps.py` explains the findings about an application instead, with the step of a request that caused them.
 """
