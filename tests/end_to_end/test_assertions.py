@@ -30,6 +30,7 @@ def test_the_outcome_is_stored(tmp_path, script, verdict, code, shown):
     clients = {"concurrency": 2, "rate_per_second": 20, "idle": replicas > 1}
     result = execute(tmp_path, scripts, replicas=replicas, faults="none", clients=clients, recovery_seconds=3)
     assert result.verdict == verdict, result.reason
+    assert shown in result.reason
     again = CliRunner().invoke(main, ["check", str(result.directory)])
     assert again.exit_code == code, again.output
     assert shown in " ".join(again.output.split())

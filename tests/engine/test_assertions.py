@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import json
+import shutil
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.faults import timing
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.scripts import ScriptResult
 from rashomon.harness.campaign.load import load_campaign
@@ -38,14 +41,26 @@ class Shell:
         return ScriptResult(ended.returncode, "", text=ended.stdout)
 
 
+@pytest.fixture(params=["dash", "bash", "busybox"])
+def shell(request, tmp_path, monkeypatch):
+    """Makes each of the usual shells the program `sh`."""
+    if not (program := shutil.which(request.param)):
+        pytest.skip(f"needs {request.param}")
+    (tmp_path / "sh").symlink_to(program)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+
+
 class Events(list):
     def append(self, event):
         super().append({**event, "time": 0})
 
 
-def checked(scripts, run: str | list[str], output: str = "0", seconds: float = 0, doubt: str = "") -> CheckResult:
+def checked(
+    scripts, run: str | list[str], output: str | None = "0", seconds: float = 0, doubt: str = ""
+) -> CheckResult:
     history = Events()
-    for _ in check_assertions({"paid": Assertion(run=run, output=output)}, scripts, history, seconds, doubt):
+    assertion = Assertion(run=run) if output is None else Assertion(run=run, output=output)
+    for _ in check_assertions({"paid": assertion}, scripts, history, seconds, doubt):
         pass
     return Assertions().check(history, CheckOptions(assertions=["paid"]))
 
@@ -77,10 +92,86 @@ def checked(scripts, run: str | list[str], output: str = "0", seconds: float = 0
         (["echo", "$HOME; 'a'", "%s"], "$HOME; 'a' %s", "valid"),
         (["echo", "1"], "0", "violation"),
         (["no-such-program"], "", "unknown"),
+        # Without `output`, the exit code decides.
+        ("echo anything", None, "valid"),
+        ("test $(echo 0) = 0", None, "valid"),
+        ("test $(echo 3) = 0", None, "violation"),
+        ("echo 'the check failed' >&2; exit 1", None, "violation"),
+        ("echo a | grep -q b", None, "violation"),
+        ([sys.executable, "-Sc", "assert 3 == 0"], None, "violation"),
+        ([sys.executable, "-Sc", "import missing"], None, "unknown"),
+        ("exit 2", None, "unknown"),
+        ('test "$(cat missing)" = 0', None, "unknown"),
+        ('test -z "$(no-such-program)"', None, "unknown"),
+        # The exit code 1 of a final `grep` means that it found nothing.
+        ("test $(echo 3) = 0", "", "unknown"),
+        ("echo ok; exit 1", "ok", "unknown"),
+        ("echo a | grep -q b", "", "unknown"),
+        ("echo a | grep -iq b", "", "unknown"),
+        ("echo a | grep --quiet b", "", "unknown"),
+        ("echo a | grep b >/dev/null", "", "unknown"),
+        ("! echo a | grep a >&2", "", "unknown"),
+        ("test 3 = 0; grep x /dev/null", "", "unknown"),
+        ("test 3 = 0 && grep x /dev/null", "", "unknown"),
+        ("test 'a | grep b' = 0  # | grep c", "", "unknown"),
+        ("cat missing | grep x", "", "unknown"),
+        ("cd .\necho a |\n  LC_ALL=C grep -E \\\n  'b|c; -q' 2>&1;  # nothing's left\n", "", "valid"),
+        ("for row in a b; do echo $row; done | grep c", "", "valid"),
+        ("echo a | grep a", "", "violation"),
+        ("echo a | grep -c b", "3", "violation"),
+        ("expr 3 - 3", "0", "valid"),
+        (["grep", "x", "/dev/null"], "", "valid"),
+        (["grep", "-q", "x", "/dev/null"], "", "unknown"),
+        (["sh", "-c", "echo a | grep b"], "", "valid"),
+        (["test", "3", "=", "0"], "", "unknown"),
+        # Errors of the shell itself.
+        ("echo $UNSET_VARIABLE | wc -l", "0", "unknown"),
+        ("echo $UNSET_VARIABLE | cat", None, "unknown"),
+        ("echo ${UNSET_VARIABLE:?set it} | wc -l", "0", "unknown"),
+        ("echo $((1 / 0)) | wc -l", "0", "unknown"),
+        ("echo a >/ | wc -l", "0", "unknown"),
+        ("if [ a -gt 0 ]; then echo 1; else echo 0; fi", "0", "unknown"),
+        ("echo $UNSET_VARIABLE", None, "unknown"),
+        ("cd missing", None, "unknown"),
+        ("echo '3 passed, 0 failed' >&2; echo 0", "0", "valid"),
+        ("echo 'login failed' >&2; echo 0", "0", "unknown"),
     ],
 )
-def test_only_a_command_that_ran_can_prove_anything(tmp_path, run, output, verdict):
+def test_only_a_command_that_ran_can_prove_anything(tmp_path, shell, run, output, verdict):
     assert checked(Shell(tmp_path), run, output).verdict == verdict
+
+
+def test_the_exit_code_1_is_explained(tmp_path):
+    assert checked(Shell(tmp_path), "test 3 = 0", "").sentence == snapshot(
+        'the assertion "paid" could not be checked in n1: its command exited with code 1; if that means that the assertion failed, remove `output`, so that the exit code decides'
+    )
+    (finding,) = checked(Shell(tmp_path), "echo 3 are unpaid; exit 1", None).findings
+    assert (finding.assertion, finding.sentence) == (
+        "paid",
+        snapshot("""\
+The assertion "paid" failed.
+After 0 s of attempts, its command in n1 exited with code 1 (3 are unpaid).\
+"""),
+    )
+
+
+@pytest.mark.parametrize(
+    ("outputs", "verdict"),
+    [
+        ("9 8 7 6 5 4 3 2 1", "unknown"),
+        ("9 9 9 8 8 8 8 8 8 7 7 7", "unknown"),
+        ("9 8 7 6 5 4 4 4 4", "violation"),
+        ("a,b b,a a,b b,a", "violation"),
+        ("3 2 1 0", "valid"),
+    ],
+)
+def test_an_output_that_is_still_changing_accuses_nobody(tmp_path, monkeypatch, outputs, verdict):
+    attempts = tmp_path / "attempts"
+    attempts.touch()
+    monkeypatch.setattr(timing, "monotonic", lambda: len(attempts.read_text()))  # each attempt takes a second
+    script = f"echo >> attempts; set -- {outputs}; shift $(($(wc -l < attempts) - 1)); echo $1 | tr , '\\n'"
+    result = checked(Shell(tmp_path), script, seconds=len(outputs.split()) - 1)
+    assert (result.verdict, "`recovery_seconds`" in result.sentence) == (verdict, verdict == "unknown")
 
 
 def test_a_violation_shows_the_output_on_one_line(tmp_path):

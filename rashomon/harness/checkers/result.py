@@ -130,6 +130,8 @@ class Finding:
     """Why Maelstrom would let this violation pass, or None if it would not. This field is not stored in `results.json`."""
     caused_by: str = field(default="", repr=False, compare=False, kw_only=True)
     """The loss in the same run that explains this finding, such as `lost write`. This field is not stored in `results.json`."""
+    assertion: str = field(default="", repr=False, compare=False, kw_only=True)
+    """The name of the failed assertion, if the finding reports one. This field is not stored in `results.json`."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "sentence", round_times(self.sentence))
@@ -232,7 +234,7 @@ class CheckResult:
         if self.unmet is None:
             del result["unmet"]
         for finding in (*result["findings"], *result["allowed"]):
-            del finding["suggests_initial_value"], finding["maelstrom_gap"], finding["caused_by"]
+            del finding["suggests_initial_value"], finding["maelstrom_gap"], finding["caused_by"], finding["assertion"]
             for optional in ("omission", "explanation"):
                 if finding[optional] is None:
                     del finding[optional]

@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 import re
 import shlex
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 
 from rashomon.faults import timing
 from rashomon.faults.cluster import ClusterError
@@ -35,13 +36,28 @@ exit $code
 _CANNOT_EXECUTE = (126, 127)
 """The exit codes with which a shell reports that it cannot find or execute a program. Repeating does not help then."""
 _ERROR = re.compile(
-    r"not found|no such file|permission denied|timed out|(could not|couldn't|cannot|can't|unable to) connect"
-    r"|\b(error|fatal|traceback|failed|refused)\b",
-    re.IGNORECASE,
+    r"^((\S*[/.])?(ba|da|a|k|z)?sh|\S+: (line )?\d+): |^curl: \("  # every message of a shell begins like this
+    r"|not found|no such file|permission denied|timed out|bad address|failed to "
+    r"|(could not|couldn't|cannot|can't|unable to) (connect|open|resolve)|\b(error|fatal|traceback|refused)\b",
+    re.IGNORECASE | re.MULTILINE,
 )
 """Recognizes a failure in the standard error, because the exit code of a pipeline is only that of its last command."""
+_HARMLESS = re.compile(
+    r"\b(0|no) (error|failed)\b(?!:)|\b(error|failed)[:=] ?0\b|^.*\bwarning: (setlocale|command).*", re.I | re.M
+)
+_FINAL_GREP = "--- final grep ---"
+"""A script prints this line on standard error when it reaches its final `grep`. An earlier command can exit with 1 too."""
+_QUOTED_OR_COMMENT = re.compile(r"""\\.|'[^']*'|"(?:\\.|[^"\\])*"|`[^`]*`|\$\([^()]*\)|(?<!\S)#[^\n]*""", re.DOTALL)
 _NO_SHELL = '"sh": executable file not found'
 """How Docker reports that an image has no shell."""
+
+
+class _AttemptOutcome(NamedTuple):
+    """The verdict of one attempt, and the text that explains it."""
+
+    verdict: Verdict
+    text: str
+    output: str = ""
 
 
 def check_assertions(
@@ -49,13 +65,15 @@ def check_assertions(
 ) -> Task[None]:
     """Repeat each assertion until it holds or `seconds` end. `doubt` says why a failure would not prove a bug."""
     pending, deadline = dict(assertions), timing.monotonic() + seconds
+    attempts: dict[str, list[_AttemptOutcome]] = {name: [] for name in assertions}
     while pending:
         is_last = timing.monotonic() >= deadline
         for name, assertion in list(pending.items()):
             result = _attempt(assertion, scripts, max(deadline - timing.monotonic(), _MIN_ATTEMPT_SECONDS))
             if result.is_interrupted:
                 return
-            verdict, text = _outcome(name, assertion, result, seconds)
+            attempts[name].append(_outcome(name, assertion, result, seconds))
+            verdict, text, _ = _final_outcome(name, attempts[name], seconds)
             if verdict == "violation" and doubt:
                 verdict, text = "unknown", f'the assertion "{name}" failed, but the system may not be at fault: {doubt}'
             if verdict == "valid" or is_last or result.exit_code in (None, *_CANNOT_EXECUTE):
@@ -66,12 +84,12 @@ def check_assertions(
 
 
 def fails_now(name: str, assertion: Assertion, scripts: ScriptRunner) -> bool:
-    """Run an assertion once, and return whether its output is wrong."""
-    return _outcome(name, assertion, _attempt(assertion, scripts, _MIN_ATTEMPT_SECONDS), 0.0)[0] == "violation"
+    """Run an assertion once, and return whether it fails."""
+    return _outcome(name, assertion, _attempt(assertion, scripts, _MIN_ATTEMPT_SECONDS), 0.0).verdict == "violation"
 
 
 def _attempt(assertion: Assertion, scripts: ScriptRunner, seconds: float) -> ScriptResult:
-    run = assertion.run
+    run = assertion.run if assertion.output is None else _with_marked_grep(assertion.run)
     wrapped, command = (shlex.join(["sh", "-euc", run]), []) if isinstance(run, str) else ('"$@"', run)
     try:
         script = _SEPARATE_STREAMS % wrapped
@@ -80,31 +98,80 @@ def _attempt(assertion: Assertion, scripts: ScriptRunner, seconds: float) -> Scr
         return ScriptResult(1, str(error), text=str(error))
 
 
-def _outcome(name: str, assertion: Assertion, result: ScriptResult, seconds: float) -> tuple[Verdict, str]:
-    """Return the verdict of one attempt, and the text that explains it."""
-    before, is_complete, errors = result.text.rpartition(_END)
-    output, errors = before.split(_BEGIN, 1)[-1].strip(), errors.replace(_BEGIN, "").strip()
-    is_expected = output == assertion.output.strip()
-    # Programs such as `grep -c` exit with 1 if they find nothing.
-    has_run = (
-        not _ERROR.search(errors) if result.exit_code == 0 else result.exit_code == 1 and is_expected and not errors
+def _with_marked_grep(run: str | list[str]) -> str | list[str]:
+    """Return a command that also prints `_FINAL_GREP`, if it is a script whose last command is a `grep` with output."""
+    if isinstance(run, list):
+        is_script = len(run) > 2 and run[0].endswith("sh") and re.fullmatch(r"-\w*c", run[1])
+        return [*run[:2], str(_with_marked_grep(run[2])), *run[3:]] if is_script else run
+    masked = _QUOTED_OR_COMMENT.sub(
+        lambda part: (" " if part[0].startswith(("#", "\\\n")) else "_") * len(part[0]), run
     )
+    end = len(masked := masked.rstrip("; \t\n"))
+    last_command = re.sub(r"^\s*(\w+=\S*\s+)*", "", re.split(r"[|;\n]|&&", masked)[-1])
+    if not _is_printing_grep(last_command.split()) or re.search(r"(?<!2)>", last_command):
+        return run
+    return f"{run[:end]} $(echo '{_FINAL_GREP}' >&2){run[end:]}"  # this substitution adds no argument
+
+
+def _is_printing_grep(words: Sequence[str]) -> bool:
+    is_quiet = any(re.fullmatch(r"-\w*q\w*|--quiet|--silent", word) for word in words)
+    return bool(re.fullmatch(r"(.*/)?[efz]?grep", "".join(words[:1]))) and not is_quiet
+
+
+def _outcome(name: str, assertion: Assertion, result: ScriptResult, seconds: float) -> _AttemptOutcome:
+    before, is_complete, errors = result.text.rpartition(_END)
+    is_grep = _FINAL_GREP in errors or (isinstance(assertion.run, list) and _is_printing_grep(assertion.run))
+    output, errors = before.split(_BEGIN, 1)[-1].strip(), re.sub(f"{_BEGIN}|{_FINAL_GREP}", "", errors).strip()
+    expected, code = None if assertion.output is None else assertion.output.strip(), result.exit_code
     unchecked = f'the assertion "{name}" could not be checked in {assertion.service}'
     if not is_complete and _NO_SHELL in result.text:
-        return "unknown", f"{unchecked}, whose image has no `sh`: write `run` as a list, such as [/app, count]"
-    if not (is_complete and has_run):
-        message = last_output_of(redact(errors or output), 2)
-        ending = "reported an error" if result.exit_code == 0 else str(ScriptResult(result.exit_code, ""))
-        return "unknown", (
-            f"{unchecked}: its command {ending}{f' ({message})' if message else ''}; fix it in the system description"
+        return _AttemptOutcome(
+            "unknown", f"{unchecked}, whose image has no `sh`: write `run` as a list, such as [/app, count]"
         )
-    if is_expected:
-        return "valid", f'the assertion "{name}" holds'
-    return "violation", (
-        f'The assertion "{name}" failed.\n'
-        f"After {seconds:g} s of attempts, its command in {assertion.service} printed {_quoted(output)} "
-        f"instead of {_quoted(assertion.output.strip())}."
+    message = f" ({last_output_of(redact(errors or output), 2)})" if errors or output else ""
+    if not is_complete or code not in (0, 1) or _is_error(_HARMLESS.sub("", errors).strip(), code, expected):
+        ending = "reported an error" if code == 0 else str(ScriptResult(code, ""))
+        return _AttemptOutcome(
+            "unknown", f"{unchecked}: its command {ending}{message}; fix it in the system description"
+        )
+    # `grep` exits with 1 if it finds nothing, and so do `pgrep -c` and `expr` when they print 0.
+    if expected is not None and code == 1 and not (is_grep or output == expected == "0"):
+        hint = "if that means that the assertion failed, remove `output`, so that the exit code decides"
+        return _AttemptOutcome("unknown", f"{unchecked}: its command exited with code 1{message}; {hint}")
+    if code == 0 if expected is None else output == expected:
+        return _AttemptOutcome("valid", f'the assertion "{name}" holds')
+    seen = (
+        f"exited with code 1{message}"
+        if expected is None
+        else f"printed {_quoted(output)} instead of {_quoted(expected)}"
     )
+    text = (
+        f'The assertion "{name}" failed.\nAfter {seconds:g} s of attempts, its command in {assertion.service} {seen}.'
+    )
+    return _AttemptOutcome("violation", text, output)
+
+
+def _is_error(errors: str, exit_code: int | None, expected: str | None) -> bool:
+    """Return whether the standard error shows that a command did not work."""
+    if exit_code == 0:
+        return bool(_ERROR.search(errors) or re.search(r"\bfailed\b", errors, re.IGNORECASE))
+    if expected is None:  # a script may explain why the assertion failed
+        return bool(_ERROR.search(errors)) and not re.search(r"^AssertionError", errors, re.MULTILINE)
+    return bool(errors)
+
+
+def _final_outcome(name: str, attempts: Sequence[_AttemptOutcome], seconds: float) -> _AttemptOutcome:
+    """Return the outcome of the last attempt, unless a wrong output was still changing in the last third of the attempts."""
+    last = attempts[-1]
+    for earlier in attempts[-max(3, len(attempts) // 3) :] if last.verdict == "violation" else ():
+        if earlier.verdict == "violation" and sorted(earlier.output.splitlines()) != sorted(last.output.splitlines()):
+            return _AttemptOutcome(
+                "unknown",
+                f'the assertion "{name}" did not hold after {seconds:g} s, but its output was still changing, from '
+                f"{_quoted(earlier.output)} to {_quoted(last.output)}: raise `recovery_seconds`, or print nothing that "
+                "always changes, such as a time",
+            )
+    return last
 
 
 def _quoted(output: str) -> str:

@@ -24,7 +24,16 @@ from rashomon.harness.spec.run import Named
 VERDICTS: tuple[Verdict, ...] = get_args(Verdict)
 
 _NOT_STORED = frozenset(
-    {"directory", "injections", "linearization", "rejected", "caused_by", "maelstrom_gap", "suggests_initial_value"}
+    {
+        "directory",
+        "injections",
+        "linearization",
+        "rejected",
+        "caused_by",
+        "assertion",
+        "maelstrom_gap",
+        "suggests_initial_value",
+    }
 )
 _EMPTY_BY_TYPE: dict[Any, Any] = {str: "", int: 0, float: 0.0, bool: False, Verdict: "unknown"}
 """The values of fields that have no default. Lists and dictionaries are empty."""

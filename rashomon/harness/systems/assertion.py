@@ -14,7 +14,7 @@ from rashomon.node.registry import unknown_name
 
 
 class Assertion(BaseModel):
-    """A command that must print a certain output once the system has recovered from the faults."""
+    """A command that must succeed, or print a certain output, once the system has recovered from the faults."""
 
     model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
@@ -22,9 +22,10 @@ class Assertion(BaseModel):
         description="A shell script, which is executed with `sh -euc`, or a program and its arguments as a list, which needs "
         "no shell. It may run many times, so it must not change data.",
     )
-    output: str = Field(
+    output: str | None = Field(
+        default=None,
         description='The standard output that the script must print, such as `"0"`. Whitespace at the beginning and at '
-        "the end is ignored."
+        "the end is ignored. Without `output`, the exit code decides.",
     )
     service: str = Field(
         default="n1",
@@ -39,14 +40,14 @@ class Assertion(BaseModel):
         if not all(isinstance(word, str) for word in words):
             raise validation_error("`run` must be a script, or a list of words: put numbers and other values in quotes")
         if not "".join(words[:1]).strip():
-            raise validation_error("`run` is empty: write the command whose output is checked")
+            raise validation_error("`run` is empty: write the command that checks the system")
         return run
 
     @field_validator("output", mode="before")
     @classmethod
     def _is_text(cls, output: Any) -> Any:
         if not isinstance(output, str) and type(output) is not int:
-            raise validation_error('`output` must be text: put it in quotes, or write "" for no output')
+            raise validation_error('`output` must be text: put it in quotes, write "" for no output, or remove the key')
         return str(output)
 
 

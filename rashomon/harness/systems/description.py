@@ -285,8 +285,8 @@ class Description(BaseModel):
     )
     assertions: dict[str, Assertion] = Field(
         default={},
-        description="Commands by name that must print a certain output after the recovery. Each is repeated until it does, "
-        "or until `recovery_seconds` end. Not allowed with `addresses`.",
+        description="Commands by name that must succeed or print a certain output after the recovery. Each is repeated "
+        "until it does, or until `recovery_seconds` end. Not allowed with `addresses`.",
     )
     record_name: str = Field(
         default="record",

@@ -20,13 +20,13 @@ _ASSERTION = "assertion"
 
 
 class Assertions(Checker):
-    """Checks that each assertion of the system description printed its expected output after the recovery.
+    """Checks that each assertion of the system description held after the recovery.
 
     If a command could not run, or the run ended before its assertions, the verdict is `unknown`.
     """
 
     name = "assertions"
-    question = "Did the commands under `assertions` in the system description print what they should?"
+    question = "Did the commands under `assertions` in the system description confirm the system's state?"
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         if not options.assertions:
@@ -41,7 +41,8 @@ class Assertions(Checker):
             if (event := recorded.get(name)) is None:
                 doubts.append(f'the run ended before the assertion "{name}" was checked')
             elif event.get("verdict") == "violation":
-                findings.append(Finding(self.name, FAILED_ASSERTION, str(event.get("value")), prefix_end=event["time"]))
+                text, time = str(event.get("value")), event["time"]
+                findings.append(Finding(self.name, FAILED_ASSERTION, text, prefix_end=time, assertion=name))
             elif event.get("verdict") != "valid":
                 doubts.append(str(event.get("value")))
         if findings:

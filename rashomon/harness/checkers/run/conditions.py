@@ -20,6 +20,7 @@ from typing import Any, Final, NamedTuple
 
 from rashomon.harness.checkers.checker import Checker, CheckerTraits, CheckOptions
 from rashomon.harness.checkers.result import CheckResult, Finding, Verdict, worst
+from rashomon.harness.checkers.run.assertions import Assertions
 from rashomon.harness.checkers.run.error_counts import count_errors
 from rashomon.harness.checkers.run.operation_evidence import (
     MANY,
@@ -195,4 +196,7 @@ def decide(checks: Sequence[CheckResult], circumstances: Circumstances) -> RunVe
         return RunVerdict("unknown", reason, TEST_SOUND)
     # If the operations did not work, that is the cause of the other doubts.
     first = min(decisive, key=lambda check: check.unmet != OPERATIONS_WORKED)
-    return RunVerdict(verdict, first.sentence, first.unmet)
+    held = [
+        check for check in decisive if verdict == "valid" and check.checker == Assertions.name and check is not first
+    ]
+    return RunVerdict(verdict, "; ".join(check.sentence for check in (first, *held)), first.unmet)
