@@ -69,6 +69,7 @@ class Nemesis(InjectionListener):
         """Guards the fields below."""
         self._descriptions: dict[int, str] = {}
         """Descriptions of the active injections, by number."""
+        self._when_injected: dict[int, Callable[[], object]] = {}
         self._running = 0
         self._finished = 0
 
@@ -112,14 +113,23 @@ class Nemesis(InjectionListener):
         for number, task in enumerate(triggered, 1):
             self._tasks.start(f"triggered fault {number}", task(self))
 
-    def inject_after(self, planned: PlannedInjection, cause: Cause | None, fault: Fault | None = None) -> Task[None]:
+    def inject_after(
+        self,
+        planned: PlannedInjection,
+        cause: Cause | None,
+        fault: Fault | None = None,
+        when_injected: Callable[[], object] | None = None,
+    ) -> Task[None]:
         """Return a task that injects a triggered fault immediately and heals it at its planned end. The injection gets
-        the next free number. `fault` replaces the fault that `planned` names.
+        the next free number. `fault` replaces the fault that `planned` names. `when_injected` is called as soon as the
+        fault is in effect, before that effect is measured.
         """
         with self._lock:
             planned = replace(planned, number=len(self.plan) + 1)
             self.plan.append(planned)
             self._running += 1
+            if when_injected is not None:
+                self._when_injected[planned.number] = when_injected
         fault = fault or make_fault(planned.fault, planned.options)
         return self._inject_and_heal(planned, fault, planned.until_seconds, cause)
 
@@ -215,6 +225,8 @@ class Nemesis(InjectionListener):
     def injected(self, planned: PlannedInjection, injection: Injection) -> None:
         self._describe(planned, f"{planned.fault} {injection.description}")
         self._record_step("inject", planned)
+        if callback := self._when_injected.pop(planned.number, None):
+            callback()
 
     def released(self, planned: PlannedInjection) -> None:
         with self._lock:

@@ -11,22 +11,22 @@ from __future__ import annotations
 
 import random
 import threading
-from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import closing
 from dataclasses import replace
-from typing import Any
+from functools import partial
 
-from rashomon.faults.cluster import CLIENT, ClusterError, Link, NetworkError
+from rashomon.faults.cluster import ClusterError, Link, NetworkError
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence, Fault, FaultOptions, Injection
 from rashomon.faults.probing import expect_ok, measure_links
 from rashomon.faults.schedule import PlannedInjection, subseed
-from rashomon.faults.services import SERVICE_PREFIX, services_of
+from rashomon.faults.services import services_of
 from rashomon.harness.checkers.run.fault_evidence import never_triggered
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.networks.exchange_watch import ExchangeWatch, SeenExchange
 from rashomon.harness.engine.clients import Clients
+from rashomon.harness.engine.exchanges import between, by_service, ends_of, retried_by
 from rashomon.harness.engine.injector import Cause
 from rashomon.harness.engine.phases import Phases, show_phase
 from rashomon.harness.fault_catalog import fault_traits
@@ -34,7 +34,6 @@ from rashomon.harness.history.request_steps import Exchange, TriedStep, describe
 from rashomon.harness.spec.run import FaultChoice, FaultStream, Trigger
 from rashomon.harness.workloads.client_process import ClientProcess, Task, Wait
 from rashomon.node.machine import Operation
-from rashomon.node.protocol import Outcome
 
 _WATCHED_REQUESTS = 10
 """The first half of them only warms up: many drivers prepare a statement when they execute it for the fifth time."""
@@ -72,6 +71,27 @@ class _SteppedClients(Clients):
         self._tasks.start("request steps", run())
 
 
+class _WatchedRequests:
+    """Chooses the operations to watch: those of the workload that have the first function that changes data."""
+
+    def __init__(self, client: ClientProcess, is_read: Callable[[Operation], bool]) -> None:
+        self.function = ""
+        self._client = client
+        self._is_read = is_read
+
+    def next(self) -> Task[Operation]:
+        """Return the next operation to watch. The workload's other operations are simply sent."""
+        for _ in range(_MAX_READS):
+            yield from _wait(0.0)
+            operation = self._client.next_operation()
+            if not (self.function or self._is_read(operation)):
+                self.function = operation["f"]
+            if operation["f"] == self.function:
+                return operation
+            yield from self._client.perform(operation)
+        raise _Stopped("the workload does not change any data")
+
+
 class RequestStepPhases(Phases):
     """The phases of a run whose working phase lasts until each fault has been injected at its step."""
 
@@ -85,13 +105,12 @@ class RequestStepPhases(Phases):
         self._faults = self._runtime.tasks()
         self._usual: list[Exchange] = []
         """The exchanges of an undisturbed request."""
-        self._function = ""
-        """The function of the watched request, which is the first that changes data."""
+        self._services = services_of(self._cluster)
 
         def steps(client: ClientProcess) -> Task[None]:
             try:
                 with closing(self._cluster.network.watch_exchanges()) as self._watch:
-                    yield from self._try_steps(client)
+                    yield from self._try_steps(client, _WatchedRequests(client, self._workload.is_read))
             except (_Stopped, ClusterError, NetworkError) as error:
                 if str(error):
                     self._history.append(never_triggered(f"not every step of the request was tried: {error}"))
@@ -107,8 +126,8 @@ class RequestStepPhases(Phases):
         self._runtime.wait(_FILL_SECONDS, lambda: outcomes.counts()["ok"] >= spec.minimum_operations, self._tick)
         self.seconds["work"] = round(self._runtime.now() - began, 3)
 
-    def _try_steps(self, client: ClientProcess) -> Task[None]:
-        watched = []
+    def _try_steps(self, client: ClientProcess, requests: _WatchedRequests) -> Task[None]:
+        self._requests, watched = requests, []
         for _ in range(_WATCHED_REQUESTS):
             watched.append((yield from self._watch_request(client)))
         # Background traffic, such as health checks, only adds exchanges.
@@ -121,25 +140,13 @@ class RequestStepPhases(Phases):
         """Send requests until one succeeds, and return its exchanges."""
         deadline = self._runtime.now() + self._spec.recovery_seconds
         while self._runtime.now() < deadline:
-            operation = yield from self._next_request(client)
+            operation = yield from self._requests.next()
             self._watch.restart()
             outcome = yield from client.perform(operation)
             if outcome is not None and outcome.type == "ok":
-                return self._by_service((yield from self._wait_until_quiet()))
+                return by_service(self._services, (yield from self._wait_until_quiet()))
             yield from _wait(_RETRY_SECONDS)
-        raise _Stopped(f"no {self._function} succeeded for {self._spec.recovery_seconds:g} s")
-
-    def _next_request(self, client: ClientProcess) -> Task[Operation]:
-        """Return the workload's next operation with the watched function. Other operations are simply sent."""
-        for _ in range(_MAX_READS):
-            yield from _wait(0.0)
-            operation = client.next_operation()
-            if not (self._function or self._workload.is_read(operation)):
-                self._function = operation["f"]
-            if operation["f"] == self._function:
-                return operation
-            yield from client.perform(operation)
-        raise _Stopped("the workload does not change any data")
+        raise _Stopped(f"no {self._requests.function} succeeded for {self._spec.recovery_seconds:g} s")
 
     def _wait_until_quiet(self) -> Task[list[SeenExchange]]:
         seen = self._watch.exchanges()
@@ -156,9 +163,7 @@ class RequestStepPhases(Phases):
         exchange = None
         if trigger.step != "acknowledgment":
             source, target = trigger.from_ or choice.options.get("from"), trigger.to or choice.options.get("to")
-            matching = [
-                usual for usual in self._usual if self._is(usual.source, source) and self._is(usual.target, target)
-            ]
+            matching = between(self._services, self._usual, source, target)
             if len(matching) < trigger.message:
                 problem = f"a request has only {len(matching)} such messages, not {trigger.message}"
                 self._history.append(never_triggered(f"{choice.fault} was never triggered: {problem}"))
@@ -177,44 +182,61 @@ class RequestStepPhases(Phases):
         self, client: ClientProcess, number: int, choice: FaultChoice, trigger: Trigger, exchange: Exchange | None
     ) -> Task[bool]:
         """Send a request, and inject the fault at its step. Returns whether the request reached that step."""
-        operation = yield from self._next_request(client)
+        operation = yield from self._requests.next()
         began, injections = self._history.now(), len(self.nemesis.plan)
         if exchange is None:
-            self._watch.restart()
-            outcome = yield from client.perform(operation)
-            if outcome is None or outcome.type != "ok":
-                return False
-            self._faults.start(choice.fault, self._inject(choice, trigger, None, self._watch.exchanges()))
-            deadline = self._runtime.now() + _KEEP_SENDING_SECONDS
-            while outcome and outcome.type == "ok" and self._runtime.now() < deadline and self._faults.running():
-                outcome = yield from _before_retries(client.perform((yield from self._next_request(client))), None)
-            yield from self._wait_for_healing()
-            retried_by = []
+            yield from self._disturb_after_acknowledgment(client, operation, choice, trigger)
+            senders = []
         else:
-            same = [usual for usual in self._usual if usual[:3] == exchange[:3]]
-            links = [link for link in self._cluster.network.conditions() if self._names(link) == exchange[:2]]
-            self._watch.restart(links, trigger.step, exchange.text, same.index(exchange) + 1)
-            is_over = threading.Event()
-            self._faults.start(choice.fault, self._inject_when_held(choice, trigger, exchange, is_over))
-            try:
-                yield from _before_retries(client.perform(operation), lambda: self._wait_for_healing(is_over))
-                yield from self._wait_until_quiet()
-            finally:
-                is_over.set()
-            yield from self._wait_for_healing()
-            retried_by = self._retried_by(exchange, self._by_service((yield from self._wait_until_quiet())))
+            senders = yield from self._disturb_message(client, operation, choice, trigger, exchange)
         if len(self.nemesis.plan) == injections:
             return False
         description = describe_step(choice.fault, choice.options, trigger.step, exchange)
         failed = self._scripts.failing_assertions(self._spec)
         target = describe_target(choice.options)
-        tried = TriedStep(number, description, began, retried_by, failed, choice.fault, target, trigger.step)
+        tried = TriedStep(number, description, began, senders, failed, choice.fault, target, trigger.step)
         self._history.append(tried.as_event())
         return True
 
-    def _wait_for_healing(self, is_over: threading.Event | None = None) -> Task[None]:
-        if is_over is not None:
+    def _disturb_after_acknowledgment(
+        self, client: ClientProcess, operation: Operation, choice: FaultChoice, trigger: Trigger
+    ) -> Task[None]:
+        self._watch.restart()
+        outcome = yield from client.perform(operation)
+        if outcome is None or outcome.type != "ok":
+            return
+        self._faults.start(choice.fault, self._inject(choice, trigger, None, self._watch.exchanges()))
+        deadline = self._runtime.now() + _KEEP_SENDING_SECONDS
+        while outcome and outcome.type == "ok" and self._runtime.now() < deadline and self._faults.running():
+            outcome = yield from client.perform((yield from self._requests.next()), before_retry=_give_up)
+        yield from self._wait_for_healing()
+
+    def _disturb_message(
+        self, client: ClientProcess, operation: Operation, choice: FaultChoice, trigger: Trigger, exchange: Exchange
+    ) -> Task[list[str]]:
+        """Send an operation, and inject the fault while `exchange` is held. Returns who then sent a message again."""
+        same = [usual for usual in self._usual if usual[:3] == exchange[:3]]
+        links = [link for link in self._cluster.network.conditions() if ends_of(self._services, link) == exchange[:2]]
+        self._watch.restart(links, trigger.step, exchange.text, same.index(exchange) + 1)
+        is_over = threading.Event()
+        self._faults.start(choice.fault, self._inject_when_held(choice, trigger, exchange, is_over))
+        try:
+            yield from client.perform(operation, before_retry=partial(self._retry_after_healing, is_over))
+            yield from self._wait_until_quiet()
+        finally:
             is_over.set()
+        yield from self._wait_for_healing()
+        return retried_by(exchange, self._usual, by_service(self._services, (yield from self._wait_until_quiet())))
+
+    def _retry_after_healing(self, is_over: threading.Event, seconds: float) -> Task[bool]:
+        is_over.set()
+        try:
+            yield from self._wait_for_healing()
+        except _Stopped:
+            return True  # the operation still has to record its outcome
+        return bool((yield Wait(seconds)))
+
+    def _wait_for_healing(self) -> Task[None]:
         while self._faults.running():
             yield from _wait(_POLL_SECONDS)
 
@@ -233,7 +255,7 @@ class RequestStepPhases(Phases):
     ) -> Task[None]:
         """Inject and heal a fault. If its target is a service, it hits the instance that took part in `seen`."""
         options, now = dict(choice.options), self._history.now()
-        instances = services_of(self._cluster).resolve(options.get("target", ""))
+        instances = self._services.resolve(options.get("target", ""))
         if hit := next((end for message in seen for end in message.link if end in instances), None):
             options["target"] = hit
         seed = subseed(self._spec.seed, "step", len(self.nemesis.plan))
@@ -246,46 +268,9 @@ class RequestStepPhases(Phases):
             yield from self.nemesis.inject_after(planned, None, fault)
             return
         event = "the client's acknowledgment" if exchange is None else f"the {trigger.step} {exchange} was held back"
-        # The injection itself never waits, so the fault is in effect at the first wait.
-        yield from _after_first_step(
-            self.nemesis.inject_after(planned, Cause(event, now, self._cluster)), lambda: self._watch.release("deliver")
-        )
-
-    def _retried_by(self, exchange: Exchange, seen: Sequence[Exchange]) -> list[str]:
-        """Return who sent a message again: the caller in `exchange`, the client, or both."""
-        requests = [number for number, message in enumerate(seen) if message.source == CLIENT]
-        usual_requests = sum(usual.source == CLIENT for usual in self._usual)
-        end = requests[usual_requests] if len(requests) > usual_requests else len(seen)
-        usual, sent = (
-            Counter(message.text for message in messages if message[:2] == exchange[:2])
-            for messages in (self._usual, seen[:end])
-        )
-        repeats = any(sent[text] > count for text, count in usual.items())
-        return [exchange.source] * repeats + [CLIENT] * (end < len(seen))
-
-    def _by_service(self, seen: Sequence[SeenExchange]) -> list[Exchange]:
-        exchanges: list[Exchange] = []
-        for message in seen:
-            names = self._names(message.link)
-            exchanges.append(
-                Exchange(*names, message.text, 1 + sum(other[:2] == names for other in exchanges), message.has_response)
-            )
-        return exchanges
-
-    def _names(self, link: Link) -> tuple[str, str]:
-        """Return the targets that select the services at the ends of a link."""
-        services = services_of(self._cluster)
-
-        def name(end: str) -> str:
-            service = services.service_of(end)
-            return end if service is None else SERVICE_PREFIX * (service in services.reserved) + service
-
-        return name(link.source), name(link.target)
-
-    def _is(self, name: str, wanted: str | None) -> bool:
-        """Return whether the end of an exchange is the service or container that `from` or `to` names."""
-        services = services_of(self._cluster)
-        return not wanted or name == wanted or bool({*services.resolve(name)} & {wanted, *services.resolve(wanted)})
+        deliver = partial(self._watch.release, "deliver")
+        yield from self.nemesis.inject_after(planned, Cause(event, now, self._cluster), when_injected=deliver)
+        deliver()  # in case the injection has failed
 
 
 class _LostMessage(Fault):
@@ -319,31 +304,6 @@ def _wait(seconds: float) -> Task[None]:
         raise _Stopped
 
 
-def _before_retries(attempts: Task[Outcome | None], prepare: Callable[[], Task[None]] | None) -> Task[Outcome | None]:
-    """Run the attempts of an operation, and call `prepare` before each retry. Without `prepare`, there is no retry."""
-    result: Any = None
-    while True:
-        try:
-            request = attempts.send(result)
-        except StopIteration as end:
-            outcome: Outcome | None = end.value
-            return outcome
-        try:
-            if isinstance(request, Wait) and prepare is not None:
-                yield from prepare()
-            result = True if isinstance(request, Wait) and prepare is None else (yield request)
-        except _Stopped:
-            result = True  # the operation still has to record its outcome
-
-
-def _after_first_step(task: Task[None], action: Callable[[], object]) -> Task[None]:
-    """Run a task, and call `action` before its first real wait, and again at its end."""
-    result: Any = None
-    try:
-        while True:
-            request = task.send(result)
-            if isinstance(request, Wait) and request.seconds > 0:
-                action()
-            result = yield request
-    except StopIteration:
-        action()
+def _give_up(seconds: float) -> Task[bool]:
+    yield from ()
+    return True

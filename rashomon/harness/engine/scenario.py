@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from typing import Any
+from functools import partial
 
 from rashomon.faults.schedule import PlannedInjection, plan_injections
 from rashomon.harness.engine.ordering import StepOrder
@@ -18,7 +18,6 @@ from rashomon.harness.spec.run import RunSpec, ScenarioOperation, ScenarioSpec
 from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, Task, Wait
 from rashomon.harness.workloads.pacing import client_of
 from rashomon.node.machine import Operation
-from rashomon.node.protocol import Outcome
 
 NumberedOperations = Sequence[tuple[int, ScenarioOperation]]
 """Operations of a scenario, each paired with its 1-based number in time order."""
@@ -94,7 +93,8 @@ class ScenarioClient(ClientProcess):
                 operation = self.context.workload.bind(operation, self._memory)
             if self._order is not None:
                 self._order.record("invoke", number)
-            outcome = yield from self._stop_at(began + self._end_seconds(index), self.perform(operation))
+            before_retry = partial(self._back_off_until, began + self._end_seconds(index))
+            outcome = yield from self.perform(operation, before_retry=before_retry)
             self._record(number)
             if outcome is None:
                 return
@@ -112,20 +112,11 @@ class ScenarioClient(ClientProcess):
         following = self._operations[index + 1][1]
         return math.inf if following.process == self._operations[index][1].process else following.at_seconds
 
-    def _stop_at(self, deadline: float, task: Task[Outcome | None]) -> Task[Outcome | None]:
-        """Run a task, but cut short any wait that would last beyond `deadline`, and then tell the task to stop."""
-        result: Any = None
-        while True:
-            try:
-                request = task.send(result)
-            except StopIteration as end:
-                return end.value  # type: ignore[no-any-return]
-            seconds_left = max(0.0, deadline - self.context.now())
-            if isinstance(request, Wait) and request.seconds > seconds_left:
-                yield Wait(seconds_left)
-                result = True
-            else:
-                result = yield request
+    def _back_off_until(self, deadline: float, seconds: float) -> Task[bool]:
+        """Wait before a retry. If the wait would last beyond `deadline`, wait only until then, and give up."""
+        seconds_left = max(0.0, deadline - self.context.now())
+        is_stopped = yield Wait(min(seconds, seconds_left))
+        return bool(is_stopped) or seconds > seconds_left
 
     def _wait_for(self, number: int, at_seconds: float) -> Task[bool]:
         """Wait until the operation is due. Returns True if the client was stopped instead."""

@@ -241,6 +241,14 @@ class Result(NamedTuple):
     attempts: int
 
 
+BeforeRetry = Callable[[float], Task[bool]]
+"""A task that runs before each retry. It gets the backoff in seconds, and returns True to give up instead."""
+
+
+def back_off(seconds: float) -> Task[bool]:
+    return bool((yield Wait(seconds)))
+
+
 def send_with_retries(
     selector: ReplicaSelector,
     attempts: int,
@@ -250,6 +258,7 @@ def send_with_retries(
     resend_unknown: bool = True,
     on_attempt: Callable[[str, Outcome], None] = lambda replica, outcome: None,
     resend_to: Sequence[str] = (),
+    before_retry: BeforeRetry = back_off,
 ) -> Task[Result]:
     """Send one operation, making at most `attempts` attempts. A stop request prevents further attempts.
 
@@ -276,7 +285,7 @@ def send_with_retries(
         if unknown is None and not selector.moves:
             break  # the operation certainly failed, and the same replica would reject it again
         delay_seconds = selector.retry_unknown_delay_seconds() if outcome.type == "info" else selector.delay_seconds()
-        if attempt < attempts and (yield Wait(delay_seconds)):
+        if attempt < attempts and (yield from before_retry(delay_seconds)):
             break
         selector.follow_leader()
     return Result(unknown or outcome, replica, attempt)
@@ -359,7 +368,9 @@ class ClientProcess(ABC):
         context.furthest_number = self._number + self._lag
         return workload.bind(workload.plan_in_step(self.process, self._number, self._lag), self._memory)
 
-    def perform(self, operation: Operation, selector: ReplicaSelector | None = None) -> Task[Outcome | None]:
+    def perform(
+        self, operation: Operation, selector: ReplicaSelector | None = None, before_retry: BeforeRetry = back_off
+    ) -> Task[Outcome | None]:
         """Send an operation, record it in the history, and return its outcome. Returns None if the history is closed."""
         context, selector = self.context, selector or self.selector
         selector.delays_retries = context.delays_retries
@@ -378,7 +389,15 @@ class ClientProcess(ABC):
         rotates = context.spec.resend and self.resends_elsewhere and not selector.moves
         resend_to = context.present_replicas if rotates and not context.workload.is_read(operation) else ()
         result = yield from send_with_retries(
-            selector, attempts, f"p{self.process}", number, operation, context.resend_unknown, on_attempt, resend_to
+            selector,
+            attempts,
+            f"p{self.process}",
+            number,
+            operation,
+            context.resend_unknown,
+            on_attempt,
+            resend_to,
+            before_retry,
         )
         outcome = result.outcome
         completion = {"type": outcome.type, **event, "replica": result.replica}
