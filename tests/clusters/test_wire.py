@@ -21,6 +21,7 @@ import pytest
 from rashomon.faults.cluster import CLEAR, Condition, Link, Mode
 from rashomon.harness.clusters.executables.exchanges import quote
 from rashomon.harness.clusters.executables.wire import ECHO_PORT
+from rashomon.harness.clusters.networks.exchange_watch import Hold
 from rashomon.harness.clusters.networks.wire_process import EXECUTABLES_DIRECTORY, WireNetwork
 from tests.support.waiting import wait_for
 from tests.support.wired import require_networks
@@ -145,7 +146,7 @@ def test_a_request_arrives_and_its_response_never_does(wire: WireNetwork, mode: 
 def test_the_chosen_message_is_held_back_until_it_is_delivered_or_lost(wire: WireNetwork, part: str, how: Any) -> None:
     ping, get = b"*1\r\n$4\r\nPING\r\n", b"*2\r\n$3\r\nGET\r\n$6\r\nsecret\r\n"
     with connected(wire) as (caller, callee), closing(wire.watch_exchanges()) as watch:
-        watch.restart([THERE], part, "GET", 2)
+        watch.restart(Hold([THERE], part, "GET", 2))
         transfers = [(caller, callee, get), (callee, caller, b"1"), (caller, callee, ping), (callee, caller, b"2")]
         transfers += [(caller, callee, get), (callee, caller, b"3")][: 1 + (part == "response")]
         for sender, receiver, data in transfers[:-1]:
@@ -163,6 +164,22 @@ def test_the_chosen_message_is_held_back_until_it_is_delivered_or_lost(wire: Wir
             for end in (caller, callee):
                 with pytest.raises(ConnectionResetError):
                     end.recv(100)
+
+
+def test_several_messages_are_held_and_released_by_name(wire: WireNetwork) -> None:
+    get = b"*2\r\n$3\r\nGET\r\n$1\r\nx\r\n"
+    with connected(wire) as first, connected(wire) as second, closing(wire.watch_exchanges()) as watch:
+        watch.restart(Hold([THERE], "request", "GET", 1, "first"), Hold([THERE], "request", "GET", 2, "second"))
+        first[0].sendall(get)
+        wait_for(lambda: len(watch.exchanges()) == 1)
+        second[0].sendall(get)
+        wait_for(lambda: [seen.hold for seen in watch.exchanges()] == ["first", "second"])
+        assert len({seen.connection for seen in watch.exchanges()}) == 2
+        assert watch.release("deliver", "second") == len(get)
+        assert second[1].recv(100) == get
+        assert select.select([first[1]], [], [], 0)[0] == []
+        watch.restart()
+        assert first[1].recv(100) == get
 
 
 @pytest.mark.parametrize(

@@ -24,7 +24,7 @@ from rashomon.faults.schedule import PlannedInjection, subseed
 from rashomon.faults.services import services_of
 from rashomon.harness.checkers.run.fault_evidence import never_triggered
 from rashomon.harness.clusters.cluster import RealCluster
-from rashomon.harness.clusters.networks.exchange_watch import ExchangeWatch, SeenExchange
+from rashomon.harness.clusters.networks.exchange_watch import ExchangeWatch, Hold, SeenExchange
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.exchanges import between, by_service, ends_of, retried_by
 from rashomon.harness.engine.injector import Cause
@@ -217,7 +217,7 @@ class RequestStepPhases(Phases):
         """Send an operation, and inject the fault while `exchange` is held. Returns who then sent a message again."""
         same = [usual for usual in self._usual if usual[:3] == exchange[:3]]
         links = [link for link in self._cluster.network.conditions() if ends_of(self._services, link) == exchange[:2]]
-        self._watch.restart(links, trigger.step, exchange.text, same.index(exchange) + 1)
+        self._watch.restart(Hold(links, trigger.step, exchange.text, same.index(exchange) + 1))
         is_over = threading.Event()
         self._faults.start(choice.fault, self._inject_when_held(choice, trigger, exchange, is_over))
         try:

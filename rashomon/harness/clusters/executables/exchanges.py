@@ -8,14 +8,18 @@ This file imports only the standard library.
 
 from __future__ import annotations
 
+import itertools
+import random
 import re
 import struct
 import time
+from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
 _FIN, _SYN, _RST = 0x01, 0x02, 0x04
+_FROM_HARNESS = "harness->"
 _QUIET_SECONDS = 0.02
 """The reset waits until no data has been withheld for this long. A server that streams its response, or acknowledges a
 request early, could otherwise cancel the request.
@@ -39,10 +43,23 @@ Part = Literal["request", "response"]
 
 
 @dataclass
+class RecordedExchange:
+    """A request on a connection, and whether it has a response."""
+
+    link: str
+    connection: int
+    text: str
+    has_response: bool = False
+    hold: str | None = None
+    """The name of the hold that has caught the request or the response."""
+
+
+@dataclass
 class TrackedConnection:
     """The state of one TCP connection."""
 
     link: str
+    number: int
     next_sequence: dict[Part, int] = field(default_factory=dict)
     """The sequence number that follows the newest data of each direction. Retransmissions do not go beyond it."""
     turn: Part = "response"
@@ -53,33 +70,88 @@ class TrackedConnection:
     """The packets with new data that were not delivered."""
     withheld_at: float = 0.0
     hangs: bool = False
-    exchange: list[Any] | None = None
-    """The entry of an `ExchangeRecorder` for the newest request."""
+    exchange: RecordedExchange | None = None
+    """The newest request that an `ExchangeRecorder` has seen."""
 
 
 class ExchangeTracker:
     """Follows the exchanges on TCP connections, and withholds their data on request.
 
-    `reset` resets both ends of a packet's connection, in place of that packet. `call_at` schedules a function.
+    `deliver` forwards a packet, and `reset` resets both ends of a packet's connection in place of that packet. `call_at`
+    schedules a function. Lost messages are counted in `counts`, by link and effect.
     """
 
-    def __init__(self, reset: Callable[[bytes], None], call_at: Callable[[float, Callable[[], None]], None]) -> None:
+    def __init__(
+        self,
+        deliver: Callable[[bytes], None],
+        reset: Callable[[bytes], None],
+        call_at: Callable[[float, Callable[[], None]], None],
+        counts: Counter[str],
+    ) -> None:
         self.connections: dict[bytes, TrackedConnection] = {}
         """The connections by their addresses and ports, with the connecting side first."""
+        self.recorder: ExchangeRecorder | None = None
+        self._deliver = deliver
         self._reset = reset
         self._call_at = call_at
+        self._counts = counts
+        self._numbers = itertools.count(1)
 
-    def follow(self, key: bytes, link: str, part: Part, packet: bytes, start: int) -> tuple[TrackedConnection, bool]:
+    def watch(self, recorder: ExchangeRecorder | None) -> None:
+        """Deliver all held messages, and replace the recorder."""
+        for name in self.recorder.holds if self.recorder else ():
+            self.release(name, "deliver")
+        self.recorder = recorder
+        self.keep_only(lambda connection: recorder is not None and not connection.hangs)
+
+    def withholds(
+        self, key: bytes, link: str, part: Part, packet: bytes, loss: dict[str, Any] | None, *, is_measurement: bool
+    ) -> bool:
+        """Return whether a TCP packet belongs to a message that is held back, or to a response that the rule `loss` loses."""
+        connection, begins = self.follow(key, link, part, packet)
+        recorder = None if is_measurement or link.startswith(_FROM_HARNESS) else self.recorder
+        if begins and recorder and recorder.should_hold(connection, part, payload(packet)):
+            self.withhold(connection, part, packet)
+        elif begins and part == "response" and loss and random.random() < loss["share"]:
+            if not is_measurement:
+                self._counts[f"{link} responses lost"] += 1
+            self.withhold(connection, part, packet)
+            connection.hangs = loss["mode"] == "drop-response"
+            if not connection.hangs:
+                self.reset_when_quiet(connection)
+        # Bare acknowledgments always pass.
+        return connection.withheld_part == part and bool(payload(packet) or _flags(packet) & (_FIN | _RST))
+
+    def release(self, name: str, how: str) -> int:
+        """`deliver` the message that the named hold has caught, or lose it with a `reset` or a `hang`. Returns its size."""
+        hold = self.recorder.holds.get(name) if self.recorder else None
+        if hold is None or (connection := hold.connection) is None:
+            return 0
+        size = sum(len(payload(packet)) for packet in connection.withheld)
+        if how == "deliver" and not connection.hangs:
+            for packet in connection.withheld:
+                self._deliver(packet)
+            connection.withheld_part, connection.withheld = None, []
+        elif not connection.hangs:
+            effect = "reset" if connection.withheld_part == "request" else "responses lost"
+            self._counts[f"{connection.link} {effect}"] += 1
+        connection.hangs = how == "hang"
+        if not connection.hangs:
+            hold.connection = None
+            self.reset_when_quiet(connection)
+        return size
+
+    def follow(self, key: bytes, link: str, part: Part, packet: bytes) -> tuple[TrackedConnection, bool]:
         """Update a connection's state with a packet. Returns the connection, and whether the packet begins a request or
-        a response. `start` is the offset of the TCP header.
+        a response.
         """
         connection = self.connections.get(key)
-        if connection is None or (part == "request" and packet[start + 13] & _SYN):
-            connection = self.connections[key] = TrackedConnection(link)
+        if connection is None or (part == "request" and _flags(packet) & _SYN):
+            connection = self.connections[key] = TrackedConnection(link, next(self._numbers))
             if len(self.connections) > _MAX_CONNECTIONS:
                 del self.connections[next(iter(self.connections))]
-        size = len(payload(packet, start))
-        end = (struct.unpack_from("!I", packet, start + 4)[0] + size) & 0xFFFFFFFF
+        size = len(payload(packet))
+        end = (struct.unpack_from("!I", packet, _start(packet) + 4)[0] + size) & 0xFFFFFFFF
         if not size or not 0 < (end - connection.next_sequence.get(part, end - 1)) & 0xFFFFFFFF < 2**31:
             return connection, False
         connection.next_sequence[part] = end
@@ -123,46 +195,68 @@ class ExchangeTracker:
         connection.withheld_part, connection.withheld = None, []
 
 
-def is_withheld(connection: TrackedConnection, part: Part, packet: bytes, start: int) -> bool:
-    """Return whether a packet must not be delivered. Bare acknowledgments always pass."""
-    return connection.withheld_part == part and bool(payload(packet, start) or packet[start + 13] & (_FIN | _RST))
+def _start(packet: bytes) -> int:
+    """Return the offset of the TCP header in an IPv4 packet."""
+    return (packet[0] & 15) * 4
 
 
-def payload(packet: bytes, start: int) -> bytes:
-    """Return the data of a TCP packet whose header begins at `start`."""
+def _flags(packet: bytes) -> int:
+    return packet[_start(packet) + 13]
+
+
+def payload(packet: bytes) -> bytes:
+    """Return the data of a TCP packet."""
+    start = _start(packet)
     return packet[start + (packet[start + 12] >> 4) * 4 :]
 
 
+@dataclass
+class ArmedHold:
+    """Waits for one message. The first fields are those of `rashomon.harness.clusters.networks.exchange_watch.Hold`."""
+
+    links: list[str]
+    part: Part | None
+    """The part to hold back, or None if nothing is to be held any more."""
+    text: str
+    occurrence: int
+    """Counts down with each matching request."""
+    chosen: RecordedExchange | None = None
+    connection: TrackedConnection | None = None
+    """The connection on which the message is being held."""
+
+
 class ExchangeRecorder:
-    """Lists the exchanges that begin on any link, and holds back the request or the response of one of them.
+    """Lists the exchanges that begin on any link, and holds back the requests or responses that `holds` select."""
 
-    The arguments select that exchange, as in `rashomon.harness.clusters.networks.exchange_watch`.
-    """
+    def __init__(self, holds: dict[str, dict[str, Any]]) -> None:
+        self.exchanges: list[RecordedExchange] = []
+        self.holds = {name: ArmedHold(**fields) for name, fields in holds.items()}
 
-    def __init__(self, links: list[str], part: Part | None, text: str, occurrence: int) -> None:
-        self.exchanges: list[list[Any]] = []
-        """For each exchange: its link, its text, whether it has a response, and whether it was held."""
-        self.held: TrackedConnection | None = None
-        self.part = part
-        """The part to hold back, or None if nothing is to be held any more."""
-        self._links, self._text, self._left = links, text, occurrence
-        self._chosen: list[Any] | None = None
+    def disarm(self) -> None:
+        """Hold no message that has not arrived yet."""
+        for hold in self.holds.values():
+            hold.part = None
 
     def should_hold(self, connection: TrackedConnection, part: Part, data: bytes) -> bool:
-        """Record that a request or a response begins with `data`, and return whether it is the one to hold back."""
+        """Record that a request or a response begins with `data`, and return whether it is to be held back."""
         if part == "request":
-            connection.exchange = [connection.link, quote(data), False, False]
+            connection.exchange = RecordedExchange(connection.link, connection.number, quote(data))
             if len(self.exchanges) < _MAX_EXCHANGES:
-                self.exchanges.append(connection.exchange)
-                if connection.link in self._links and connection.exchange[1] == self._text:
-                    self._left -= 1
-                    self._chosen = self._chosen if self._left else connection.exchange
+                self._add(connection.exchange)
         elif connection.exchange:
-            connection.exchange[2] = True
-        if part != self.part or self._chosen is None or connection.exchange is not self._chosen:
-            return False
-        self.held, self.part, self._chosen[3] = connection, None, True
-        return True
+            connection.exchange.has_response = True
+        for name, hold in self.holds.items():
+            if hold.part == part and hold.chosen is not None and hold.chosen is connection.exchange:
+                hold.connection, hold.part, hold.chosen.hold = connection, None, name
+                return True
+        return False
+
+    def _add(self, exchange: RecordedExchange) -> None:
+        self.exchanges.append(exchange)
+        for hold in self.holds.values():
+            if exchange.link in hold.links and exchange.text == hold.text:
+                hold.occurrence -= 1
+                hold.chosen = hold.chosen if hold.occurrence else exchange
 
 
 def quote(data: bytes) -> str:

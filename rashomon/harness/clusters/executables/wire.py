@@ -31,7 +31,7 @@ namespace of n1. Each input line is then a request, and gets a response line wit
                                                               response line, the socket and the id (8 bytes) are sent over
                                                               standard input, which must be a Unix socket
     {"id": 6, "add": ["n4", "10.77.0.6"]}                     add a member, and return the descriptor of its namespace
-    {"id": 7, "watch": {...}}, "exchanges" or "release"       list exchanges, and hold one back (`ExchangeWatch`)
+    {"id": 7, "watch": {...}}, "exchanges" or "release"       list exchanges, and hold some back (`ExchangeWatch`)
 """
 
 from __future__ import annotations
@@ -67,7 +67,7 @@ MTU = 65_000
 """The MTU of the virtual devices. It is large because the cost of forwarding is per packet."""
 ECHO_PORT = 7
 _ECHO = struct.pack("!H", ECHO_PORT)
-_CLIENT, _HARNESS = "client", "harness"
+_CLIENT = "client"
 _PING = b"p" * 60
 _PROBE_SECONDS = 0.2  # extra time for a probe message on a busy machine
 
@@ -118,8 +118,7 @@ class PacketForwarder:
         self.probe_ports: set[bytes] = set()
         self.timers: list[tuple[float, int, Callable[[], None]]] = []
         self.numbers = itertools.count()
-        self.tracker = exchanges.ExchangeTracker(self.reset_both_ends, self.call_at)
-        self.recorder: exchanges.ExchangeRecorder | None = None
+        self.tracker = exchanges.ExchangeTracker(self.deliver, self.reset_both_ends, self.call_at, self.counts)
 
     # Setup
 
@@ -176,7 +175,7 @@ class PacketForwarder:
                 self.open_connection(packet[12:20], packet[start : start + 4])
                 if self.forwarder:
                     self.open_port(packet[16:20], packet[start + 2 : start + 4], self.forwarder)
-            if rules or self.recorder:
+            if rules or self.tracker.recorder:
                 self.forward_by_rules(packet, start, target)
             else:
                 with suppress(OSError):  # as in `_write`
@@ -213,9 +212,12 @@ class PacketForwarder:
         is_probe = packet[9] == _UDP and ports[2:] in self.probe_ports
         self.is_measurement = is_probe or _ECHO in (ports[:2], ports[2:])
         loses_responses = rule if rule and rule["mode"] in _LOSES_RESPONSES else None
-        is_followed = packet[9] == _TCP and (loses_responses or self.recorder)
-        if is_followed and self.withholds(packet, start, link, is_response, loses_responses):
-            return
+        if packet[9] == _TCP and (loses_responses or self.tracker.recorder):
+            key = _reversed(addresses, ports) if is_response else addresses + ports
+            part: exchanges.Part = "response" if is_response else "request"
+            name = self.link_name(link)
+            if self.tracker.withholds(key, name, part, packet, loses_responses, is_measurement=self.is_measurement):
+                return
         if rule is None:
             _write(target, packet)
             return
@@ -278,44 +280,8 @@ class PacketForwarder:
         self.free_at[(*link, is_response)] = free_at + len(packet) / rule["rate_bytes_per_second"]
         return self.free_at[(*link, is_response)]
 
-    def withholds(
-        self, packet: bytes, start: int, link: tuple[Address, Address], is_response: bool, rule: Rule | None
-    ) -> bool:
-        """Return whether a TCP packet belongs to a message that is held back, or to a response that `rule` loses."""
-        addresses, ports = packet[12:20], packet[start : start + 4]
-        key = _reversed(addresses, ports) if is_response else addresses + ports
-        part: exchanges.Part = "response" if is_response else "request"
-        connection, begins = self.tracker.follow(key, self.link_name(link), part, packet, start)
-        recorder = None if self.is_measurement or self.names[link[0]] == _HARNESS else self.recorder
-        if begins and recorder and recorder.should_hold(connection, part, exchanges.payload(packet, start)):
-            self.tracker.withhold(connection, part, packet)
-        elif begins and is_response and rule and random.random() < rule["share"]:
-            self.count(link, "responses lost")
-            self.tracker.withhold(connection, part, packet)
-            connection.hangs = rule["mode"] == "drop-response"
-            if not connection.hangs:
-                self.tracker.reset_when_quiet(connection)
-        return exchanges.is_withheld(connection, part, packet, start)
-
-    def release(self, how: str) -> int:
-        """`deliver` the message that is held back, or lose it with a `reset` or a `hang`. Returns its size."""
-        connection = self.recorder.held if self.recorder else None
-        if self.recorder is None or connection is None:
-            return 0
-        size = sum(len(exchanges.payload(packet, (packet[0] & 15) * 4)) for packet in connection.withheld)
-        if how == "deliver" and not connection.hangs:
-            for packet in connection.withheld:
-                _write(self.devices[packet[16:20]], packet)
-            connection.withheld_part, connection.withheld = None, []
-        elif not connection.hangs:
-            self.counts[
-                f"{connection.link} {'reset' if connection.withheld_part == 'request' else 'responses lost'}"
-            ] += 1
-        connection.hangs = how == "hang"
-        if not connection.hangs:
-            self.recorder.held = None
-            self.tracker.reset_when_quiet(connection)
-        return size
+    def deliver(self, packet: bytes) -> None:
+        _write(self.devices[packet[16:20]], packet)
 
     def reset_both_ends(self, packet: bytes) -> None:
         start = (packet[0] & 15) * 4
@@ -484,7 +450,7 @@ class PacketForwarder:
                 source, _, target = name.partition("->")
                 self.rules[self.addresses[source], self.addresses[target]] = rule
             cut = {name for name, rule in request["rules"].items() if rule["mode"] in ("drop", *_LOSES_RESPONSES)}
-            if not self.recorder:
+            if not self.tracker.recorder:
                 self.tracker.keep_only(lambda connection: connection.hangs and connection.link in cut)
             reply()
         elif "ping" in request:
@@ -494,16 +460,15 @@ class PacketForwarder:
             source, target, messages, late_seconds = request["probe"]
             self.probe(source, target, messages, late_seconds, lambda counts: reply(counts=counts))
         elif "watch" in request:
-            self.release("deliver")
-            self.recorder = request["watch"] and exchanges.ExchangeRecorder(**request["watch"])
-            self.tracker.keep_only(lambda connection: bool(self.recorder) and not connection.hangs)
+            self.tracker.watch(request["watch"] and exchanges.ExchangeRecorder(**request["watch"]))
             reply()
         elif "exchanges" in request:
-            if self.recorder and request["disarm"]:
-                self.recorder.part = None
-            reply(exchanges=self.recorder.exchanges if self.recorder else [])
+            recorder = self.tracker.recorder
+            if recorder and request["disarm"]:
+                recorder.disarm()
+            reply(exchanges=[vars(exchange) for exchange in recorder.exchanges] if recorder else [])
         elif "release" in request:
-            reply(bytes=self.release(request["release"]))
+            reply(bytes=self.tracker.release(*request["release"]))
         elif "add" in request:
             reply(namespace=self.add(*request["add"]))
         elif "socket" in request:

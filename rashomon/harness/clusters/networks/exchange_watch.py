@@ -1,8 +1,8 @@
-"""Controls the part of the packet forwarder that lists the exchanges on all links, and holds back one chosen message."""
+"""Controls the part of the packet forwarder that lists the exchanges on all links, and holds back chosen messages."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any, Literal, NamedTuple
 
@@ -14,9 +14,26 @@ class SeenExchange(NamedTuple):
     """A message on a link, and its response. See `executables/exchanges.py`."""
 
     link: Link
+    connection: int
+    """A number that identifies the TCP connection."""
     text: str
     has_response: bool
-    is_held: bool
+    hold: str | None
+    """The name of the hold that has caught the message or its response, if any."""
+
+    @property
+    def is_held(self) -> bool:
+        return self.hold is not None
+
+
+class Hold(NamedTuple):
+    """Selects a message to hold back: the `part` (`request` or `response`) of the given occurrence of `text` on `links`."""
+
+    links: Sequence[Link]
+    part: str | None
+    text: str
+    occurrence: int
+    name: str = ""
 
 
 class ExchangeWatch:
@@ -26,22 +43,31 @@ class ExchangeWatch:
         self._request = request
         self._unredacted: dict[str, str] = {}
 
-    def restart(self, links: Iterable[Link] = (), part: str | None = None, text: str = "", occurrence: int = 0) -> None:
-        """Begin a new list. If `links` are given, hold back the `part` (`request` or `response`) of one exchange on
-        them: the one that is the given occurrence of `text`.
-        """
-        text = self._unredacted.get(text, text)
-        self._request(watch={"links": list(map(str, links)), "part": part, "text": text, "occurrence": occurrence})
+    def restart(self, *holds: Hold) -> None:
+        """Deliver all held messages, begin a new list, and wait for the messages that `holds` select."""
+        armed = {
+            hold.name: {
+                "links": list(map(str, hold.links)),
+                "part": hold.part,
+                "text": self._unredacted.get(hold.text, hold.text),
+                "occurrence": hold.occurrence,
+            }
+            for hold in holds
+        }
+        self._request(watch={"holds": armed})
 
     def exchanges(self, disarm: bool = False) -> list[SeenExchange]:
         """Return the exchanges since `restart`. With `disarm`, no message that has not arrived yet will be held."""
-        listed = self._request(exchanges=True, disarm=disarm)["exchanges"]
-        self._unredacted |= {redact(text): text for _, text, *_ in listed}
-        return [SeenExchange(Link(*link.split("->")), redact(text), *rest) for link, text, *rest in listed]
+        seen = []
+        for fields in self._request(exchanges=True, disarm=disarm)["exchanges"]:
+            text = redact(fields["text"])
+            self._unredacted[text] = fields["text"]
+            seen.append(SeenExchange(**{**fields, "link": Link(*fields["link"].split("->")), "text": text}))
+        return seen
 
-    def release(self, how: Literal["deliver", "reset", "hang"]) -> int:
-        """Deliver the held message, or lose it. Returns its size in bytes, or 0 if no message is held."""
-        return int(self._request(release=how)["bytes"])
+    def release(self, how: Literal["deliver", "reset", "hang"], name: str = "") -> int:
+        """Deliver the message that the named hold has caught, or lose it. Returns its size in bytes, or else 0."""
+        return int(self._request(release=[name, how])["bytes"])
 
     def close(self) -> None:
         with suppress(NetworkError):
