@@ -236,7 +236,9 @@ def test_a_result_missing_from_the_response_is_a_description_bug_that_shows_the_
         finally:
             session.close()
             server.shutdown()
-    assert response == {"info": snapshot("KeyError (mistake in the description): 'balanse' in {'balance': 5}")}
+    assert response == {
+        "info": snapshot('UnusableResponse (mistake in the description): the response has no `balanse`: {"balance": 5}')
+    }
 
 
 def test_the_line_of_a_client_in_python_is_named_too() -> None:

@@ -32,6 +32,8 @@ NO_ROLLBACK = "`transaction` has kept what it wrote before an error: let it send
 """The error message of every transaction from a client that does not roll back after an error."""
 REFUSED = "connection refused"
 """The error of an operation that was sent to a built-in replica that was not listening."""
+DESCRIPTION = "the description"
+"""The place of an error that the `http` section of a description causes."""
 TOO_EARLY = "though `timeout` is"
 """The phrase that identifies an error message from `early_timeout`."""
 

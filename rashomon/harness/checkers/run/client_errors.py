@@ -61,7 +61,7 @@ from rashomon.harness.checkers.run.liveness import PROGRESS, STALLED
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import HARNESS, NEMESIS, RESOURCE, WORK_OVER, Event
 from rashomon.harness.history.faults import find_injections
-from rashomon.harness.history.operation_errors import OperationError, is_connect_failure
+from rashomon.harness.history.operation_errors import DESCRIPTION, OperationError, is_connect_failure
 
 _MAX_OVERRUNS = 4
 """The number of operations that may overrun their timeout without a warning, since a busy machine can cause a few."""
@@ -115,8 +115,11 @@ class ClientErrors(Checker):
             worst = max(bugs, key=lambda error: error.without_fault)
             sentence = (
                 f"{worst.place}: {worst.error}: {worst.message}, in {worst.without_fault:,} {worst.f} operations while no "
-                "fault was active, so their results are unknown. Fix the client. If a response does not contain a result, "
-                "raise an exception explicitly"
+                "fault was active, so their results are unknown. "
+            ) + (
+                "Change the description, or make the service report an error with its status"
+                if worst.place == DESCRIPTION
+                else "Fix the client. If a response does not contain a result, raise an exception explicitly"
             )
             return CheckResult(self.name, "unknown", sentence)
         for f in sorted({error.f for error in errors if error.of_missing_keys} - found_nothing):

@@ -389,7 +389,7 @@ def describe(
         if is_client_bug:
             return text, True
     was_raised = bool(steps) and _is_raise(steps[-1])
-    if bug_reason:
+    if bug_reason or (_is_http(file) and isinstance(error, client_class.description_errors)):
         is_client_bug = True
     elif was_raised and steps[-1] in client_frames:
         is_client_bug = False
@@ -478,7 +478,7 @@ def _is_http(file: Path) -> bool:
 
 def _error_location(client_frames: list[TracebackType], file: Path) -> str:
     if _is_http(file):
-        return "the description"
+        return operation_errors.DESCRIPTION
     if not client_frames:  # the method was called with the wrong arguments, or its result is not a JSON value
         return file.name
     return f"{Path(client_frames[-1].tb_frame.f_code.co_filename).name}:{client_frames[-1].tb_lineno}"

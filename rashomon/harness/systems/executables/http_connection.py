@@ -1,0 +1,117 @@
+"""Exchanges one HTTP request and its response within a deadline. This file imports only the standard library, because it
+runs in the interpreter that a description names.
+"""
+
+from __future__ import annotations
+
+import gzip
+import io
+import select
+import socket
+import time
+import zlib
+from contextlib import suppress
+from http.client import HTTPConnection, HTTPMessage, HTTPResponse, IncompleteRead
+from typing import Any, NamedTuple
+
+MAX_BODY_BYTES = 64 * 2**20
+"""The limit on the size of a response's body, before and after decompression."""
+_CHUNK_BYTES = 2**16
+
+
+class UnusableResponse(Exception):
+    """A response arrived, but it does not fit the description."""
+
+
+class HttpResponse(NamedTuple):
+    status: int
+    headers: HTTPMessage
+    body: bytes
+
+
+class _DeadlineSocket(socket.socket):
+    """A socket whose reads all end at one deadline. An ordinary timeout would start again with every byte."""
+
+    deadline = 0.0
+
+    def recv_into(self, *arguments: Any, **options: Any) -> int:
+        self.settimeout(_seconds_until(self.deadline))
+        return super().recv_into(*arguments, **options)
+
+
+class _FinalResponse(HTTPResponse):
+    """Skips all interim responses, such as `103 Early Hints`. The base class skips only `100 Continue`."""
+
+    def begin(self) -> None:
+        super().begin()
+        while self.status < 200 and self.status != 101:
+            self.headers = None  # type: ignore[assignment]  # makes `begin` read the next response
+            super().begin()
+
+
+class DeadlineConnection(HTTPConnection):
+    """A persistent connection that never repeats a request, and uses no proxy."""
+
+    response_class = _FinalResponse
+    sock: Any
+
+    def open(self, deadline: float) -> None:
+        """Connect, unless the connection is still open. A server may close an idle connection at any time."""
+        self.timeout = _seconds_until(deadline)
+        if self.sock is not None:
+            poll = select.poll()
+            poll.register(self.sock, select.POLLIN)
+            if poll.poll(0):
+                self.close()
+        if not self.sock:
+            self.connect()
+            self.sock = _DeadlineSocket(self.sock.family, self.sock.type, self.sock.proto, self.sock.detach())
+        self.sock.deadline = deadline
+        self.sock.settimeout(self.timeout)
+
+    def exchange(self, method: str, path: str, body: str | None, headers: dict[str, bytes]) -> HttpResponse:
+        """Send a request on the open connection, and return the response with its body decompressed."""
+        try:
+            self.request(method, path, body, headers)
+            with self.getresponse() as response:
+                data = _read_body(response)
+                if response.length:
+                    raise IncompleteRead(data, response.length)
+        except BaseException:
+            self.close()
+            raise
+        for encoding in reversed(response.headers.get("Content-Encoding", "").lower().split(",")) if data else ():
+            data = _decompress(data, encoding.strip())
+        return HttpResponse(response.status, response.headers, data)
+
+
+def _seconds_until(deadline: float) -> float:
+    if (seconds := deadline - time.monotonic()) <= 0:
+        raise TimeoutError("timed out")
+    return seconds
+
+
+def _read_body(stream: io.BufferedIOBase) -> bytes:
+    data = bytearray()
+    while len(data) <= MAX_BODY_BYTES and (chunk := stream.read(_CHUNK_BYTES)):
+        data += chunk
+    return _within_limit(bytes(data))
+
+
+def _within_limit(data: bytes) -> bytes:
+    if len(data) > MAX_BODY_BYTES:
+        raise UnusableResponse(f"the response is larger than the limit of {MAX_BODY_BYTES // 2**20} MiB")
+    return data
+
+
+def _decompress(data: bytes, encoding: str) -> bytes:
+    if encoding in ("br", "zstd", "compress"):
+        raise UnusableResponse(f"the response has `Content-Encoding: {encoding}`: accept only gzip and deflate")
+    if encoding in ("gzip", "x-gzip"):
+        return _read_body(gzip.GzipFile(fileobj=io.BytesIO(data)))
+    if encoding == "deflate":
+        with suppress(zlib.error):
+            return _within_limit(zlib.decompressobj().decompress(data, MAX_BODY_BYTES + 1))
+        # Some servers omit the zlib header.
+        return _within_limit(zlib.decompressobj(-zlib.MAX_WBITS).decompress(data, MAX_BODY_BYTES + 1))
+    return data

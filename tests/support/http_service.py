@@ -1,0 +1,73 @@
+"""A scripted HTTP service on loopback, and the built-in HTTP client connected to it."""
+
+from __future__ import annotations
+
+import json
+import threading
+from contextlib import closing, contextmanager, suppress
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import yaml
+
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.executables.clients import Session
+from rashomon.harness.systems.executables.http_operations import HttpOperations
+
+
+class Handler(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+
+    def serve(self):
+        self.body = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
+        self.server.requests.append((self.command, self.path, self.body, self.headers))
+        try:
+            self.server.handle(self)
+        except ConnectionError:
+            self.close_connection = True
+
+    do_GET = do_POST = do_PUT = serve
+
+    def handle(self):
+        with suppress(ConnectionError):
+            super().handle()
+
+    def respond(self, status, body=b"", *headers):
+        data = body if isinstance(body, bytes) else json.dumps(body).encode()
+        self.send_response(status)
+        for header in (*headers, f"Content-Length: {len(data)}"):
+            self.send_header(*header.split(": ", 1))
+        self.end_headers()
+        self.wfile.write(data)
+
+    def log_message(self, *_):
+        pass
+
+
+@contextmanager
+def service(handle):
+    """Call `handle` with the `Handler` of each request. Yields the server, whose `requests` lists them."""
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        server.handle, server.requests = handle, []
+        threading.Thread(target=server.serve_forever, args=(0.002,)).start()
+        try:
+            yield server
+        finally:
+            server.shutdown()
+
+
+def described(directory, http, port=80, **keys):
+    """Return the system of a description whose `http` section is the YAML text `http`."""
+    path = directory / f"service-{len(list(directory.iterdir()))}.yaml"
+    path.write_text(yaml.safe_dump({"run": "ls", "http": {"port": port, **yaml.safe_load(http)}, **keys}))
+    return make_system(str(path))
+
+
+def session_of(system, timeout=30.0):
+    session = Session(HttpOperations, json.loads(system.client_command[-1]))
+    assert json.loads(session.handle({"connect": ["127.0.0.1", timeout]})) == {"ok": None}
+    return closing(session)
+
+
+def call(session, f, value=None):
+    return json.loads(session.handle({"f": f, "key": "k", "value": value, "request_id": "id"}))
