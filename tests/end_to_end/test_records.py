@@ -31,7 +31,7 @@ class Orders(BaseHTTPRequestHandler):
     def do_POST(self):
         item = json.loads(self.rfile.read(int(self.headers["Content-Length"])))["item"]
         scope = os.environ["ME"] if os.environ["keys"] == "per-replica" else ""
-        execute("INSERT OR IGNORE INTO orders VALUES (?, ?)", [scope + self.headers["Idempotency-Key"], item])
+        execute("INSERT OR IGNORE INTO orders VALUES (?, ?)", [scope + self.headers.get("Idempotency-Key", os.urandom(8).hex()), item])
         if os.environ["ME"] != "n1" or not item.split("-")[1].endswith("3"):  # otherwise the response is lost
             self.respond(None)
 
@@ -61,8 +61,8 @@ clients: {concurrency: 6, rate_per_second: 100, resend: true, timeout_seconds: 1
 """
 
 
-def run_service(directory: Path, keys: str) -> RunResult:
-    for name, text in {"service.py": SERVICE, "service.yaml": DESCRIPTION, "trial.yaml": CAMPAIGN % keys}.items():
+def run_service(directory: Path, keys: str, description: str = DESCRIPTION) -> RunResult:
+    for name, text in {"service.py": SERVICE, "service.yaml": description, "trial.yaml": CAMPAIGN % keys}.items():
         (directory / name).write_text(text)
     (case,) = load_campaign(directory / "trial.yaml")
     assert case.workload.name == "records"
@@ -77,3 +77,11 @@ def test_a_resent_request_is_a_duplicate_unless_all_replicas_know_its_id(tmp_pat
     correct = run_service(tmp_path, "shared")  # with the same seed, and the records and duplicates of the first run
     assert correct.verdict == "valid", correct.reason
     assert '"attempts":2' in (tmp_path / "shared" / "history.jsonl").read_text("utf-8").replace(" ", "")
+
+
+def test_a_finding_says_that_a_resent_request_had_no_id(tmp_path: Path) -> None:
+    require_networks()
+    result = run_service(tmp_path, "shared", DESCRIPTION.replace(', headers: {Idempotency-Key: "{request_id}"}', ""))
+    *_, attempts, remark = result.findings[0].sentence.splitlines()
+    assert attempts == "The client sent the request 2 times."
+    assert "`create` request was sent again" in remark and "no `{request_id}`" in remark

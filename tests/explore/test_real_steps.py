@@ -67,7 +67,7 @@ def test_a_finding_whose_step_does_not_repeat_it_goes_back_to_all_steps_and_halv
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("key", "resends"), [("{request_id}", True), ("none", False)])
+@pytest.mark.parametrize(("key", "resends"), [("{request_id}", True), ("request_id", False)])
 def test_a_request_is_resent_only_if_it_has_an_id(tmp_path: Path, key: str, resends: bool) -> None:
     assert next(search_of(tmp_path, key).targeted_trials()).entry["clients"].get("resend", False) is resends
 

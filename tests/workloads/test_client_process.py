@@ -120,7 +120,7 @@ def test_an_operation_yields_its_requests() -> None:
     try:
         steps.send(Outcome.ok(7))
     except StopIteration as end:
-        assert end.value == Result(Outcome.ok(7), "n2", 2)
+        assert end.value == Result(Outcome.ok(7), "n2", 2, was_resent=True)
     else:
         raise AssertionError("the operation continued after its response")
 

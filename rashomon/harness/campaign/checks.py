@@ -20,6 +20,7 @@ from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.checkers.text.initial_value_hint import with_hints_for_programs
 from rashomon.harness.checkers.text.maelstrom_remarks import add_maelstrom_remarks
+from rashomon.harness.checkers.text.resent_requests import with_resent_requests
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.spec.run import RunSpec, ScenarioSpec
@@ -102,6 +103,7 @@ def run_checkers(checkers: Iterable[Checker], history: Sequence[Event], options:
     """
     checkers = [checker for checker in checkers if not isinstance(checker, Conditions)]
     results = mark_effects_of_losses([run_checker(checker, history, options) for checker in checkers], history)
+    results = [with_resent_requests(result, history) for result in results]
     if options.is_maelstrom_program:
         results = [add_maelstrom_remarks(with_hints_for_programs(result)) for result in results]
     client = next((result for result in results if result.checker == ClientErrors.name), None)

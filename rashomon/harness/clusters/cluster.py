@@ -312,6 +312,10 @@ class RealCluster:
         """Whether the system deduplicates operations that are retried with the same request ID."""
         return self.system.recognizes_repetitions
 
+    @property
+    def functions_without_request_id(self) -> frozenset[str]:
+        return self.system.functions_without_request_id
+
     # Clients
 
     def client(self) -> Client:

@@ -41,6 +41,7 @@ class Clients:
         members: Callable[[], Sequence[str]] | None = None,
         has_standbys: bool = False,
         delays_retries: bool = True,
+        functions_without_request_id: Collection[str] = (),
     ) -> None:
         """Create the clients. They send the operations of `scenario`, or the workload's operations if there is no
         scenario.
@@ -67,6 +68,7 @@ class Clients:
             members if used == tuple(replicas) else None,
             ReplicaActivity(has_standbys),
             delays_retries,
+            functions_without_request_id,
         )
         self.activity = self._context.activity
         self.lock_holders: LockHolders | None = None

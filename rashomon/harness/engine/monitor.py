@@ -61,6 +61,10 @@ class RunCluster(Cluster, Protocol):
         """Whether the system deduplicates operations that are retried with the same request ID."""
 
     @property
+    def functions_without_request_id(self) -> frozenset[str]:
+        """The functions whose requests are known to carry no request ID."""
+
+    @property
     def roles(self) -> tuple[str, ...]:
         """The roles that replicas may report. Empty if the roles are unknown."""
 

@@ -146,6 +146,7 @@ class Phases:
             (lambda: cluster.known_members) if cluster.changes_members else None,
             has_standbys=cluster.leader_role is not None,
             delays_retries=not spec.require,
+            functions_without_request_id=cluster.functions_without_request_id if spec.clients.resend else (),
         )
         context = RunContext(
             spec.cluster,

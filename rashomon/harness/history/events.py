@@ -15,6 +15,7 @@ of the harness loses nothing. A client operation consists of two events, an invo
 | `error` | in a `fail` or `info` event: what went wrong |
 | `replica` | the replica that received the request, or the last one if the operation was retried |
 | `attempts` | how many times the operation was sent, if more than once |
+| `resent_without_id` | true if a change was sent again after an unknown outcome, and its request has no request ID |
 
 A nemesis event has the process `nemesis`, and its `f` is `inject` or `heal`. All events of one fault have the same `number`::
 
@@ -48,6 +49,7 @@ import msgspec
 
 Event = dict[str, Any]
 
+RESENT_WITHOUT_ID = "resent_without_id"
 NEMESIS = "nemesis"
 HARNESS = "harness"
 RESOURCE = "the resource"

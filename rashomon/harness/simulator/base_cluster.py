@@ -32,6 +32,7 @@ class BaseCluster(ABC):
     leader_role: str | None = None
     changes_members = False
     recognizes_repetitions = False
+    functions_without_request_id: frozenset[str] = frozenset()
 
     def __init__(self, world: BaseWorld) -> None:
         self.world = world

@@ -52,6 +52,8 @@ class ClientClass(NamedTuple):
     """
     all_bases_known: bool = True
     """Whether all base classes are defined in the same file, so that every inherited method is known."""
+    uses_request_id: bool = False
+    """Whether the code in the class's file mentions the attribute `request_id`."""
 
     @property
     def methods(self) -> frozenset[str] | None:
@@ -102,7 +104,12 @@ def read_class(path: Path, name: str) -> ClientClass:
     if name not in classes and "*" not in classes:
         class_names = [node.name for node in module.body if isinstance(node, ast.ClassDef)]
         raise BadInput(f"{path} has no class {name}: it has {', '.join(class_names) or 'none'}")
-    return classes.get(name, unknown)
+    names = {
+        getattr(node, "attr", None) or getattr(node, "value", None)
+        for node in ast.walk(module)
+        if isinstance(node, ast.Attribute | ast.Constant)
+    }
+    return classes.get(name, unknown)._replace(uses_request_id="request_id" in names)
 
 
 def _read(node: ast.ClassDef, classes: dict[str, ClientClass], unknown: ClientClass) -> ClientClass:

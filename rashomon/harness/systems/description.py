@@ -77,7 +77,7 @@ class HttpOperation(BaseModel):
     result: str | None = Field(
         default=None,
         description="The location of the operation's result in the JSON response, as a dotted path such as `data.value`. "
-        "`*` stands for every element of an array, so `orders.*.item` is the array of the orders' items. "
+        "A number selects an element of an array, and `*` every element, so `orders.*.item` is the array of the orders' items. "
         'An empty string (`""`) selects the whole response. By default, the operation has no result. Operations that '
         "return a value, such as `read` and `cas`, need `result` or `results`.",
     )
@@ -92,6 +92,11 @@ class HttpOperation(BaseModel):
         description="Additional HTTP headers of this request, which override those in `http.headers`. A value can contain "
         'placeholders and secret environment variables (`$NAME`). Example: `{Idempotency-Key: "{request_id}"}`.',
     )
+
+    @property
+    def uses_request_id(self) -> bool:
+        in_texts = _placeholders_of({**self.headers, "": self.request})
+        return "request_id" in {*in_texts, *_placeholders_in(self.body)}
 
     @field_validator("results", mode="before")
     @classmethod

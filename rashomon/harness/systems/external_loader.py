@@ -81,6 +81,11 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
         options = create_model("Options", __base__=SystemOptions, **fields)
     members: dict[str, Any] = {"path": path, "description": description, "methods": methods, "Options": options}
     members["client_class"] = client
+    members["uses_request_ids"] = client is not None and client.uses_request_id
+    if description.http is not None:
+        with_id = {name for name, operation in description.http.operations.items() if operation.uses_request_id}
+        members["uses_request_ids"] = bool(with_id)
+        members["functions_without_request_id"] = frozenset(description.http.operations.keys() - with_id)
     members["replicas"] = len(description.replicas or description.addresses) or None
     members["changes_members"] = bool(description.run) and {"members", "join", "leave"} <= (methods or frozenset())
     members["has_program_clocks"] = members["records_syncs"] = members["can_be_watched"] = not description.addresses

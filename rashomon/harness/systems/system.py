@@ -94,6 +94,10 @@ class System(ABC):
     """Whether the system deduplicates operations that are retried with the same `RequestId`. If it does not, clients
     never retry an operation with an unknown outcome.
     """
+    uses_request_ids: bool = False
+    """Whether the client of an external system passes request IDs on to the system."""
+    functions_without_request_id: frozenset[str] = frozenset()
+    """The functions whose requests are known to carry no request ID."""
     takes_odd_values: ClassVar[bool] = False
     """Whether clients may write any JSON value that the state machine accepts. If not, the built-in workloads use only
     small integers and short names, unless the campaign sets the workload option `odd_values`.

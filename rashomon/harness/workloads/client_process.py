@@ -32,7 +32,7 @@ from functools import partial
 from typing import Any, NamedTuple, TypeVar
 
 from rashomon.faults.randomness import rng_for
-from rashomon.harness.history.events import Event
+from rashomon.harness.history.events import RESENT_WITHOUT_ID, Event
 from rashomon.harness.history.operation_errors import is_connect_failure
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.spec.run import ClientsSpec
@@ -239,6 +239,8 @@ class Result(NamedTuple):
     replica: str
     """The replica that received the last attempt."""
     attempts: int
+    was_resent: bool = False
+    """Whether an attempt followed one with an unknown outcome."""
 
 
 BeforeRetry = Callable[[float], Task[bool]]
@@ -267,8 +269,9 @@ def send_with_retries(
     first attempt. After an unknown outcome, the attempts go to the replicas in `resend_to` in turn, if there are any.
     """
     unknown: Outcome | None = None
-    replica = selector.replica
+    replica, was_resent = selector.replica, False
     for attempt in range(1, attempts + 1):
+        was_resent = unknown is not None
         if unknown is not None and replica in resend_to:
             replica = resend_to[(resend_to.index(replica) + 1) % len(resend_to)]
         else:
@@ -277,7 +280,7 @@ def send_with_retries(
         selector.record(outcome)
         on_attempt(replica, outcome)
         if outcome.type == "ok":
-            return Result(outcome, replica, attempt)
+            return Result(outcome, replica, attempt, was_resent)
         if outcome.type == "info":
             unknown = outcome
             if not resend_unknown:
@@ -288,7 +291,7 @@ def send_with_retries(
         if attempt < attempts and (yield from before_retry(delay_seconds)):
             break
         selector.follow_leader()
-    return Result(unknown or outcome, replica, attempt)
+    return Result(unknown or outcome, replica, attempt, was_resent)
 
 
 @dataclass
@@ -313,6 +316,7 @@ class ClientContext:
     activity: ReplicaActivity = field(default_factory=ReplicaActivity)
     delays_retries: bool = True
     """Whether clients delay some retries to test late duplicates. Such delays would distort outages and latency."""
+    functions_without_request_id: Collection[str] = ()
     furthest_number: int = 0
     """The highest operation number that a client has planned, including its lag. See `Workload.plan_in_step`."""
 
@@ -407,6 +411,9 @@ class ClientProcess(ABC):
             completion["result"] = outcome.result
         if result.attempts > 1:
             completion["attempts"] = result.attempts
+        lacks_id = result.was_resent and operation["f"] in context.functions_without_request_id
+        if lacks_id and not context.workload.is_read(operation):
+            completion[RESENT_WITHOUT_ID] = True
         completed = context.append(completion)
         if "time" not in completed:
             return None

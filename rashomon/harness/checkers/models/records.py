@@ -27,7 +27,7 @@ from rashomon.harness.checkers.rule_checker import RuleChecker
 from rashomon.harness.checkers.run.conditions import CAUGHT_UP, recorded_conditions
 from rashomon.harness.checkers.run.missing_updates import ReplicaGap
 from rashomon.harness.checkers.text.describe import called, returned, what
-from rashomon.harness.history.events import Event
+from rashomon.harness.history.events import RESENT_WITHOUT_ID, Event
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, pair_events, precedes
 from rashomon.harness.history.values import canonical, describe_unexpected_value, show
 from rashomon.harness.text import counted, join_names, list_names
@@ -240,8 +240,8 @@ def _with_attempts(finding: Finding, history: Sequence[Event]) -> Finding:
     if finding.anomaly != _TWICE:
         return finding
     value = next(operation["value"] for operation in finding.operations if operation["f"] == CREATE)
-    attempts = max(
-        event.get("attempts", 1) for event in history if event.get("f") == CREATE and event["value"] == value
-    )
-    sent = "only once" if attempts == 1 else f"{attempts:,} times, with the same request ID"
+    events = [event for event in history if event.get("f") == CREATE and event["value"] == value]
+    attempts = max(event.get("attempts", 1) for event in events)
+    same_id = "" if any(RESENT_WITHOUT_ID in event for event in events) else ", with the same request ID"
+    sent = "only once" if attempts == 1 else f"{attempts:,} times{same_id}"
     return replace(finding, sentence=f"{finding.sentence}\nThe client sent the request {sent}.")

@@ -10,16 +10,17 @@ from functools import cached_property, lru_cache
 from pathlib import Path
 from typing import Any
 
-from rashomon.harness.campaign.defaults import distinct_workloads
+from rashomon.harness.campaign.defaults import distinct_workloads, functions_of
 from rashomon.harness.campaign.load import campaign_entries, parse_campaign
 from rashomon.harness.campaign.requirements import check_upgrades
 from rashomon.harness.clusters.power import why_no_tracing
 from rashomon.harness.errors import BadInput, MissingAbility
 from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS
 from rashomon.harness.fault_catalog import fault_traits
-from rashomon.harness.sources import files_of_system, source_of
+from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream, RunSpec
 from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.yaml_document import DocumentError
 
 Entry = dict[str, Any]
@@ -112,10 +113,11 @@ class Subject:
 
     @cached_property
     def has_request_ids(self) -> bool:
-        """Whether the description or its client uses request IDs. Otherwise a resent request may rightly take effect twice."""
-        description = source_of(self.cases[0].system.name).copied_file
-        return description is not None and any(
-            b"request_id" in file.read_bytes() for file in files_of_system(description)
+        """Whether every change carries a request ID. Otherwise a resent request may rightly take effect twice."""
+        return self.system.uses_request_ids and all(
+            function != TRANSACTION and WORKLOADS[workload].is_read({"f": function, "key": "", "value": None})
+            for workload in self.workloads
+            for function in self.system.functions_without_request_id.intersection(functions_of(workload))
         )
 
     @property

@@ -78,6 +78,7 @@ _IGNORED_COLUMNS = _REMARKS | {
     "latency",
     "duration",
     "attempts",
+    "resent_without_id",
 }
 """The names of columns that are ignored, because they do not affect the meaning of an operation."""
 _UNITS = {

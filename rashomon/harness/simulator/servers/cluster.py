@@ -43,6 +43,7 @@ class ServerCluster(BaseCluster):
         self.system = system
         self.leader_role, self.roles = system.leader_role, system.roles
         self.changes_members, self.recognizes_repetitions = system.changes_members, system.recognizes_repetitions
+        self.functions_without_request_id = system.functions_without_request_id
         self.serving_replicas = tuple(filter(system.serves_clients, self.replicas))
         self.program_clocks, self.real_disks = host.program_clocks, host.real_disks
         self._replicas = _ServerReplicas(host, system, self.replicas)
