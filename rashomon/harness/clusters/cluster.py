@@ -309,7 +309,6 @@ class RealCluster:
 
     @property
     def recognizes_repetitions(self) -> bool:
-        """Whether the system deduplicates operations that are retried with the same request ID."""
         return self.system.recognizes_repetitions
 
     @property

@@ -23,7 +23,7 @@ class UnusableResponse(Exception):
     """A response arrived, but it does not fit the description."""
 
 
-class HttpResponse(NamedTuple):
+class ServiceResponse(NamedTuple):
     status: int
     headers: HTTPMessage
     body: bytes
@@ -69,7 +69,7 @@ class DeadlineConnection(HTTPConnection):
         self.sock.deadline = deadline
         self.sock.settimeout(self.timeout)
 
-    def exchange(self, method: str, path: str, body: str | None, headers: dict[str, bytes]) -> HttpResponse:
+    def exchange(self, method: str, path: str, body: str | None, headers: dict[str, bytes]) -> ServiceResponse:
         """Send a request on the open connection, and return the response with its body decompressed."""
         try:
             self.request(method, path, body, headers)
@@ -82,7 +82,7 @@ class DeadlineConnection(HTTPConnection):
             raise
         for encoding in reversed(response.headers.get("Content-Encoding", "").lower().split(",")) if data else ():
             data = _decompress(data, encoding.strip())
-        return HttpResponse(response.status, response.headers, data)
+        return ServiceResponse(response.status, response.headers, data)
 
 
 def _seconds_until(deadline: float) -> float:

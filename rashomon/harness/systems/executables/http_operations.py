@@ -112,7 +112,7 @@ class HttpOperations:
         headers: dict[str, bytes],
         final: Container[int],
         needs_body: bool,
-    ) -> http_connection.HttpResponse:
+    ) -> http_connection.ServiceResponse:
         """Send a request, and follow redirects to this or another replica unless their status is in `final`."""
         host, port, deadline = self.host, self.options["port"], time.monotonic() + self.timeout
         stated_host = next((value.decode() for name, value in headers.items() if name.lower() == "host"), "")
@@ -138,7 +138,7 @@ class HttpOperations:
             path = quote(target._replace(scheme="", netloc="", fragment="").geturl(), punctuation, "latin-1")
         return response
 
-    def status_error(self, function: str, response: http_connection.HttpResponse) -> Exception:
+    def status_error(self, function: str, response: http_connection.ServiceResponse) -> Exception:
         """Return the exception to raise for a response whose status indicates an error."""
         status, location = response.status, response.headers.get("Location")
         is_not_done = status in self.options["not_done"]
@@ -176,13 +176,13 @@ def _may_follow(method: str, path: str, status: int, target: str, needs_body: bo
     return status in (307, 308) and is_same
 
 
-def _quote(response: http_connection.HttpResponse) -> str:
+def _quote(response: http_connection.ServiceResponse) -> str:
     # The harness later redacts passwords and then shortens the message. The limit here is large, because a password
     # that is cut in half would not be redacted.
     return response.body[:2000].decode("utf-8", "replace")
 
 
-def _result(response: http_connection.HttpResponse, path: str) -> Any:
+def _result(response: http_connection.ServiceResponse, path: str) -> Any:
     try:
         return _select(json.loads(response.body), path.split("."))
     except (ValueError, LookupError) as error:
