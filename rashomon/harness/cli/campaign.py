@@ -12,7 +12,7 @@ from rich.markup import escape
 from rich.text import Text
 
 from rashomon.harness.campaign.case_names import without_shared_parts
-from rashomon.harness.cli.case import exit_code, print_network, run_case
+from rashomon.harness.cli.case import print_network, run_case
 from rashomon.harness.cli.check_client import check_new_clients
 from rashomon.harness.cli.ci_output import (
     CLIENT_CHECK_BLOCKED,
@@ -31,6 +31,7 @@ from rashomon.harness.errors import (
 )
 from rashomon.harness.explore.executor import RemoteExecutor
 from rashomon.harness.explore.simulate_ahead import SimulateAhead
+from rashomon.harness.outcome import conclude_runs
 from rashomon.harness.report.maelstrom_figures import maelstrom_figures
 from rashomon.harness.report.summary import failover_time
 from rashomon.harness.run_result import FaultCounts, RunResult, describe_disqualification
@@ -87,19 +88,20 @@ def run_campaign(
     summary = summarize_runs(title, runs, rerun)
     if runner.not_started:
         summary.notes.append(f"{len(runner.not_started)} of {len(cases)} cases were not started.")
+    summary.notes += runner.notes
     _print_table(out, runs)
+    print_plain(out, *runner.notes)
     if stories is None and not whole_stories:
         out.print("To see every step of a scenario, select it with --only, or add --story.", style="dim")
     if not is_verbose() and any(run.findings and not run.as_expected for run in runs):
         out.print("To see more findings, errors, and the commands that replay and shrink a run, add -v.", style="dim")
-    code = max((error.exit_code for error in runner.errors), default=0) or exit_code(runs, interrupt.is_set())
+    outcome = conclude_runs(runs, interrupt.is_set(), max((error.exit_code for error in runner.errors), default=0))
     if failed_clients:
         advice = f" of {', '.join(failed_clients)} first: it failed `rashomon check-client`."
         out.print(f"[yellow]Check the client[/]{escape(advice)}")
         summary.notes.append(f"Check the client{advice}")
     _write_overview(out, runner)
-    publish(summary, code, directory, fields)
-    return code
+    return publish(summary, outcome, directory, fields)
 
 
 class _PrintedRunner(CampaignRunner):

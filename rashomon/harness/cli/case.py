@@ -18,7 +18,7 @@ from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.cli.options import is_verbose
 from rashomon.harness.cli.terminal import LiveDisplay, abbreviate_case, print_plain, wraps_lines
 from rashomon.harness.cli.verdict import print_verdict
-from rashomon.harness.errors import RashomonError, most_severe_exit_code
+from rashomon.harness.errors import RashomonError
 from rashomon.harness.fault_catalog import builtin_faults
 from rashomon.harness.report.narration.story import read_story
 from rashomon.harness.report.run_directory import read_run_directory
@@ -127,22 +127,6 @@ def _setting(case: RunSpec) -> str:
     if not case.cluster_kind.runs_programs:
         return case.cluster
     return "virtual time" if case.cluster_kind.has_virtual_time else "real time"
-
-
-def exit_code(finished: Sequence[RunResult], interrupted: bool = False) -> int:
-    """Return the exit code for these results. An unexpected `valid` or `violation` takes precedence over `unknown`.
-
-    After an interruption, only an unexpected violation counts. A run that was cut short may not have reached the
-    expected violation, or may report it under another name. For example, a lost write cannot be identified without the
-    final reads.
-    """
-    unexpected = [result for result in finished if not result.as_expected]
-    return most_severe_exit_code(
-        violated=any(result.verdict == "violation" and result.expect != "violation" for result in unexpected),
-        interrupted=interrupted,
-        missed=any(result.verdict != "unknown" for result in unexpected),
-        undecided=bool(unexpected),
-    )
 
 
 class RunProgress:

@@ -1,16 +1,17 @@
-"""Describes runs for scripts and CI servers, as fields of `--json` and as parts of the Markdown summary."""
+"""Describes runs for scripts and CI servers, in the fields of `--json`, the Markdown summary and JUnit files."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
+from xml.etree.ElementTree import Element
 
 import click
 from rich.markup import escape
 from rich.text import Text
 
 from rashomon.harness.campaign.load import builtin_campaigns
-from rashomon.harness.checkers.result import worst
 from rashomon.harness.cli.json_output import JsonFields
 from rashomon.harness.cli.terminal import VERDICT_STYLE, verdict_cell
 from rashomon.harness.errors import (
@@ -23,7 +24,15 @@ from rashomon.harness.errors import (
 )
 from rashomon.harness.files import write_atomically
 from rashomon.harness.history.values import visible
+from rashomon.harness.outcome import CommandOutcome, conclude, conclude_runs
 from rashomon.harness.report.job_summary import SUMMARY_FILE, JobSummary, SummaryRow, SummarySection, append_to_job_page
+from rashomon.harness.report.junit import (
+    JUNIT_FILE,
+    case_of_tally,
+    case_without_run,
+    update_junit_file,
+    write_junit_file,
+)
 from rashomon.harness.report.maelstrom_figures import maelstrom_figures
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.report.summary import (
@@ -34,9 +43,12 @@ from rashomon.harness.report.summary import (
     verified_faults,
 )
 from rashomon.harness.run_result import RunResult
+from rashomon.harness.runs.campaign_junit import UNFINISHED
 from rashomon.harness.runs.campaign_results import explain_run
+from rashomon.harness.runs.directories import campaign_directory
 
 CLIENT_CHECK_BLOCKED = "nothing was run, because the check of the client did not pass"
+_EXPLORE = "explore"
 _OUTCOME_BY_CODE = {
     EXIT_AS_EXPECTED: "✅ as expected",
     EXIT_VIOLATION: "❌ not as expected",
@@ -50,7 +62,7 @@ _OUTCOME_BY_CODE = {
 def run_fields(runs: Sequence[RunResult]) -> JsonFields:
     """Return the fields that `run`, `replay` and `shrink` have in common."""
     return {
-        "verdict": worst(run.verdict for run in runs) if runs else "unknown",
+        "verdict": conclude_runs(runs).verdict,
         "error": next((run.error for run in runs if run.error), None),
         "runs": [
             {
@@ -114,29 +126,80 @@ def summarize_runs(
     return summary
 
 
-def publish(summary: JobSummary, code: int, directory: Path, fields: JsonFields, success: str = "") -> None:
-    """Write the summary into `directory` and to the job page, and complete `fields`.
+def publish(
+    summary: JobSummary, outcome: CommandOutcome, directory: Path, fields: JsonFields, success: str = ""
+) -> int:
+    """Write the summary into `directory` and to the job page, complete `fields`, and return the exit code.
 
-    `code` is the command's exit code. `success` replaces the words `as expected` in the heading. A summary that
-    cannot be written causes only a warning.
+    `success` replaces the words `as expected` in the heading. A summary that cannot be written causes only a warning.
     """
+    code = outcome.exit_code
     fields["as_expected"] = code == EXIT_AS_EXPECTED
-    outcome = f"✅ {success}" if success and code == EXIT_AS_EXPECTED else _OUTCOME_BY_CODE[code]
-    try:
+    summary.notes += outcome.describe_set_aside()
+    heading = f"✅ {success}" if success and code == EXIT_AS_EXPECTED else _OUTCOME_BY_CODE[code]
+    with _warning_if_unwritable(directory / SUMMARY_FILE):
         directory.mkdir(parents=True, exist_ok=True)
-        fields["summary"] = str(write_atomically(directory / SUMMARY_FILE, summary.as_markdown(outcome)))
-    except OSError as error:
-        _warn(f"cannot write {directory / SUMMARY_FILE} ({error.strerror})")
+        fields["summary"] = str(write_atomically(directory / SUMMARY_FILE, summary.as_markdown(heading)))
     try:
-        append_to_job_page(summary, outcome)
+        append_to_job_page(summary, heading)
     except OSError as error:
         _warn(f"cannot append the summary to the file that GITHUB_STEP_SUMMARY names ({error.strerror})")
+    return code
+
+
+def publish_junit(
+    summary: JobSummary, outcome: CommandOutcome, directory: Path, campaign: str, command: str
+) -> list[Element]:
+    """Write a JUnit file with a test case for each tally, and return the test cases."""
+    cases = []
+    # An interrupt or an error outside the runs fails the command, so it must fail the file too.
+    is_cut_short = outcome.exit_code != EXIT_AS_EXPECTED and all(tally.as_expected for tally in outcome.tallies)
+    for tally in outcome.tallies:
+        lines = [line for section in summary.sections if section.case in ("", tally.name) for line in section.lines]
+        if is_cut_short:
+            reason = "\n".join([f"the command ended with exit code {outcome.exit_code}", *lines, *summary.notes])
+            cases.append(case_without_run(campaign, f"{command}: {tally.name}", command, reason))
+        else:
+            cases.append(case_of_tally(campaign, tally, command, directory, [*lines, *summary.notes]))
+    with _warning_if_unwritable(directory / JUNIT_FILE):
+        write_junit_file(directory, campaign, cases)
+    return cases
+
+
+def announce_exploration(campaign: str, names: Iterable[str], results: Path) -> None:
+    """Enter the cases of an exploration into the campaign's JUnit file as unfinished, so that it shows no old success."""
+    directory = campaign_directory(results, campaign)
+    with suppress(OSError):  # the exploration reports a directory that is not writable
+        directory.mkdir(parents=True, exist_ok=True)
+        update_junit_file(
+            directory, [case_without_run(campaign, f"{_EXPLORE}: {name}", _EXPLORE, UNFINISHED) for name in names]
+        )
+
+
+def publish_exploration(
+    summary: JobSummary, outcome: CommandOutcome, directory: Path, campaign: str, fields: JsonFields
+) -> int:
+    """Like `publish`, but also write the JUnit files of the exploration and of its campaign."""
+    code = publish(summary, outcome, directory, fields)
+    cases = publish_junit(summary, outcome, directory, campaign, _EXPLORE)
+    with _warning_if_unwritable(directory.parent / JUNIT_FILE):
+        update_junit_file(directory.parent, cases)
+    return code
 
 
 def publish_blocked(title: str, code: int, directory: Path, fields: JsonFields) -> None:
     """Publish that a command ran nothing, because the check of a client failed or was interrupted."""
     fields["error"] = None if code == EXIT_INTERRUPTED else CLIENT_CHECK_BLOCKED
-    publish(JobSummary(title, notes=[f"{CLIENT_CHECK_BLOCKED}: see the log"]), code, directory, fields)
+    summary = JobSummary(title, notes=[f"{CLIENT_CHECK_BLOCKED}: see the log"])
+    publish(summary, conclude([], error_code=code), directory, fields)
+
+
+@contextmanager
+def _warning_if_unwritable(path: Path) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        _warn(f"cannot write {path} ({error.strerror})")
 
 
 def _warn(sentence: str) -> None:

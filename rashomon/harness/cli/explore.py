@@ -22,7 +22,7 @@ from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.load import Overrides, campaign_entries, load_campaign, names_external_system
 from rashomon.harness.checkers.text.finding_lines import describe_kind, split_finding
-from rashomon.harness.cli.ci_output import publish
+from rashomon.harness.cli.ci_output import announce_exploration, publish_exploration
 from rashomon.harness.cli.explore_servers import check_servers, load_server_cases, offer_virtual_time
 from rashomon.harness.cli.explore_summary import (
     CASE_COLUMNS,
@@ -54,7 +54,7 @@ from rashomon.harness.explore.generate.servers import ExploredServers, describe_
 from rashomon.harness.explore.resume import find_starts
 from rashomon.harness.explore.save import SAVE_SECONDS, at_most_every, replay_command, save_run, shrink_command
 from rashomon.harness.explore.selftest.cases import promised_keys
-from rashomon.harness.explore.summary import as_json, exit_code, write
+from rashomon.harness.explore.summary import as_json, write
 from rashomon.harness.files import locked
 from rashomon.harness.runs.directories import make_results_directory
 from rashomon.harness.simulator.programs.clock_choice import NeedsRealTime, prefer_virtual_time, why_no_virtual_time
@@ -179,12 +179,17 @@ def explore_command(
         default_minutes = _SERVER_MINUTES if cases[0].cluster_kind.runs_servers else 1.0
         budget = ExplorationBudget(runs, default_minutes if runs is None and minutes is None else minutes, keep_going)
         with interruptible() as interrupt, executor_and_jobs(executor, jobs) as (workers, parallel_jobs):
-            if cases[0].cluster_kind.runs_servers and (code := check_servers(cases, results, interrupt, fields)):
+            announce_exploration(cases[0].campaign, [case.case for case in cases], results)
+            runs_servers = cases[0].cluster_kind.runs_servers
+            code, client_bugs = check_servers(cases, results, interrupt, fields) if runs_servers else (0, {})
+            if code:
                 sys.exit(code)
             starts, notes = find_starts(cases, results) if seed is None else ([], [])
             exploration = Exploration(
                 cases, budget, jobs=parallel_jobs, first_seed=seed, starts=starts, executor=workers
             )
+            for case in exploration.cases:
+                case.client_bug = client_bugs.get(case.spec.system.name)
             sys.exit(explore_campaign(exploration, campaign, notes, results, interrupt, fields))
 
 
@@ -288,8 +293,9 @@ def explore_campaign(
             content = as_json(exploration, campaign, started)
             fields.update(content, directory=str(directory), resume_notes=list(notes))
     print_summary(out, exploration, write(directory, content))
-    code = failure.exit_code if failure else exit_code(exploration)
-    publish(summarize_exploration(exploration, source, notes, failure), code, directory, fields)
+    outcome = exploration.outcome(failure.exit_code if failure else 0)
+    summary = summarize_exploration(exploration, source, notes, failure)
+    code = publish_exploration(summary, outcome, directory, campaign, fields)
     if failure is not None:
         raise failure
     return code
@@ -397,7 +403,7 @@ def print_summary(out: Console, exploration: Exploration, saved: Path) -> None:
     if exploration.interrupted:
         out.print("[yellow]Interrupted[/]: unfinished runs are not counted.")
     _print_verdicts(out, exploration.cases)
-    print_plain(out, *describe_regression_seeds(exploration.cases))
+    print_plain(out, *exploration.outcome().describe_set_aside(), *describe_regression_seeds(exploration.cases))
     coverage = _total(exploration.cases)
     _print_counts(out, "fault", *_faults(coverage))
     _print_counts(out, "operation", coverage.rows("operations"), _OUTCOMES)
@@ -438,7 +444,8 @@ def _print_verdicts(out: Console, cases: Sequence[CaseResult]) -> None:
     table = _table(*map(str.lower, CASE_COLUMNS))
     for case in cases:
         name, _, *figures = map(escape, case_cells(case))
-        table.add_row(name, verdict_cell(case.verdict, case.as_expected, str(case.expectation)), *figures)
+        tally = case.tally
+        table.add_row(name, verdict_cell(tally.verdict, tally.as_expected, str(tally.expectation)), *figures)
     out.print(table)
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 import threading
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from rich.console import Console
@@ -45,8 +45,12 @@ def _in_real_time(entry: Entry) -> list[RunSpec]:
     return load_entry({key: value for key, value in entry.items() if key != "cluster"})
 
 
-def check_servers(cases: Sequence[RunSpec], results: Path, interrupt: threading.Event, fields: JsonFields) -> int:
-    """Check this machine and the systems' clients before an exploration. Returns an exit code, or 0 if it can start."""
+def check_servers(
+    cases: Sequence[RunSpec], results: Path, interrupt: threading.Event, fields: JsonFields
+) -> tuple[int, Mapping[str, str]]:
+    """Check this machine and the systems' clients before an exploration. Returns an exit code, which is 0 if the
+    exploration can start, and the bugs of the clients by system.
+    """
     if reason := why_no_virtual_time():
         raise MissingAbility(f"virtual time can't be used, because {reason}: explore without `--cluster simulated`")
     check_requirements(cases)
@@ -56,7 +60,7 @@ def check_servers(cases: Sequence[RunSpec], results: Path, interrupt: threading.
         publish_blocked(f"rashomon explore {name}", code, campaign_directory(results, name), fields)
     elif client_bugs:
         console().print("[yellow]Check the client[/] before you trust a finding: it failed `rashomon check-client`.")
-    return code
+    return code, client_bugs
 
 
 def offer_virtual_time(out: Console, campaign: Path, only: str | None) -> None:

@@ -37,8 +37,9 @@ def describe_regression_seeds(cases: Sequence[CaseResult]) -> Iterator[str]:
 
 def case_cells(case: CaseResult) -> tuple[str, ...]:
     """Return the row of a case, in the table of the terminal and in that of the summary."""
-    verdict = verdict_text(case.verdict, case.as_expected, str(case.expectation))
-    return case.spec.case, verdict, f"{case.runs:,}", f"{case.violations:,}", first_line(case.reason)
+    tally = case.tally
+    verdict = verdict_text(tally.verdict, tally.as_expected, str(tally.expectation))
+    return tally.name, verdict, f"{tally.runs:,}", f"{tally.counts['violation']:,}", first_line(case.reason)
 
 
 def summarize_exploration(
@@ -51,7 +52,7 @@ def summarize_exploration(
     if failure is not None:
         summary.sections.append(SummarySection("The exploration failed", str(failure).splitlines()))
     for case in cases:
-        summary.rows.append(SummaryRow(case_cells(case), case.as_expected))
+        summary.rows.append(SummaryRow(case_cells(case), case.tally.as_expected))
         summary.sections += _sections(case, source)
     return summary
 
@@ -66,8 +67,8 @@ def _sections(case: CaseResult, source: Path) -> Iterator[SummarySection]:
         lines += [f"shrink: {shrink_command(first.directory)}"] if first.directory and not first.divergence else []
         lines += [*filter(None, [first.problem]), f"run again: {command} --seed {seed}"]
         kinds = "; ".join(describe_kind(*finding.kind) for finding in findings)
-        yield SummarySection(f"{case.spec.case}, seed {seed}: {kinds}", lines, case.as_expected)
+        yield SummarySection(f"{case.spec.case}, seed {seed}: {kinds}", lines, case.tally.as_expected, case.spec.case)
     for outcome, runs in (("failed", case.failed), ("unknown", case.undecided)):
         for seed, reason in runs[:1]:
             lines = [*reason.splitlines(), f"run again: {command} --seed {seed}"]
-            yield SummarySection(f"{case.spec.case}, seed {seed}: {outcome}", lines)
+            yield SummarySection(f"{case.spec.case}, seed {seed}: {outcome}", lines, case=case.spec.case)

@@ -14,9 +14,14 @@ from rich.markup import escape
 from rich.text import Text
 
 from rashomon.faults.cluster import ClusterError, NetworkError
+from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.campaign.load import locate_system
+from rashomon.harness.cli.ci_output import publish, publish_junit
 from rashomon.harness.cli.terminal import LiveDisplay, console, plain_table, print_indented
-from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_UNKNOWN, BadInput, RunFailed
+from rashomon.harness.errors import BadInput, RunFailed
+from rashomon.harness.outcome import ExecutedRun, Tally, conclude
+from rashomon.harness.report.job_summary import JobSummary, SummaryRow
+from rashomon.harness.runs.directories import campaign_directory
 from rashomon.harness.runs.real import create_cluster
 from rashomon.harness.sources import short_name, source_of
 from rashomon.harness.studies.interleavings import ANOMALIES, Interleavings, LevelResult
@@ -40,8 +45,10 @@ _STYLES = {"possible": "red", "reads only": "red", "unknown": "yellow", "not tri
 @click.command("isolation")
 @click.option("--explain", is_flag=True, help="Also print the steps of each interleaving.")
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
+@click.option("--results", type=click.Path(file_okay=False, path_type=Path), metavar="DIRECTORY",
+              help="Also write summary.md and junit.xml into DIRECTORY/isolation.")  # fmt: skip
 @click.argument("system")
-def isolation_command(system: str, explain: bool, as_json: bool) -> None:
+def isolation_command(system: str, explain: bool, as_json: bool, results: Path | None = None) -> None:
     """Test which anomalies each isolation level of a database prevents.
 
     SYSTEM is the URL of a running database (postgresql://, mysql:// or sqlite:///), a system description (a YAML file),
@@ -58,7 +65,7 @@ def isolation_command(system: str, explain: bool, as_json: bool) -> None:
     rashomon isolation sqlite:///test.db
     rashomon isolation postgresql-plain --explain
 
-    Exit codes: 0 every test was conclusive, 2 some test was inconclusive, 3 bad input or a rejected login, 4 the
+    Exit codes: 0 every test was conclusive, 2 some test was inconclusive or a level was rejected, 3 bad input or a rejected login, 4 the
     database could not be started or reached.
     """
     name = locate_system(system, Path())
@@ -88,8 +95,26 @@ def isolation_command(system: str, explain: bool, as_json: bool) -> None:
         _print(out, levels, interleavings.unsupported_steps)
         if explain:
             _print_interleavings(out)
-    is_decided = not any(outcome in ("unknown", "not tried") for level in levels for outcome in level.found.values())
-    sys.exit(EXIT_AS_EXPECTED if is_decided else EXIT_UNKNOWN)
+    outcome = conclude([_tally(level) for level in levels])
+    if results is not None:
+        summary = JobSummary(f"rashomon isolation {short_name(name)}", ("Level", "In the literature", "Inconclusive"))
+        for level, tally in zip(levels, outcome.tallies, strict=True):
+            cells = tally.name, level.literature if level.found else "", tally.doubt or ""
+            summary.rows.append(SummaryRow(cells, tally.as_expected))
+        directory = campaign_directory(results, "isolation")
+        publish(summary, outcome, directory, {}, success="conclusive")
+        publish_junit(summary, outcome, directory, short_name(name), "isolation")
+    sys.exit(outcome.exit_code)
+
+
+def _tally(level: LevelResult) -> Tally:
+    """Count the tests of a level. A conclusive test is valid, because no level is required to prevent an anomaly."""
+    runs = [
+        ExecutedRun(symbol, "unknown" if handling in ("unknown", "not tried") else "valid", _MEANINGS[handling])
+        for symbol, handling in level.found.items()
+    ]
+    rejection = ExecutedRun("the first transaction", "unknown", level.problem or "")
+    return Tally.of(level.name or "the only level", Expectation(), runs or [rejection])
 
 
 def _find_system(name: str) -> ExternalSystem:

@@ -17,10 +17,11 @@ import click
 from rich.console import Console
 from rich.markup import escape
 
+from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.checkers.run.invariants import ReportedViolations
 from rashomon.harness.checkers.text.finding_lines import describe_kind, is_invariant
-from rashomon.harness.cli.case import exit_code, print_network, run_case
-from rashomon.harness.cli.ci_output import publish, run_fields, summarize_runs
+from rashomon.harness.cli.case import print_network, run_case
+from rashomon.harness.cli.ci_output import publish, publish_junit, run_fields, summarize_runs
 from rashomon.harness.cli.json_output import JsonFields, json_option, json_output
 from rashomon.harness.cli.options import (
     cluster_option,
@@ -32,7 +33,8 @@ from rashomon.harness.cli.options import (
     verbose_option,
 )
 from rashomon.harness.cli.terminal import console
-from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_INTERRUPTED, EXIT_RUN_FAILED, EXIT_UNKNOWN, RashomonError
+from rashomon.harness.errors import EXIT_RUN_FAILED, RashomonError
+from rashomon.harness.outcome import ExecutedRun, Tally, conclude, conclude_runs
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.campaign import result_of
@@ -110,17 +112,16 @@ def replay_run(
     runs = [result_of(spec, outcome, repetition)]
     fields.update(_replay_fields(directory, runs, interrupt))
     summary = summarize_runs(f"rashomon replay {spec.campaign}", runs)
+    error_code = 0
     if isinstance(outcome, RashomonError):
-        code = outcome.exit_code
+        error_code = outcome.exit_code
     elif interrupt.is_set():
         out.print("[yellow]Interrupted[/]: the replay ended early, so it was not compared with the original run.")
-        code = exit_code([outcome], interrupted=True)
     elif is_changed and not (is_exact and compare_runs(directory, repetition).same):  # more logging may change nothing
         sentence = _effect_of_change(read_results(directory, []), outcome)
         out.print(sentence, markup=False)
         fields["comparison"].append({"label": "note", "sentence": sentence})
         summary.notes.append(sentence)
-        code = exit_code([outcome])
     else:
         comparison = compare_runs(directory, repetition)
         for label, sentence in comparison.lines:
@@ -128,9 +129,11 @@ def replay_run(
             fields["comparison"].append({"label": label, "sentence": sentence})
             summary.notes.append(f"{label}: {sentence}")
         fields["same"] = comparison.same
-        code = exit_code([outcome]) if comparison.same else EXIT_RUN_FAILED
-    publish(summary, code, repetition, fields)
-    return code
+        error_code = 0 if comparison.same else EXIT_RUN_FAILED
+    conclusion = conclude_runs(runs, interrupt.is_set(), error_code)
+    if fields["same"] is False:  # the run's own JUnit file knows nothing of the comparison
+        publish_junit(summary, conclusion, repetition, spec.campaign, "replay")
+    return publish(summary, conclusion, repetition, fields)
 
 
 def _client_bug(spec: RunSpec) -> str | None:
@@ -176,19 +179,18 @@ def replay_several_times(
     finally:
         fields.update(_replay_fields(directory, runs, interrupt))
     summary = summarize_runs(f"rashomon replay {spec.campaign}", runs)
-    if fields["error"]:
-        code = EXIT_RUN_FAILED
-    else:
+    if not fields["error"]:
         counts = Counter(anomaly for result in runs for anomaly in _anomalies(result))
         kinds = ", ".join(f"{name} {count}" for name, count in counts.most_common())
         share = f"{fields['violations']} of {len(runs)}"
         ending = f"runs on {cluster} replicas ended in a violation{kinds and ': '}{kinds}"
         out.print(f"[bold]{share}[/] {escape(ending)}")
         summary.notes.append(f"{share} {ending}")
-        code = EXIT_INTERRUPTED if interrupt.is_set() else EXIT_AS_EXPECTED if fields["violations"] else EXIT_UNKNOWN
+    executed = (ExecutedRun.from_result(run, None if run.error else "not reproduced") for run in runs)
+    outcome = conclude([Tally.of(spec.case, Expectation("violation"), executed)], interrupt.is_set())
     if runs:
-        publish(summary, code, runs[-1].directory, fields, success="reproduced")
-    return code
+        publish(summary, outcome, runs[-1].directory, fields, success="reproduced")
+    return outcome.exit_code
 
 
 def _repeat(out: Console, spec: RunSpec, number: int, results: Path, interrupt: threading.Event) -> RunResult:

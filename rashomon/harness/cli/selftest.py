@@ -208,9 +208,10 @@ def make_rows(selftest: Selftest) -> list[SelftestRow]:
 
 def _make_row(case: Case, result: CaseResult, attribution: Attribution | None) -> SelftestRow:
     findings = list(result.findings.values())
-    effort: dict[str, Any] = {"verdict": result.verdict, "runs": result.runs, "seconds": round(result.seconds, 2)}
+    effort: dict[str, Any] = {"verdict": result.tally.verdict, "runs": result.runs, "seconds": round(result.seconds, 2)}
     if not findings:
-        failed = f"{result.failed_total} runs failed; {result.reason}" if result.failed_total else None
+        failures = result.tally.counts["failed"]
+        failed = f"{failures} runs failed; {result.reason}" if failures else None
         return make_row(case, **effort, sentence=result.reason, problem=failed)
     first = findings[0]
     attribution = attribution or Attribution(None, None)

@@ -16,7 +16,7 @@ from rich.markup import escape
 from rich.text import Text
 
 from rashomon.harness.campaign.case_names import SHRUNK
-from rashomon.harness.campaign.expectation import anomaly_name
+from rashomon.harness.campaign.expectation import Expectation, anomaly_name
 from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
 from rashomon.harness.checkers.text.finding_lines import describe_kind, is_invariant, split_finding
 from rashomon.harness.cli.ci_output import publish, run_fields
@@ -32,13 +32,14 @@ from rashomon.harness.cli.options import (
 )
 from rashomon.harness.cli.story import print_explanation
 from rashomon.harness.cli.terminal import LiveDisplay, console, print_finding, print_plain
-from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_INTERRUPTED, BadInput
+from rashomon.harness.errors import EXIT_RUN_FAILED, BadInput
 from rashomon.harness.explore.executor import RemoteExecutor
 from rashomon.harness.explore.save import from_recording
 from rashomon.harness.explore.shrink.budget import EXTRA_SECONDS, ShrinkBudget
 from rashomon.harness.explore.shrink.shrink import ShrinkResult, out_of_time_error, shrink, shrink_in_parallel
 from rashomon.harness.explore.shrink.size import RunSize
 from rashomon.harness.explore.simulate_and_check import FindingKind, RunFinding, check_run
+from rashomon.harness.outcome import ExecutedRun, Tally, conclude
 from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummarySection
 from rashomon.harness.report.narration.details import narrate_details, narrate_servers
 from rashomon.harness.report.narration.narrator import Line
@@ -113,9 +114,7 @@ def shrink_command(
             time_limit = _SERVER_SECONDS if read_spec(run_directory).cluster_kind.runs_servers else _DEFAULT_SECONDS
         with interruptible() as interrupt, executor_and_jobs(executor, None) as (workers, jobs):
             shrunk = shrink_and_print(run_directory, kind, time_limit, replicas, results, interrupt, workers, jobs)
-            code = EXIT_INTERRUPTED if interrupt.is_set() else EXIT_AS_EXPECTED
-            _publish(*shrunk, run_directory, code, fields)
-            sys.exit(code)
+            sys.exit(_publish(*shrunk, run_directory, interrupt.is_set(), fields))
 
 
 def shrink_and_print(
@@ -205,8 +204,8 @@ def shrink_and_print(
     return shrunk, result
 
 
-def _publish(shrunk: ShrinkResult, result: RunResult, original: Path, code: int, fields: JsonFields) -> None:
-    """Fill in the fields of `--json`, and write the Markdown summary."""
+def _publish(shrunk: ShrinkResult, result: RunResult, original: Path, interrupted: bool, fields: JsonFields) -> int:
+    """Fill in the fields of `--json`, write the Markdown summary, and return the exit code."""
     steps = [str(line) for line in narrate_shrunk_run(shrunk)]
     before, after, kind = asdict(shrunk.before), asdict(shrunk.after), shrunk.finding.kind
     fields.update(
@@ -222,7 +221,9 @@ def _publish(shrunk: ShrinkResult, result: RunResult, original: Path, code: int,
     summary = JobSummary(f"rashomon shrink {result.campaign}", ("Size", "Before", "After"))
     summary.rows = [SummaryRow((_size_title(name), f"{before[name]:g}", f"{after[name]:g}")) for name in _SIZES]
     summary.sections = [SummarySection(f"{result.case}: {describe_kind(*kind)}", [*steps, "", *explain_run(result)])]
-    publish(summary, code, result.directory, fields, success="shrunk")
+    tally = Tally.of(result.case, Expectation("violation"), [ExecutedRun.from_result(result)])
+    outcome = conclude([tally], interrupted, 0 if tally.as_expected else EXIT_RUN_FAILED)
+    return publish(summary, outcome, result.directory, fields, success="shrunk")
 
 
 def _size_title(name: str) -> str:

@@ -14,6 +14,7 @@ from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import FIRST_COMPLETED, BrokenExecutor, Executor, Future, wait
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import Literal, NamedTuple
 
 from pebble import ProcessExpired
@@ -21,7 +22,7 @@ from pebble import ProcessExpired
 from rashomon.harness.campaign.expectation import Expectation, anomaly_name
 from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.checkers.text.finding_text import first_line
-from rashomon.harness.errors import BadInput, RunFailed
+from rashomon.harness.errors import EXIT_RUN_FAILED, BadInput, RunFailed
 from rashomon.harness.explore.coverage import Coverage
 from rashomon.harness.explore.executor import (
     POLL_SECONDS,
@@ -34,6 +35,7 @@ from rashomon.harness.explore.executor import (
 from rashomon.harness.explore.generate.run import generate_run
 from rashomon.harness.explore.simulate_and_check import ExploredRun, FindingKind, explore_run
 from rashomon.harness.invariants.declaration import InvariantsBug
+from rashomon.harness.outcome import CommandOutcome, ExecutedRun, Tally, conclude
 from rashomon.harness.simulator.programs.mistakes import ProgramMistake
 from rashomon.harness.simulator.run import SimulationResult
 from rashomon.harness.simulator.world import ProtocolBug
@@ -99,31 +101,30 @@ class CaseResult:
     """The seeds that failed in earlier explorations. They run first."""
     digests: Mapping[str, str] | None = None
     """The digests by which a later exploration recognizes this case, or None if it should not resume from here."""
-    runs: int = 0
-    runs_with_enough_operations: int = 0
-    """The number of runs in which enough operations succeeded to support a verdict."""
-    shortcoming: str = ""
-    """Why the latest of the other runs tested too little."""
+    client_bug: str | None = None
+    """The bug that the client check found in the system's client. No run is `valid` then."""
     findings: dict[FindingKind, DistinctFinding] = field(default_factory=dict)
-    violations: int = 0
-    """The number of runs with at least one finding."""
     undecided: list[tuple[int, str]] = field(default_factory=list)
     """The seed and reason of each run that the checkers could not decide, up to `MAX_SEEDS_LISTED` runs."""
-    undecided_total: int = 0
     failed: list[tuple[int, str]] = field(default_factory=list)
     """The seed and reason of each run that failed with an error, up to `MAX_SEEDS_LISTED` runs."""
-    failed_total: int = 0
     virtual_seconds: float = 0.0
     seconds: float = 0.0
     """The total real time of all runs, in seconds."""
     coverage: Coverage = field(default_factory=Coverage)
-    anomalies: list[str] = field(default_factory=list)
-    """The anomalies of all runs so far, named as in `expect`."""
     regression_verdicts: dict[int, Verdict | Literal["failed"]] = field(default_factory=dict)
     """The verdict of each regression seed that has run."""
     last_new_seed: int | None = None
     aborted_seed: int | None = None
     """The seed whose run ended the whole exploration, because the user's protocol or invariants raised an exception."""
+
+    @cached_property
+    def tally(self) -> Tally:
+        return Tally(self.spec.case, Expectation.from_spec(self.spec))
+
+    @property
+    def runs(self) -> int:
+        return self.tally.runs
 
     @property
     def next_seed(self) -> int:
@@ -139,29 +140,6 @@ class CaseResult:
         return list(dict.fromkeys([*seeds, *(seed for seed, _ in self.failed)]))
 
     @property
-    def verdict(self) -> Verdict:
-        if self.findings:
-            return "violation"
-        return (
-            "unknown" if self.undecided_total or self.failed_total or not self.runs_with_enough_operations else "valid"
-        )
-
-    @property
-    def as_expected(self) -> bool:
-        return self.expectation.is_met(self.verdict, self.anomalies)
-
-    @property
-    def expectation(self) -> Expectation:
-        return Expectation.from_spec(self.spec)
-
-    @property
-    def mismatch(self) -> str | None:
-        """A sentence that says how the anomalies found differ from the expected ones. None if they match, or if no
-        anomaly was found.
-        """
-        return self.expectation.mismatch(self.anomalies)
-
-    @property
     def reason(self) -> str:
         """The reason for the verdict, in one sentence."""
         if self.findings:
@@ -171,54 +149,45 @@ class CaseResult:
                 if anomaly_name(*kind) in self.spec.expected_anomalies
             )
             first = next(expected, next(iter(self.findings.values())))
-            mismatch = f"{self.mismatch}; " if self.mismatch else ""
+            mismatch = f"{self.tally.mismatch}; " if self.tally.mismatch else ""
             return f"{mismatch}seed {first.seed}: {first_line(first.sentence)}"
-        if self.failed_total:
-            seed, why = self.failed[0]
-            return f"{self.failed_total} of {self.runs} runs failed; seed {seed}: {why.strip().splitlines()[-1]}"
-        if self.undecided_total:
-            seed, why = self.undecided[0]
-            return f"{self.undecided_total} of {self.runs} runs could not be checked; seed {seed}: {first_line(why)}"
-        if not self.runs:
-            return "no run was completed"
-        if not self.runs_with_enough_operations:
-            return f"none of {self.runs} runs tested enough for a verdict; in the last one, {self.shortcoming}"
+        if doubt := self.tally.doubt:
+            return doubt
         scope = "; the limits were checked only for odd seeds, which run the case as written" * bool(self.spec.require)
         return f"no finding in {self.runs:,} runs, {self.virtual_seconds:,.0f} simulated seconds{scope}"
 
     def add(self, seed: int, result: ExploredRun | BaseException) -> list[DistinctFinding]:
         """Record the result of a run, or the exception that ended it. Return the findings whose kind is new for this case."""
-        self.runs += 1
+        run = self._as_executed(seed, result)
+        self.tally.add(run)
         if seed in self.regression_seeds:
-            self.regression_verdicts[seed] = self._verdict_of(result)
+            self.regression_verdicts[seed] = run.verdict
         else:
             self.last_new_seed = seed
+        listed = self.failed if run.verdict == "failed" else self.undecided
+        if run.verdict in ("failed", "unknown") and run.set_aside is None and len(listed) < MAX_SEEDS_LISTED:
+            listed.append((seed, run.reason))
         if isinstance(result, BaseException):
-            self.failed_total += 1
-            if len(self.failed) < MAX_SEEDS_LISTED:
-                self.failed.append((seed, self._describe_failure(seed, result)))
             return []
         self.coverage.add(result.coverage)
         self.virtual_seconds += result.virtual_seconds
         self.seconds += result.seconds
-        self.runs_with_enough_operations += result.shortcoming is None
-        self.shortcoming = result.shortcoming or self.shortcoming
-        if result.findings:
-            self.violations += 1
-            self.anomalies += [name for name in result.anomalies if name not in self.anomalies]
-            return self._add_findings(seed, result)
-        if result.undecided:
-            self.undecided_total += 1
-            if len(self.undecided) < MAX_SEEDS_LISTED:
-                self.undecided.append((seed, result.undecided[0]))
-        return []
+        return self._add_findings(seed, result)
 
-    def _verdict_of(self, result: ExploredRun | BaseException) -> Verdict | Literal["failed"]:
+    def _as_executed(self, seed: int, result: ExploredRun | BaseException) -> ExecutedRun:
+        label = f"seed {seed}"
         if isinstance(result, BaseException):
-            return "failed"
+            return ExecutedRun(label, "failed", self._describe_failure(seed, result))
+        run = ExecutedRun(label, "unknown", "", result.anomalies, result.settings)
         if result.findings:
-            return "violation"
-        return "unknown" if result.undecided or result.shortcoming else "valid"
+            return run._replace(verdict="violation", reason=result.findings[0].sentence)
+        if result.undecided:
+            return run._replace(reason=result.undecided[0])
+        if result.shortcoming:
+            return run._replace(reason=result.shortcoming, set_aside=result.set_aside)
+        if self.client_bug:
+            return run._replace(reason=f"the client failed its check: {self.client_bug}")
+        return run._replace(verdict="valid")
 
     def _describe_failure(self, seed: int, error: BaseException) -> str:
         """Describe why a run failed. For a timeout, also list the randomized options, since they may be the cause."""
@@ -247,7 +216,9 @@ class CaseResult:
 
 def _may_be_rare(error: BaseException, case: CaseResult) -> bool:
     """Return whether a program's invalid message may be the symptom of a rare bug, so that the search should continue."""
-    return isinstance(error, ProgramMistake) and (case.runs > case.failed_total or case.runs < MAX_INITIAL_MISTAKES)
+    return isinstance(error, ProgramMistake) and (
+        case.runs > case.tally.counts["failed"] or case.runs < MAX_INITIAL_MISTAKES
+    )
 
 
 class _CaseQueue:
@@ -319,6 +290,12 @@ class Exploration:
         limits = [budget.runs if limit is None else limit for limit in max_runs or [None] * len(cases)]
         self._queues = [_CaseQueue(result, limit) for result, limit in zip(self.cases, limits, strict=True)]
         self._next_queue = 0
+
+    def outcome(self, error_code: int = 0) -> CommandOutcome:
+        """Return the outcome of the runs so far. `error_code` is the exit code of an error that ended the exploration."""
+        is_unsaved = any(finding.problem for case in self.cases for finding in case.findings.values())
+        tallies = [case.tally for case in self.cases]
+        return conclude(tallies, self.interrupted, error_code or EXIT_RUN_FAILED * is_unsaved)
 
     @property
     def total_runs(self) -> int:
@@ -401,5 +378,6 @@ class Exploration:
             for seed, result in queue.results_in_order():
                 if new := queue.result.add(seed, result):
                     on_found(queue.result, seed, new)
-                if queue.result.findings and queue.result.expectation.is_decided_by(queue.result.anomalies):
+                tally = queue.result.tally
+                if queue.result.findings and tally.expectation.is_decided_by(tally.anomalies):
                     queue.done = not self.budget.keep_going

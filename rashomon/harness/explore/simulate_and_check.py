@@ -12,13 +12,12 @@ from rashomon.harness.campaign.expectation import anomalies_of
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import CheckerTraits, Limits
 from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.checkers.run.conditions import OPERATIONS_WORKED, TEST_SOUND, Conditions
-from rashomon.harness.checkers.run.fault_evidence import FaultsChecker
 from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.coverage import Coverage, count_configuration, count_events
 from rashomon.harness.explore.generate.run import generate_run
 from rashomon.harness.history.validate import validate
+from rashomon.harness.outcome import SetAside, check_set_aside, settings_of
 from rashomon.harness.runs.real_time_checks import confirm_in_real_time, rule_out_crash, rule_out_delays
 from rashomon.harness.simulator.programs.clock_choice import NeedsRealTime
 from rashomon.harness.simulator.programs.mistakes import ProgramMistake
@@ -105,6 +104,10 @@ class ExploredRun:
     """The history and logs of a program's run with a finding, which may be impossible to repeat."""
     shortcoming: str | None = None
     """Why the run tested too little to be `valid` by itself, or None."""
+    set_aside: SetAside = "operations"
+    """The kind of the shortcoming."""
+    settings: tuple[str, ...] = ()
+    """See `settings_of`."""
 
 
 def explore_run(case: RunSpec, seed: int) -> ExploredRun:
@@ -113,6 +116,7 @@ def explore_run(case: RunSpec, seed: int) -> ExploredRun:
     spec = generate_run(case, seed)
     coverage = Coverage()
     count_configuration(coverage, spec)
+    settings = settings_of(spec, case.explore.options if case.explore else ())
     try:
         simulated = simulate(spec)
         if spec.cluster_kind.runs_programs:
@@ -125,22 +129,20 @@ def explore_run(case: RunSpec, seed: int) -> ExploredRun:
         reason = str(error)
         if isinstance(error, NeedsRealTime) and spec.cluster_kind.runs_servers:
             reason = f"virtual time can't be used, because {error.reason}: explore without `--cluster simulated`"
-        return ExploredRun(undecided=(reason,), coverage=coverage, seconds=time.monotonic() - began)
+        return ExploredRun(undecided=(reason,), coverage=coverage, seconds=time.monotonic() - began, settings=settings)
     count_events(coverage, simulated)
     results = _run_checkers(spec, simulated, None)
     findings, undecided = _summarize(simulated, results)
     seconds = time.monotonic() - began
     recording = simulated if findings and spec.cluster_kind.simulates_executables else None
-    return ExploredRun(
-        findings,
-        undecided,
-        coverage,
-        simulated.virtual_seconds,
-        seconds,
-        tuple(anomalies_of(results, spec.expected_anomalies)),
-        recording,
-        next((result.sentence for result in results if _is_too_short(result)), None),
+    anomalies = tuple(anomalies_of(results, spec.expected_anomalies))
+    run = ExploredRun(
+        findings, undecided, coverage, simulated.virtual_seconds, seconds, anomalies, recording, settings=settings
     )
+    for result in results:
+        if set_aside := check_set_aside(result):
+            return replace(run, shortcoming=result.sentence, set_aside=set_aside)
+    return run
 
 
 def findings_of(
@@ -215,14 +217,9 @@ def _summarize(
                     simulated.first_success_ns,
                     frozenset(str(operation.get("key")) for operation in finding.operations),
                 )
-        if result.verdict == "unknown" and not _is_too_short(result):
+        if result.verdict == "unknown" and not check_set_aside(result):
             undecided.append(f"{result.checker}: {result.sentence}")
     return tuple(findings.values()), tuple(undecided)
-
-
-def _is_too_short(result: CheckResult) -> bool:
-    """Return whether a result says that the run tested too little. That is normal for some of the randomized runs."""
-    return result.checker in (Conditions.name, FaultsChecker.name) and result.unmet in (OPERATIONS_WORKED, TEST_SOUND)
 
 
 def _run_checkers(spec: RunSpec, simulated: SimulationResult, interrupt: threading.Event | None) -> list[CheckResult]:

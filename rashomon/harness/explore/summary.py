@@ -1,4 +1,4 @@
-"""The results of an exploration: the file `explore.json`, and the exit code.
+"""The results of an exploration: the file `explore.json`.
 
 The file is one JSON object::
 
@@ -8,6 +8,7 @@ The file is one JSON object::
      "cases": [{"case", "expect", "verdict", "as_expected", "reason": one sentence,
                 "expected_anomalies", "tolerated_anomalies", "mismatch": as in results.json,
                 "first_seed", "runs", "proving": runs with enough operations, "violations": runs with a finding,
+                "set_aside": the number of runs for each reason in rashomon.harness.outcome.SET_ASIDE,
                 "virtual_seconds", "next_seed": where the next exploration resumes,
                 "regression_seeds": [{"seed": a seed that failed before, "verdict": its verdict now, or null}],
                 "failing_seeds": the seeds that failed now, "digests": see rashomon.harness.explore.saved_searches,
@@ -29,28 +30,11 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any
 
-from rashomon.harness.checkers.result import worst
-from rashomon.harness.errors import (
-    most_severe_exit_code,
-)
 from rashomon.harness.explore.exploration import CaseResult, DistinctFinding, Exploration
 from rashomon.harness.explore.save import replay_command, shrink_command
 from rashomon.harness.explore.saved_searches import write_search_file
 
 FORMAT = 1
-
-
-def exit_code(exploration: Exploration) -> int:
-    """Return the exit code for the most severe outcome of an exploration."""
-    cases = exploration.cases
-    unexpected = [case for case in cases if not case.as_expected]
-    return most_severe_exit_code(
-        failed=any(case.failed_total or any(finding.problem for finding in case.findings.values()) for case in cases),
-        violated=any(case.findings and case.expectation.is_decided_by(case.anomalies) for case in unexpected),
-        interrupted=exploration.interrupted,
-        missed=any(case.verdict != "unknown" for case in unexpected),
-        undecided=bool(unexpected),
-    )
 
 
 def as_json(exploration: Exploration, campaign: str, started: datetime) -> dict[str, Any]:
@@ -65,21 +49,22 @@ def as_json(exploration: Exploration, campaign: str, started: datetime) -> dict[
         "interrupted": exploration.interrupted,
         "runs": exploration.total_runs,
         "virtual_seconds": round(exploration.virtual_seconds, 3),
-        "verdict": worst(case.verdict for case in cases),
-        "as_expected": all(case.as_expected for case in cases),
+        "verdict": exploration.outcome().verdict,
+        "as_expected": all(case.tally.as_expected for case in cases),
         "cases": [_case_as_json(case) for case in cases],
     }
 
 
 def _case_as_json(case: CaseResult) -> dict[str, Any]:
+    tally = case.tally
     return {
         "case": case.spec.case,
         "expect": case.spec.expect,
-        "verdict": case.verdict,
-        "as_expected": case.as_expected,
+        "verdict": tally.verdict,
+        "as_expected": tally.as_expected,
         "expected_anomalies": list(case.spec.expected_anomalies),
         "tolerated_anomalies": list(case.spec.tolerated_anomalies),
-        "mismatch": case.mismatch,
+        "mismatch": tally.mismatch,
         "reason": case.reason,
         "first_seed": case.first_seed,
         "next_seed": case.next_seed,
@@ -89,13 +74,14 @@ def _case_as_json(case: CaseResult) -> dict[str, Any]:
         "failing_seeds": case.failing_seeds,
         "digests": case.digests,
         "runs": case.runs,
-        "proving": case.runs_with_enough_operations,
-        "violations": case.violations,
+        "proving": tally.runs - tally.counts["failed"] - tally.set_aside.total(),
+        "set_aside": dict(tally.set_aside),
+        "violations": tally.counts["violation"],
         "virtual_seconds": round(case.virtual_seconds, 3),
         "findings": [_finding_as_json(finding) for finding in case.findings.values()],
-        "undecided_total": case.undecided_total,
+        "undecided_total": tally.counts["unknown"],
         "undecided": _seeds_as_json(case.undecided),
-        "failed_total": case.failed_total,
+        "failed_total": tally.counts["failed"],
         "failed": _seeds_as_json(case.failed),
         "coverage": case.coverage.as_json(),
     }

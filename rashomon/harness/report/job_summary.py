@@ -28,6 +28,8 @@ class SummarySection(NamedTuple):
     title: str
     lines: Sequence[str]
     as_expected: bool = False
+    case: str = ""
+    """The name of the case that the section is about. Empty if it concerns all cases."""
 
 
 @dataclass

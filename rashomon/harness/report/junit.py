@@ -1,8 +1,8 @@
 """Writes JUnit files, in which a CI server shows each case as a test case.
 
-- A run that is as expected passes.
-- Any other run is an error if its verdict is `unknown` or it was interrupted. So is a case that has no run.
-- The remaining runs are failures. Their text lists the findings.
+- A case that is as expected passes.
+- Any other case is an error if its verdict is `unknown`, or if it was interrupted or has no run.
+- The remaining cases are failures. Their text lists the findings.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from xml.etree.ElementTree import Element, SubElement
 from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.files import locked, write_atomically
+from rashomon.harness.outcome import Tally
 from rashomon.harness.report.summary import (
     describe_unexpected,
     for_display,
@@ -118,14 +119,26 @@ def case_of_run(result: RunResult) -> Element:
     case = _test_case(run.campaign, run.case, run.seconds.total or 0.0, properties)
     repeat = f"To repeat {'the check' if run.interactive else 'it'}: {run.replay}"
     caveats = [f"Not replayable: {run.divergence}"] if run.divergence else []
-    details = valid_xml("\n".join([*_explanation(run), repeat, *caveats]))
-    if run.as_expected:
-        SubElement(case, "system-out").text = details
+    details = "\n".join([*_explanation(run), repeat, *caveats])
+    message = f"{run.verdict} ({run.mismatch or describe_unexpected(run)}): {first_line(run.reason)}"
+    return _with_outcome(case, Tally.from_result(result), message, details)
+
+
+def case_of_tally(campaign: str, tally: Tally, command: str, directory: Path, details: Iterable[str]) -> Element:
+    """Return the test case for the runs of a case in a command other than `run`, such as `explore`."""
+    properties = {"cluster": command, "verdict": tally.verdict, "expect": tally.expectation.verdict}
+    case = _test_case(campaign, f"{command}: {tally.name}", 0.0, {**properties, "folder": directory.name})
+    message = f"{tally.verdict} (expected: {tally.expectation}): {tally.reason}"
+    return _with_outcome(case, tally, message, "\n".join([tally.reason, *details]))
+
+
+def _with_outcome(case: Element, tally: Tally, message: str, details: str) -> Element:
+    if tally.as_expected:
+        SubElement(case, "system-out").text = valid_xml(details)
     else:
-        is_cut_short = run.interrupted and run.expect == run.verdict
-        kind = "error" if run.verdict == "unknown" or is_cut_short else "failure"
-        message = valid_xml(f"{run.verdict} ({run.mismatch or describe_unexpected(run)}): {first_line(run.reason)}")
-        SubElement(case, kind, message=message, type=run.verdict).text = details
+        is_incomplete = tally.verdict in ("unknown", tally.expectation.verdict) and not tally.mismatch
+        kind = "error" if is_incomplete else "failure"
+        SubElement(case, kind, message=valid_xml(message), type=tally.verdict).text = valid_xml(details)
     return case
 
 

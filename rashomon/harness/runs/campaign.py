@@ -9,6 +9,7 @@ from pathlib import Path
 
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.errors import RashomonError
+from rashomon.harness.outcome import ExecutedRun, Tally, conclude, run_set_aside
 from rashomon.harness.report import ensure_index, write_index
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.run_result import RunResult
@@ -34,6 +35,9 @@ class CampaignRunner:
         self.errors: list[RashomonError] = []
         """The errors that ended the failed runs."""
         self.not_started = list(cases)
+        self.notes: list[str] = []
+        """Sentences about the seeds of `until_violation` that were set aside."""
+        self._seeds_tried: list[RunResult] = []
 
     def run_case(self, case: RunSpec, number: int) -> tuple[RunResult | RashomonError, Path]:
         """Run a case, which is at position `number` counted from 1. Return its result or error, and its directory."""
@@ -74,7 +78,10 @@ class CampaignRunner:
                     waiting[:] = [other for other in waiting if other not in seeds]
                 elif case != seeds[-1]:
                     self.show_seeds(seeds.index(case) + 1, len(seeds), None)
+                    self._seeds_tried.append(outcome)
                     continue
+                else:
+                    outcome = self._representative(outcome, seeds)
             result = result_of(case, outcome, directory)
             self.runs.append(result)
             record_run(result, [seed for seed in seeds if seed not in waiting and not self._has_result(seed)])
@@ -87,6 +94,16 @@ class CampaignRunner:
             if self.stops_at_unexpected and not result.as_expected and waiting:
                 self.show_early_stop(len(waiting))
                 break
+
+    def _representative(self, last: RunResult, seeds: Sequence[RunSpec]) -> RunResult:
+        """Return the run that stands for the seeds of `until_violation`, none of which has ended the search."""
+        names = {seed.case for seed in seeds}
+        runs = [*(run for run in self._seeds_tried if run.case in names), last]
+        executed = (ExecutedRun.from_result(run, run_set_aside(run)) for run in runs)
+        outcome = conclude([Tally.of(last.case, last.expectation, executed)])
+        self.notes += outcome.describe_set_aside()
+        matching = [run for run in reversed(runs) if run.verdict == outcome.verdict]
+        return min(matching, key=lambda run: run_set_aside(run) is not None)
 
     def _has_result(self, case: RunSpec) -> bool:
         return any(run.case == case.case for run in self.runs)

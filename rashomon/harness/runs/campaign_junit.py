@@ -25,7 +25,7 @@ from rashomon.harness.yaml_document import MAX_FILE_BYTES, read_document
 
 _log = logging.getLogger(__name__)
 
-_UNFINISHED = "the case has no result: the command is still running, or ended before this case had finished"
+UNFINISHED = "the case has no result: the command is still running, or ended before this case had finished"
 _NAME_LINE = re.compile(r"""^name:[ \t]*["']?([\w.-]+)""", re.MULTILINE)
 
 
@@ -40,7 +40,7 @@ def starting(cases: Sequence[RunSpec], results: Path) -> Iterator[None]:
         raise
 
 
-def record_without_run(cases: Sequence[RunSpec], results: Path, reason: str = _UNFINISHED) -> None:
+def record_without_run(cases: Sequence[RunSpec], results: Path, reason: str = UNFINISHED) -> None:
     """Enter cases of one campaign as errors, and remove the Markdown summary of an earlier command."""
     directory = campaign_directory(results, cases[0].campaign)
     with suppress(OSError):  # the first run reports a directory that is not writable

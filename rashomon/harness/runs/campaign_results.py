@@ -10,6 +10,7 @@ from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.checkers.text.finding_text import render_bars
 from rashomon.harness.errors import UnexpectedVerdict
 from rashomon.harness.history.values import visible
+from rashomon.harness.outcome import conclude_runs
 from rashomon.harness.report.summary import describe_unexpected
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.text import counted
@@ -22,7 +23,7 @@ class CampaignResults:
     """The results of the runs of a campaign, as `run` returns them."""
 
     runs: list[RunResult]
-    """The result of each case, in the order of the campaign. With `until_violation`, only the last seed tried is listed."""
+    """The result of each case, in the order of the campaign. With `until_violation`, only the deciding seed is listed."""
     client_bugs: dict[str, str] = field(default_factory=dict)
     """The bug that `rashomon check-client` found in the client of a system, by the path of the system's description.
 
@@ -64,8 +65,8 @@ class CampaignResults:
                     [f"{run.case}: {run.verdict} ({run.mismatch or describe_unexpected(run)})", *explain_run(run)]
                 )
             )
-            for run in self.runs
-            if not run.as_expected
+            for run, tally in zip(self.runs, conclude_runs(self.runs).tallies, strict=True)
+            if not tally.as_expected
         ]
 
 
