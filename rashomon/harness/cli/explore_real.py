@@ -17,17 +17,21 @@ import yaml
 from rich.console import Console
 from rich.markup import escape
 
-from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.campaign.requirements import check_requirements
-from rashomon.harness.checkers.result import worst
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.cli.case import RunProgress
 from rashomon.harness.cli.check_client import check_new_clients
-from rashomon.harness.cli.ci_output import publish, publish_blocked, stored_proof, verdict_text
+from rashomon.harness.cli.ci_output import (
+    announce_exploration,
+    publish_blocked,
+    publish_exploration,
+    stored_proof,
+    verdict_text,
+)
 from rashomon.harness.cli.json_output import JsonFields
 from rashomon.harness.cli.options import interruptible, select_cases
 from rashomon.harness.cli.terminal import VERDICT_STYLE, console, print_indented, print_plain
-from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, BadInput, RashomonError, most_severe_exit_code
+from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, BadInput, RashomonError
 from rashomon.harness.explore.exploration import ExplorationBudget
 from rashomon.harness.explore.real.estimate import estimate_first_pass, measured_overhead
 from rashomon.harness.explore.real.plan import Plan
@@ -48,6 +52,7 @@ from rashomon.harness.explore.saved_searches import describe_retried_seeds
 from rashomon.harness.files import locked
 from rashomon.harness.history.events import SavedHistory
 from rashomon.harness.history.request_steps import describe_request, find_steps, name_of
+from rashomon.harness.outcome import run_set_aside
 from rashomon.harness.report.explanation.request_steps import explain_steps
 from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummarySection
 from rashomon.harness.runs.directories import campaign_directory, make_results_directory, make_run_directory
@@ -85,6 +90,7 @@ def explore_real(
             text = yaml.safe_dump(entry, explicit_start=number > 0, sort_keys=False, default_flow_style=None, width=120)
             click.echo(text, nl=False)
         return EXIT_AS_EXPECTED
+    announce_exploration(first.campaign, [subject.name for subject in subjects], results)
     check_requirements([case for subject in subjects for case in subject.cases])
     with interruptible() as interrupt:
         code, client_bugs = check_new_clients(out, [subject.cases[0] for subject in subjects], results, interrupt)
@@ -93,7 +99,7 @@ def explore_real(
             return code
         with _open_search(subjects, seed, results) as (directory, resumption):
             search, runs_before = Search(subjects, resumption.state, resumption.regressions), len(resumption.state.runs)
-            search.state.expectations = [Expectation.from_spec(subject.cases[0]) for subject in subjects]
+            search.state.set_aside_earlier_doubts()
             notes = _describe_start(resumption)
             _print_plan(out, search, budget, notes)
             _print_estimate(out, search, budget, "estimate")
@@ -112,9 +118,8 @@ def explore_real(
     if has_failed:
         fields["error"] = f"{_MAX_CONSECUTIVE_FAILURES} runs in a row have failed: {search.state.runs[-1].reason}"
         summary.sections.append(SummarySection("The search failed", fields["error"].splitlines()))
-    code = EXIT_RUN_FAILED if has_failed else _exit_code(search, interrupt.is_set())
-    publish(summary, code, directory, fields)
-    return code
+    outcome = search.outcome(interrupt.is_set(), EXIT_RUN_FAILED * has_failed)
+    return publish_exploration(summary, outcome, directory, first.campaign, fields)
 
 
 @contextmanager
@@ -150,9 +155,7 @@ def _describe_regressions(search: Search, runs_before: int) -> Iterator[str]:
     counts += [f"{len(search.regressions)} not reached"] if search.regressions else []
     if counts:
         yield f"Seeds that failed before: {', '.join(counts)}. They are kept for later searches."
-    has_old_finding = any(
-        run.verdict == "violation" and run.purpose != "first try" for run in search.state.runs[:runs_before]
-    )
+    has_old_finding = any(run.verdict == "violation" for run in search.state.runs[:runs_before])
     if has_old_finding and verdicts["valid"] and not verdicts["violation"]:
         yield (
             "The earlier findings still count, because none of the system's known files has changed. If you have fixed "
@@ -197,7 +200,7 @@ def _explore(
             break
         print_indented(out, f"[bold]run {len(state.runs) + 1}[/]  {escape(_describe(trial))}", "  ")
         outcome = _run(out, trial, results, interrupt, client_bugs)
-        if interrupt.is_set() and (outcome.verdict != "violation" or trial.purpose == "first try"):
+        if interrupt.is_set() and outcome.verdict != "violation":
             out.print("[yellow]Interrupted[/]: the next invocation will repeat this run.")
             break
         failures = failures + 1 if outcome.verdict == "failed" else 0
@@ -238,6 +241,7 @@ def _run(
     outcome = RunOutcome(
         result.verdict, result.reason, str(directory), result.anomalies, trigger_events.counts, overhead
     )
+    outcome = replace(outcome, set_aside=run_set_aside(result))
     if result.verdict == "violation" and result.faults and 0 < result.faults.ineffective == result.faults.injected:
         outcome = replace(outcome, reason=f"{result.reason}\nNo fault of this run took effect.")
     if not case.has_request_steps:
@@ -337,11 +341,11 @@ def _print_outcome(
         print_indented(out, f"    {escape(describe_request(outcome.exchanges))}", "      ")
     if trial.purpose == "first try" and outcome.verdict in ("violation", "unknown"):
         out.print(
-            f"    {trial.words} is skipped, because the client's methods may not do what this workload expects. To use it "
-            f"anyway, name it in a campaign: `workloads: {trial.words}`",
+            f"    {trial.words} gets no further runs. If the client is not meant for it, name the other workloads under "
+            "`workloads` in a campaign.",
             markup=False,
         )
-    elif not trial.examines_finding and outcome.verdict == "violation":
+    if not trial.examines_finding and outcome.verdict == "violation":
         new = f"[bold red]finding {len(state.findings)}[/]: {escape(', '.join(outcome.anomalies))}"
         out.print(f"    {new if finding else 'same as an earlier finding'}")
     if outcome.verdict != "valid" and not trial.examines_finding:
@@ -362,21 +366,20 @@ def _print_summary(out: Console, search: Search, directory: Path, campaign: Path
         if (report := Path(finding.folder) / "report.html").exists():
             print_plain(out, f"  report: {report}")
         print_plain(out, f"  repeat: {_repeat_command(search, number, directory, campaign)}")
-    verdicts = Counter(run.verdict for run in state.runs)
+    verdicts, outcome = Counter(run.verdict for run in state.runs), search.outcome()
     found = counted(len(state.findings), "distinct finding") if state.findings else "No finding"
+    found = "A violation" if verdicts["violation"] and not state.findings else found  # as earlier versions stored it
     counts = ", ".join(f"{count} {verdict}" for verdict, count in verdicts.most_common())
     out.print(
         f"\n{found} in {counted(len(state.runs), 'run')} and {state.seconds / 60:.1f} min{': ' * bool(counts)}{counts}."
     )
-    for number, plan in enumerate(search.plans):
-        if mismatch := Expectation.from_spec(plan.subject.cases[0]).mismatch(search.state.anomalies(number)):
-            out.print(f"[bold red]Unexpected result[/] for {escape(plan.subject.name)}: {escape(mismatch)}.")
-    for sentence in remarks:
+    for sentence in (*outcome.describe_set_aside(), *remarks):
         out.print(sentence, markup=False)
-    for number in _undecided(search):
-        out.print(
-            f"[yellow]Too few runs of {escape(search.plans[number].subject.name)} were valid[/] to support a conclusion."
-        )
+    for tally in outcome.tallies:
+        if tally.mismatch:
+            out.print(f"[bold red]Unexpected result[/] for {escape(tally.name)}: {escape(tally.mismatch)}.")
+        elif tally.verdict == "unknown":
+            out.print(f"[yellow]The verdict for {escape(tally.name)} is unknown[/]: {escape(tally.reason)}")
     tried = sum(event.tried > 0 for event in state.moments)
     kinds = counted(len(state.moments), "kind")
     if any(plan.subject.system.can_be_watched for plan in search.plans):
@@ -400,7 +403,7 @@ def _json_fields(search: Search, directory: Path, notes: Sequence[str]) -> JsonF
     return {
         **search.state.model_dump(mode="json"),
         "campaign": search.plans[0].subject.cases[0].campaign,
-        "verdict": worst(search.state.verdict(number) for number in range(len(search.plans))),
+        "verdict": search.outcome().verdict,
         "directory": str(directory),
         "resume_notes": list(notes),
     }
@@ -410,13 +413,12 @@ def _summarize(title: str, search: Search, directory: Path, campaign: Path) -> J
     """Return the Markdown summary, which has a row for each system and a section for each finding."""
     state = search.state
     summary = JobSummary(title, ("System", "Verdict", "Runs", "Valid runs", "Anomalies"))
-    for number, plan in enumerate(search.plans):
-        verdict, anomalies, expectation = state.verdict(number), state.anomalies(number), state.expectations[number]
-        verdicts = [run.verdict for run in state.runs if run.subject == number]
-        is_met = expectation.is_met(verdict, anomalies)
-        figures = f"{len(verdicts):,}", f"{verdicts.count('valid'):,}"
-        cells = plan.subject.name, verdict_text(verdict, is_met, str(expectation)), *figures, ", ".join(anomalies)
-        summary.rows.append(SummaryRow(cells, is_met))
+    tallies = search.outcome().tallies
+    for tally in tallies:
+        verdict = verdict_text(tally.verdict, tally.as_expected, str(tally.expectation))
+        cells = tally.name, verdict, f"{tally.runs:,}", f"{tally.counts['valid']:,}", ", ".join(tally.anomalies)
+        summary.rows.append(SummaryRow(cells, tally.as_expected))
+        summary.notes += [f"{tally.name}: {tally.reason}"] if tally.verdict == "unknown" else []
     for number, finding in enumerate(state.findings):
         lines = [
             f"in {_describe(Trial('shape', finding.subject, finding.best.entry))}",
@@ -425,24 +427,6 @@ def _summarize(title: str, search: Search, directory: Path, campaign: Path) -> J
             f"run again: {_repeat_command(search, number, directory, campaign)}",
         ]
         heading = f"Finding {number + 1}: {', '.join(finding.anomalies)}"
-        summary.sections.append(SummarySection(heading, lines, summary.rows[finding.subject].as_expected))
+        tally = tallies[finding.subject]
+        summary.sections.append(SummarySection(heading, lines, tally.as_expected, tally.name))
     return summary
-
-
-def _undecided(search: Search) -> list[int]:
-    """Return the indexes of the systems for which the search is inconclusive."""
-    return [number for number in range(len(search.plans)) if search.state.is_undecided(number)]
-
-
-def _exit_code(search: Search, is_interrupted: bool) -> int:
-    expectations = dict(enumerate(Expectation.from_spec(plan.subject.cases[0]) for plan in search.plans))
-    expected = {number for number, expectation in expectations.items() if expectation.verdict == "violation"}
-    found = {finding.subject for finding in search.state.findings}
-    unexpected = any(expectations[number].unexpected(search.state.anomalies(number)) for number in found)
-    met = {number for number in found if expectations[number].is_met("violation", search.state.anomalies(number))}
-    return most_severe_exit_code(
-        violated=bool(found - expected) or unexpected,
-        interrupted=is_interrupted,
-        missed=bool(expected - met) and not _undecided(search),
-        undecided=bool(_undecided(search)),
-    )

@@ -65,8 +65,8 @@ def isolation_command(system: str, explain: bool, as_json: bool, results: Path |
     rashomon isolation sqlite:///test.db
     rashomon isolation postgresql-plain --explain
 
-    Exit codes: 0 every test was conclusive, 2 some test was inconclusive or a level was rejected, 3 bad input or a rejected login, 4 the
-    database could not be started or reached.
+    Exit codes: 0 every test was conclusive, 2 some test was inconclusive or a level was rejected, 3 bad input or a
+    rejected login, 4 the database could not be started or reached.
     """
     name = locate_system(system, Path())
     database = _find_system(name)
@@ -98,8 +98,8 @@ def isolation_command(system: str, explain: bool, as_json: bool, results: Path |
     outcome = conclude([_tally(level) for level in levels])
     if results is not None:
         summary = JobSummary(f"rashomon isolation {short_name(name)}", ("Level", "In the literature", "Inconclusive"))
-        for level, tally in zip(levels, outcome.tallies, strict=True):
-            cells = tally.name, level.literature if level.found else "", tally.doubt or ""
+        for tested, tally in zip(levels, outcome.tallies, strict=True):
+            cells = tally.name, tested.literature if tested.found else "", tally.doubt or ""
             summary.rows.append(SummaryRow(cells, tally.as_expected))
         directory = campaign_directory(results, "isolation")
         publish(summary, outcome, directory, {}, success="conclusive")

@@ -186,7 +186,10 @@ def replay_several_times(
         ending = f"runs on {cluster} replicas ended in a violation{kinds and ': '}{kinds}"
         out.print(f"[bold]{share}[/] {escape(ending)}")
         summary.notes.append(f"{share} {ending}")
-    executed = (ExecutedRun.from_result(run, None if run.error else "not reproduced") for run in runs)
+    executed = (
+        ExecutedRun.from_result(run, None if run.error else "not reproduced")._replace(is_disqualified=False)
+        for run in runs
+    )
     outcome = conclude([Tally.of(spec.case, Expectation("violation"), executed)], interrupt.is_set())
     if runs:
         publish(summary, outcome, runs[-1].directory, fields, success="reproduced")

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.harness.campaign.case_names import without_seed
-from rashomon.harness.campaign.expectation import Expectation, anomaly_name
+from rashomon.harness.campaign.expectation import anomaly_name
 from rashomon.harness.checkers.result import Verdict, worst
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.errors import EXIT_AS_EXPECTED
@@ -83,18 +83,17 @@ def _read_real(file: Path, path: str) -> ResultEntry:
 def _real_case(state: SearchState, subject: int) -> ExploredCase:
     runs = [run for run in state.runs if run.subject == subject]
     findings = [finding for finding in state.findings if finding.subject == subject]
-    anomalies = tuple(map(plain_text, state.anomalies(subject)))
-    verdict = state.verdict(subject)
-    has_failed = verdict == "unknown" and runs[-1].verdict == "failed"
-    expectation = dict(enumerate(state.expectations)).get(subject, Expectation())
-    valid = f"{sum(run.verdict == 'valid' for run in runs)} of {len(runs)} runs were valid"
+    tally = state.tally(subject)
+    has_failed = tally.verdict == "unknown" and runs[-1].verdict == "failed"
+    valid = f"{tally.counts['valid']} of {len(runs)} runs were valid"
+    sentence = runs[-1].reason if has_failed else valid if tally.verdict == "valid" else tally.reason
     return ExploredCase(
         case=_system(plain_text(without_seed(runs[0].case))),
-        status="failed" if has_failed else verdict,
-        as_expected=expectation.is_met(verdict, anomalies),
-        sentence=first_line(plain_text(findings[0].sentence if findings else runs[-1].reason if has_failed else valid)),
+        status="failed" if has_failed else tally.verdict,
+        as_expected=tally.as_expected,
+        sentence=first_line(plain_text(findings[0].sentence if findings else sentence)),
         saved_runs=_directory_names(run.folder for run in runs),
-        anomalies=anomalies,
+        anomalies=tuple(map(plain_text, tally.anomalies)),
     )
 
 

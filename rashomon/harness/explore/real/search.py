@@ -23,6 +23,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from itertools import chain, zip_longest
 
+from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.explore.real.findings import add_finding, count_attempt, use_as_example
 from rashomon.harness.explore.real.plan import Plan, faults_of
 from rashomon.harness.explore.real.playbook import REACTIONS
@@ -39,6 +40,7 @@ from rashomon.harness.explore.real.step_search import StepSearch
 from rashomon.harness.explore.real.subject import Subject, load_entry, why_impossible
 from rashomon.harness.explore.real.trials import RunOutcome, TargetedSearch, Trial
 from rashomon.harness.explore.real.trigger_events import MAX_TRIGGER_EVENTS, is_from_harness
+from rashomon.harness.outcome import CommandOutcome, conclude, settings_of
 
 SHAPES_PER_TRIGGER = 6
 _MIN_SIGHTINGS = 2  # an event that was seen only once may contain a random name, and never occur again
@@ -55,6 +57,7 @@ class Search:
         self.plans = [
             Plan(subject, state.seed, state.exchanges.get(number, ())) for number, subject in enumerate(subjects)
         ]
+        state.expectations = [Expectation.from_spec(subject.cases[0]) for subject in subjects]
         self._targeted: list[TargetedSearch] = [StepSearch(self.plans, state)]
 
     def next_trial(self) -> Trial | None:
@@ -91,8 +94,11 @@ class Search:
         names = ("verdict", "reason", "folder", "anomalies", "overhead_seconds")
         outcome_fields = {name: getattr(outcome, name) for name in names}
         outcome_fields["has_limits"] = "require" in trial.entry
+        outcome_fields["set_aside"] = "failed" if outcome.verdict == "failed" else outcome.set_aside
+        (case,) = load_entry(trial.entry)
+        settings = [*settings_of(case, self.plans[trial.subject].subject.explore.options)]
         state.runs.append(
-            Run(subject=trial.subject, purpose=trial.purpose, case=load_entry(trial.entry)[0].case, **outcome_fields)
+            Run(subject=trial.subject, purpose=trial.purpose, case=case.case, settings=settings, **outcome_fields)
         )
         if trial.purpose == "regression":
             return self._count_regression(trial, outcome)
@@ -106,8 +112,7 @@ class Search:
                 return search.record(trial, outcome)
         if trial.purpose == "first try":
             state.first_tries[f"{trial.subject} {trial.words}"] = "" if outcome.verdict == "valid" else outcome.reason
-            return None
-        if trial.purpose == "shape":
+        elif trial.purpose == "shape":
             if not trial.is_first_pass:
                 state.draws = trial.number + 1
             state.runs_by_shape[trial.shape_key] = state.runs_by_shape.get(trial.shape_key, 0) + 1
@@ -117,6 +122,11 @@ class Search:
             state.moments[trial.number].next_reaction = trial.reaction + 1
             self._skip_events_that_need_peers(trial, outcome)
         return add_finding(state, trial, outcome) if outcome.verdict == "violation" else None
+
+    def outcome(self, interrupted: bool = False, error_code: int = 0) -> CommandOutcome:
+        """Return the outcome of the runs so far, with a tally for each system."""
+        tallies = [self.state.tally(number, plan.subject.name) for number, plan in enumerate(self.plans)]
+        return conclude(tallies, interrupted, error_code)
 
     def workloads(self) -> list[tuple[int, str]]:
         """Return a pair of system index and workload name for each workload, unless its first run without faults did

@@ -10,6 +10,7 @@ from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.explore.real.subject import Entry
 from rashomon.harness.history.request_steps import Exchange
+from rashomon.harness.outcome import ExecutedRun, SetAside, Tally
 from rashomon.harness.text import counted
 
 REPETITIONS = 4
@@ -28,8 +29,16 @@ class Run(BaseModel):
     folder: str
     anomalies: list[str] = []
     has_limits: bool = False
+    settings: list[str] = []
+    """See `settings_of`. Earlier versions did not store them."""
+    set_aside: SetAside | None = "earlier"
+    """The reason for disregarding the run if it has no verdict, or None. Earlier versions did not store it."""
     overhead_seconds: float | None = Field(default=None, ge=0, le=1e9)
     """The time that the run took outside its working phase: for the start, the final reads and the checks."""
+
+    def as_executed(self, number: int) -> ExecutedRun:
+        set_aside = self.set_aside if self.verdict in ("unknown", "failed") else None
+        return ExecutedRun(f"run {number}", self.verdict, self.reason, self.anomalies, self.settings, set_aside)
 
 
 class SavedTrigger(BaseModel):
@@ -111,7 +120,7 @@ class SearchState(BaseModel):
     findings: list[RealFinding] = []
     moments: list[SavedTrigger] = []
     first_tries: dict[str, str] = {}
-    """The result of first running each workload without faults: why the workload is skipped, or "" if it passed.
+    """The result of first running each workload without faults: why it gets no further runs, or "" if it passed.
 
     The key is the index of the system and the name of the workload, such as `0 log`.
     """
@@ -126,26 +135,13 @@ class SearchState(BaseModel):
     expectations: list[Expectation] = []
     """The expected outcome for each system, for readers of the file. Earlier versions did not store it."""
 
-    def anomalies(self, subject: int) -> list[str]:
-        """Return the anomalies found in one system.
+    def tally(self, subject: int, name: str = "") -> Tally:
+        """Return the tally of the runs of one system."""
+        expectation = dict(enumerate(self.expectations)).get(subject, Expectation())
+        runs = (run.as_executed(number) for number, run in enumerate(self.runs, 1) if run.subject == subject)
+        return Tally.of(name, expectation, runs)
 
-        Runs that only test whether the client supports a workload are excluded, since their anomalies may come from
-        misusing the client.
-        """
-        names = [name for finding in self.findings if finding.subject == subject for name in finding.anomalies]
-        runs = [run for run in self.runs if run.subject == subject and run.purpose != "first try"]
-        return list(dict.fromkeys([*names, *(name for run in runs for name in run.anomalies)]))
-
-    def verdict(self, subject: int) -> Verdict:
-        """Return the verdict of the search for one system."""
-        if any(finding.subject == subject for finding in self.findings):
-            return "violation"
-        return "unknown" if self.is_undecided(subject) else "valid"
-
-    def is_undecided(self, subject: int) -> bool:
-        """Return whether a system has no finding, but at most half of its runs, or none of its runs with limits, were valid."""
-        runs = [run for run in self.runs if run.subject == subject and run.purpose in ("shape", "moment", "step")]
-        verdicts, with_limits = [run.verdict for run in runs], [run.verdict for run in runs if run.has_limits]
-        are_limits_undecided = bool(with_limits) and "valid" not in with_limits
-        has_finding = any(finding.subject == subject for finding in self.findings)
-        return not has_finding and (are_limits_undecided or 2 * verdicts.count("valid") <= len(verdicts))
+    def set_aside_earlier_doubts(self) -> None:
+        """Keep a run that could not be checked, perhaps because the machine was busy, from deciding all later invocations."""
+        for run in self.runs:
+            run.set_aside = run.set_aside or "earlier"

@@ -11,6 +11,7 @@ from rashomon.harness.explore.real.state import Purpose, RealFinding
 from rashomon.harness.explore.real.subject import Entry
 from rashomon.harness.explore.real.trigger_events import TriggerKey
 from rashomon.harness.history.request_steps import Exchange
+from rashomon.harness.outcome import SetAside
 from rashomon.harness.report.explanation.request_steps import StepFinding
 
 
@@ -55,6 +56,7 @@ class RunOutcome:
     exchanges: Sequence[Exchange] = ()
     """The exchanges of the request that the run watched, if its faults had steps."""
     step_findings: Sequence[StepFinding] = ()
+    set_aside: SetAside | None = None
 
 
 class TargetedSearch(Protocol):
