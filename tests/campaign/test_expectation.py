@@ -12,6 +12,7 @@ import pytest
 import yaml
 from inline_snapshot import snapshot
 
+from rashomon.harness.outcome import conclude_runs
 from rashomon.harness.campaign.expectation import Expectation, anomalies_of, anomaly_name
 from rashomon.harness.campaign.load import BUILTIN_CAMPAIGNS, load_campaign, parse_campaign
 from rashomon.harness.checkers.result import CheckResult, Finding
@@ -25,7 +26,6 @@ from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.subject import subjects_of
 from rashomon.harness.explore.real.trials import RunOutcome
 from rashomon.harness.explore.simulate_and_check import ExploredRun, FindingKind, RunFinding, explore_run
-from rashomon.harness.explore.summary import exit_code
 from rashomon.harness.home.explorations import read_exploration
 from rashomon.harness.report import make_report, write_index
 from rashomon.harness.run_result import RunResult
@@ -76,7 +76,7 @@ def test_a_run_and_its_reports(tmp_path: Path, expect: str, found: list[str], co
     directory = tmp_path / "run"
     directory.mkdir()
     results = results_of(cases_of(expect)[0], directory, found)
-    assert (run_case.exit_code([results]), results.mismatch, results.expect) == (code, mismatch, "violation")
+    assert (conclude_runs([results]).exit_code, results.mismatch, results.expect) == (code, mismatch, "violation")
     write_results(results)
     pages = [
         make_report(directory)[0].read_text(),
@@ -178,7 +178,7 @@ def test_explore_also_skips_tolerated_anomalies(expect: str, tried: int, code: i
             cases_of(expect), ExplorationBudget(4), jobs=1, run_function=found_by_seed, executor=executor
         )
         exploration.run(threading.Event(), lambda *_: None, lambda: None)
-    assert (exit_code(exploration), exploration.total_runs) == (code, tried)
+    assert (exploration.outcome().exit_code, exploration.total_runs) == (code, tried)
     if code == 0:
         assert f"seed {tried}: " in exploration.cases[0].reason
 
@@ -206,7 +206,6 @@ def test_explore_on_real_replicas_counts_the_anomalies_of_repetitions(
         trial = search.shape(0) if not search.state.runs else search.next_trial()
         assert trial is not None
         search.record(trial, RunOutcome("violation", "so", "folder", anomalies))
-    assert explore_real._exit_code(search, False) == code
-    search.state.expectations = [Expectation("violation", (LOST,))]
+    assert search.outcome().exit_code == code
     (file := tmp_path / "explore-real.json").write_text(search.state.model_dump_json())
     assert read_exploration(file, "search").as_expected == (code == 0)

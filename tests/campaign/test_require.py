@@ -8,6 +8,7 @@ from xml.etree import ElementTree
 import pytest
 from click.testing import CliRunner
 
+from rashomon.harness.explore.simulate_and_check import ExploredRun
 from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.run.machine_delays import MachineDelays
@@ -216,7 +217,8 @@ def test_exploring_adds_no_replicas_or_faults_to_a_case_with_limits(tmp_path):
     (case,) = load(tmp_path, "require: {p95_ms: 50}", "cluster: simulated\nsystems: raft\n")
     (explored,) = load_simulated_cases(tmp_path / "limits.yaml")
     assert generate_run(explored, 3).differs_only_by_seed(case)
-    result = CaseResult(explored, first_seed=1, runs=2, runs_with_enough_operations=2)
+    result = CaseResult(explored, first_seed=1)
+    result.add(1, ExploredRun())
     assert "the limits were checked only for odd seeds" in result.reason
 
 
@@ -252,8 +254,8 @@ def test_a_search_in_a_real_system_limits_only_the_runs_of_the_case_as_written(t
 def test_a_search_in_a_real_system_cannot_pass_limits_that_no_run_verified(tmp_path, verdict):
     search = Search([real_subject(tmp_path, "workloads: register")[1]], SearchState(fingerprint="", seed=1))
     for outcome in (verdict, "valid", "valid"):
-        search.record(search.next_trial(), RunOutcome(outcome, "", ""))
-    assert search.state.is_undecided(0) == (verdict == "unknown")
+        search.record(search.next_trial(), RunOutcome(outcome, "", "", set_aside="limits"))
+    assert search.outcome().verdict == verdict
 
 
 @pytest.mark.slow

@@ -20,7 +20,7 @@ from rashomon.harness.explore.exploration import (
     RunFunction,
 )
 from rashomon.harness.explore.simulate_and_check import FindingKind
-from rashomon.harness.explore.summary import as_json, exit_code
+from rashomon.harness.explore.summary import as_json
 from rashomon.harness.spec.run import RunSpec
 from tests.support import fake_runs
 from tests.support.fake_runs import LOST, NEVER, STALE, ShuffledExecutor
@@ -55,11 +55,11 @@ def run(exploration: Exploration) -> list[tuple[int, list[FindingKind]]]:
 
 def test_without_a_finding_every_case_gets_all_its_runs() -> None:
     exploration, found = explore(fake_runs.no_finding, spec_of(case="a"), spec_of(case="b", seed=100), runs=30)
-    assert [(case.runs, case.verdict) for case in exploration.cases] == [(30, "valid"), (30, "valid")]
+    assert [(case.runs, case.tally.verdict) for case in exploration.cases] == [(30, "valid"), (30, "valid")]
     assert found == []
     assert exploration.virtual_seconds == 120.0
     assert exploration.cases[1].coverage.rows("operations") == {"read": {"ok": 3000}}
-    assert exit_code(exploration) == 0
+    assert exploration.outcome().exit_code == 0
 
 
 @pytest.mark.parametrize("jobs", [1, 7])
@@ -68,7 +68,7 @@ def test_a_case_ends_with_the_first_seed_that_has_a_finding_in_whatever_order_ru
     assert found == [(12, [STALE])]
     assert exploration.cases[0].runs == 12
     assert exploration.cases[0].findings[STALE].seed == 12
-    assert exit_code(exploration) == 1
+    assert exploration.outcome().exit_code == 1
 
 
 @pytest.mark.long
@@ -93,7 +93,7 @@ def test_with_keep_going_the_first_finding_of_each_kind_is_reported_and_the_othe
     (case,) = exploration.cases
     assert found == [(12, [STALE]), (14, [LOST])]
     assert case.runs == 40
-    assert case.violations == 29
+    assert case.tally.counts["violation"] == 29
     assert {kind: finding.runs for kind, finding in case.findings.items()} == {STALE: 29, LOST: 4}
     assert exploration.runs_by_kind == {STALE: 29, LOST: 4}
 
@@ -133,39 +133,39 @@ def test_an_interrupt_ends_it() -> None:
     exploration.run(interrupt, lambda case, seed, new: None, on_progress)
     assert exploration.interrupted
     assert 3 <= exploration.total_runs < 1000
-    assert exit_code(exploration) == 130
+    assert exploration.outcome().exit_code == 130
 
 
 def test_a_case_that_expects_a_violation_needs_one() -> None:
     violation, _ = explore(fake_runs.stale_from_12_on, spec_of(expect="violation"), runs=20)
-    assert exit_code(violation) == 0
+    assert violation.outcome().exit_code == 0
     valid, _ = explore(fake_runs.no_finding, spec_of(expect="violation"), runs=20)
-    assert exit_code(valid) == 1
+    assert valid.outcome().exit_code == 1
 
 
 def test_runs_with_hardly_any_successful_operation_prove_nothing() -> None:
     exploration, _ = explore(fake_runs.few_operations_succeed, runs=7)
-    assert exploration.cases[0].verdict == "unknown"
+    assert exploration.cases[0].tally.verdict == "unknown"
     assert exploration.cases[0].reason == snapshot(
         "none of 7 runs tested enough for a verdict; in the last one, only 3 operations succeeded, but a verdict needs at least 10"
     )
-    assert exit_code(exploration) == 2
+    assert exploration.outcome().exit_code == 2
 
 
 def test_a_run_that_could_not_be_checked_is_reported_with_its_seed() -> None:
     exploration, _ = explore(fake_runs.third_is_undecided, runs=7)
     (case,) = exploration.cases
-    assert (case.verdict, case.undecided_total, case.undecided[0][0]) == ("unknown", 1, 3)
+    assert (case.tally.verdict, case.tally.counts["unknown"], case.undecided[0][0]) == ("unknown", 1, 3)
     assert snapshot("seed 3: linearizable: it took too long") in wording(case.reason)
-    assert exit_code(exploration) == 2
+    assert exploration.outcome().exit_code == 2
 
 
 def test_a_run_that_raises_is_reported_with_its_seed_and_the_others_go_on() -> None:
     exploration, _ = explore(fake_runs.third_raises, runs=7)
     (case,) = exploration.cases
-    assert (case.runs, case.failed_total, case.failed[0][0]) == (7, 1, 3)
+    assert (case.runs, case.tally.counts["failed"], case.failed[0][0]) == (7, 1, 3)
     assert snapshot("ZeroDivisionError: a protocol divides by zero") in wording(case.reason)
-    assert exit_code(exploration) == 4
+    assert exploration.outcome().exit_code == 4
 
 
 def test_at_least_one_case_is_needed() -> None:

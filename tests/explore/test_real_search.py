@@ -12,7 +12,6 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import load_campaign, names_external_system
 from rashomon.harness.cli.explore import explore_command
-from rashomon.harness.cli.explore_real import _exit_code
 from rashomon.harness.engine.watched_triggers import contains
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real import subject as subject_module
@@ -182,10 +181,10 @@ def test_a_single_replica_waits_only_once_for_files_that_it_never_changes(tmp_pa
 def test_each_system_needs_valid_runs(tmp_path):
     path = describe(tmp_path)
     search = search_of(path, systems=[path.name, {path.name: {"size": 2}}])
-    play(search, lambda case: VALID if case.system.options["size"] == 1 else RunOutcome("unknown", "", ""), 3)
-    assert _exit_code(search, False) == 2
+    play(search, lambda case: VALID if case.system.options["size"] == 1 else RunOutcome("unknown", "", "", set_aside="faults"), 3)
+    assert search.outcome().exit_code == 2
     play(search, lambda case: VALID, 3)
-    assert _exit_code(search, False) == 0
+    assert search.outcome().exit_code == 0
 
 
 def test_only_selects_workloads_and_faults_of_a_campaign_of_any_name(tmp_path):

@@ -41,7 +41,13 @@ from rashomon.harness.runs.campaign import result_of
 from rashomon.harness.runs.checked_clients import known_failure
 from rashomon.harness.runs.directories import make_run_directory
 from rashomon.harness.runs.ordering_from_simulation import adapt_to_cluster
-from rashomon.harness.runs.replay import check_replayable, compare_runs, describe_changed_program, read_spec
+from rashomon.harness.runs.replay import (
+    check_replayable,
+    compare_runs,
+    describe_changed_program,
+    read_spec,
+    require_proving_operations,
+)
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.runs.servers import as_repetition
 from rashomon.harness.simulator.programs.clock_choice import keep_clock
@@ -71,8 +77,8 @@ def replay_command(
     order, and the verdict may differ. The same holds for a program that runs in real time.
 
     If a program has changed since the run, the replay uses the current version, and compares only the verdicts. Use this
-    to check a fix. For servers in virtual time, a change of the description, of any file that they read, or of a variable
-    such as RUST_LOG counts too.
+    to check a fix: the replay is valid only if the kinds of operations that proved the finding succeed again. For servers
+    in virtual time, a change of the description, of any file that they read, or of a variable such as RUST_LOG counts too.
 
     Examples:
 
@@ -105,7 +111,7 @@ def replay_run(
     spec = read_spec(directory)
     is_changed = describe_changed_program(spec, directory) is not None
     is_exact = spec.cluster_kind.runs_servers and cluster in (None, spec.cluster)
-    spec = keep_clock(adapt_to_cluster(spec, cluster or spec.cluster))
+    spec = _spec_of_replay(directory, cluster)
     print_network(out, [spec])
     with as_repetition() if is_exact and not is_changed else nullcontext():
         outcome, repetition = run_case(out, "replay", spec, results, interrupt, client_bug=_client_bug(spec))
@@ -136,6 +142,13 @@ def replay_run(
     return publish(summary, conclusion, repetition, fields)
 
 
+def _spec_of_replay(directory: Path, cluster: Any) -> RunSpec:
+    original = read_spec(directory)
+    spec = keep_clock(adapt_to_cluster(original, cluster or original.cluster))
+    is_same = spec.cluster_kind.is_deterministic and describe_changed_program(original, directory) is None
+    return require_proving_operations(spec, directory, may_differ=not is_same)
+
+
 def _client_bug(spec: RunSpec) -> str | None:
     """Return the bug that the last check found in the client of the run's system, unless the client has changed since."""
     source = source_of(spec.system.name)
@@ -152,6 +165,8 @@ def _effect_of_change(original: RunResult, replayed: RunResult) -> str:
         )
     if remaining := [anomaly for anomaly in original.anomalies if anomaly in replayed.anomalies]:
         return f"The changed program still has the violation: {', '.join(remaining)}."
+    if replayed.verdict == "unknown":
+        return "The replay does not show whether the changed program is correct."
     before, after = (", ".join(result.anomalies) or result.verdict for result in (original, replayed))
     return f"Before the change: {before}. With the changed program: {after}."
 
@@ -169,7 +184,7 @@ def replay_several_times(
     cluster = cluster or spec.cluster
     if not spec.system.cluster_kind(cluster).is_deterministic:
         _print_limits(out, directory, spec)
-    spec = keep_clock(adapt_to_cluster(spec, cluster))
+    spec = _spec_of_replay(directory, cluster)
     print_network(out, [spec])
     runs: list[RunResult] = []
     try:

@@ -294,6 +294,8 @@ def print_sizes(out: Console, shrunk: ShrinkResult) -> None:
     out.print(f"  [dim]{shrunk.attempts} runs tried; {end}[/]", highlight=False)
     if shrunk.spec.cluster_kind.simulates_executables and shrunk.spec.patient_final_reads:
         out.print("  [dim]the run still ends with final reads, which are not counted here[/]")
+    if shrunk.finding.keeps_operations:
+        out.print("  [dim]all operations are kept, because the assertion also fails in a run without any[/]")
     if shrunk.from_similar_run:
         why = (
             "this result comes from another run with the same faults, because that run shrank further than the original"

@@ -134,9 +134,13 @@ class Clients:
         """Return the keys with an acknowledged change."""
         return {key for client in self._clients for key in client.changed_keys}
 
-    def probe(self, timeout_seconds: float) -> dict[OperationKind, str]:
+    def effective_kinds(self) -> set[OperationKind]:
+        """Return the kinds of operations that have taken effect or returned data."""
+        return {kind for client in self._clients for kind in client.effective_kinds}
+
+    def probe(self, timeout_seconds: float, required: Collection[OperationKind] = ()) -> dict[OperationKind, str]:
         """Test whether the system works again. Returns the error of each kind of operation that keeps failing."""
-        probe = ProbeClient(self._context, self._clients, timeout_seconds)
+        probe = ProbeClient(self._context, self._clients, timeout_seconds, required)
         self._run_to_the_end([probe], timeout_seconds)
         return probe.errors
 

@@ -23,7 +23,13 @@ from typing import ClassVar, Protocol
 
 from rashomon.faults.fault import RunContext
 from rashomon.faults.services import services_of
-from rashomon.harness.checkers.run.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, WORKS_AGAIN, condition_event
+from rashomon.harness.checkers.run.conditions import (
+    CAUGHT_UP,
+    DATA_SEEN_AGAIN,
+    FIX_EXERCISED,
+    WORKS_AGAIN,
+    condition_event,
+)
 from rashomon.harness.checkers.run.liveness import PROGRESS, SILENT, STALLED, observation
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.final_reads import PatientFinalReads
@@ -41,6 +47,7 @@ from rashomon.harness.history.events import FINAL_READS, WORK_OVER
 from rashomon.harness.history.operation_errors import ENDED, OperationError
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads.client_process import (
+    OperationKind,
     Task,
 )
 from rashomon.harness.workloads.workload import Workload
@@ -206,6 +213,7 @@ class Phases:
         if self._stall is not None:
             self._record_stall(*self._stall)
         recovered = recovered and not self._must_end() and self._scripts.wait_until_ready(self._tick)
+        errors = self._probe_after_scenario(recovered)
         if self._verifies_recovery and not self._must_end():
             if recovered:
                 self._probe()
@@ -215,6 +223,7 @@ class Phases:
             self._stay_quiet()
         if recovered and not self._must_end():
             self._run_final_reads()
+        self._record_unexercised(errors)
         if self._spec.checks.assertions and (recovered or self._spec.scenario) and not self._must_end():
             show_phase(self._progress, "assertions")
             self._scripts.check_assertions(self._spec, self._unhealed, self._tick)
@@ -380,6 +389,31 @@ class Phases:
             )
         if not self._must_end():
             self._history.append(condition_event(WORKS_AGAIN, problem))
+
+    def _unexercised(self) -> set[OperationKind]:
+        return {OperationKind(*kind) for kind in self._spec.must_succeed} - self.clients.effective_kinds()
+
+    def _probe_after_scenario(self, has_final_reads: bool) -> dict[OperationKind, str]:
+        """Try the operations that must succeed once more, because a correct system may refuse them during a fault.
+
+        An unchanged system has completed them, or will do so in the final reads, so its history stays the same.
+        """
+        kinds = self._unexercised()
+        if kinds and has_final_reads:
+            finals = self._workload.final_operations(self.clients.used_keys(), self.clients.present_replicas)
+            kinds -= {OperationKind(final["f"], self._workload.is_read(final)) for final, _ in finals}
+        if not kinds or self._spec.scenario is None or self._must_end():
+            return {}
+        return self.clients.probe(self._spec.recovery_seconds, kinds)
+
+    def _record_unexercised(self, errors: Mapping[OperationKind, str]) -> None:
+        if kinds := sorted(self._unexercised()):
+            error = next((f" ({errors[kind]})" for kind in kinds if kind in errors), "")
+            problem = (
+                f"no {' or '.join(dict.fromkeys(kind.f for kind in kinds))} succeeded, even after healing{error}, so "
+                "this replay cannot show that the original finding is fixed"
+            )
+            self._history.append(condition_event(FIX_EXERCISED, problem))
 
     def _record_no_recovery(self) -> None:
         problem = f"{self._stall_sentence}: raise `recovery_seconds` if the system needs more time"

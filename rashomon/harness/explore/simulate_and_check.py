@@ -75,6 +75,8 @@ class RunFinding:
     """The keys of the operations that prove the finding."""
     other_proofs: tuple[tuple[tuple[int, int], ...], ...] = ()
     """The proofs of the run's later findings of the same kind."""
+    keeps_operations: bool = False
+    """Whether shrinking may remove no operation, because a run without operations has such a finding too."""
 
     def reproduces(self, other: RunFinding) -> bool:
         """Return whether this finding counts as a reproduction of `other`.

@@ -26,6 +26,7 @@ from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import reject_links
 from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, WORK_OVER, BadHistory, Event, read_history
+from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.report.text import plain_text
 from rashomon.harness.runs.compare_simulated import Label, compare_simulated
 from rashomon.harness.runs.earlier_formats import ADDED_KEYS, translate_spec
@@ -47,6 +48,7 @@ from rashomon.node.machine import Operation
 from rashomon.node.registry import find_code
 
 _MAX_CHANGES_LISTED = 3
+_SAMPLED_OPERATIONS = 10
 _MARGIN_NS = 2_000_000_000  # a run may miss an injection that is planned this close to its end
 
 
@@ -161,6 +163,30 @@ def describe_changed_program(spec: RunSpec, directory: Path | None = None) -> st
     if not spec.system.command or recorded is None or recorded.sha256 == hash_command(spec.system.command):
         return None
     return "The program has changed since the run was recorded. The replay uses the current version."
+
+
+def require_proving_operations(spec: RunSpec, directory: Path, may_differ: bool) -> RunSpec:
+    """Return a spec whose run is `valid` only if the kinds of operations that proved a stored run's findings succeed.
+
+    A finding without operations, such as a crash, needs all kinds of the run, or else those of its workload. Unless the
+    history `may_differ`, only the kinds that took effect count, because trying the others again would change it.
+    """
+    original = read_results(directory, [])
+    if original.verdict != "violation" or (spec.must_succeed and not may_differ):
+        return spec
+    workload = make_workload(spec)
+    proving = {str(operation.get("f")) for finding in original.findings for operation in finding.operations}
+    needs_all = not all(finding.operations for finding in original.findings)
+    kinds = set()
+    for event in _read_events(directory):
+        if isinstance(event.get("process"), int) and (needs_all or event["f"] in proving):
+            is_read = workload.is_read(Operation(f=event["f"], key=event["key"], value=event["value"]))
+            if may_differ or (event["type"] == "ok" and (is_read or event.get("result") is not False)):
+                kinds.add((event["f"], is_read))
+    if may_differ and not kinds and not spec.clients.idle:
+        planned = (workload.plan(0, number) for number in range(_SAMPLED_OPERATIONS))
+        kinds = {(operation["f"], workload.is_read(operation)) for operation in planned}
+    return spec.model_copy(update={"must_succeed": sorted(kinds)})
 
 
 def verify_custom_code(spec: RunSpec, directory: Path, names: Iterable[str], trust: bool = False) -> None:

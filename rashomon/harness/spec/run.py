@@ -233,6 +233,7 @@ class RunSpec(ExtensibleSpec):
         "require",
         "interactive",
         "failover_plan",
+        "must_succeed",
     )
 
     campaign: str = Field(description="The name of the campaign that the run belongs to.")
@@ -310,6 +311,11 @@ class RunSpec(ExtensibleSpec):
         description="The number of operations that must succeed for the run to be `valid`. With fewer, the verdict is "
         "`unknown`. 0, the default in a scenario, also drops the conditions that the deciding operations worked and that "
         "the system works again.",
+    )
+    must_succeed: list[tuple[str, bool]] = Field(
+        default_factory=list,
+        description="The kinds of operations that must succeed for the run to be `valid`, each as a function and whether "
+        "it only reads. `rashomon replay` sets this to the operations that proved the original finding.",
     )
     simulation: SimulationSpec = Field(
         default_factory=SimulationSpec,

@@ -348,6 +348,8 @@ class ClientProcess(ABC):
         self.last_used: dict[str, int] = {}
         """Maps each key that the client has used to the invocation time of its latest operation on that key."""
         self.successful_kinds: set[OperationKind] = set()
+        self.effective_kinds: set[OperationKind] = set()
+        """Like `successful_kinds`, but a change that was rejected, such as a `cas` that returned false, does not count."""
         self.changed_keys: set[str] = set()
         """The keys on which the client has made an acknowledged change."""
         self._number = 0
@@ -421,6 +423,8 @@ class ClientProcess(ABC):
         if outcome.type == "ok":
             context.workload.observe(operation, outcome.result, self._memory)
             self.successful_kinds.update(kinds := self.kinds_of(operation))
+            if kinds[0].is_read or outcome.result is not False:
+                self.effective_kinds.add(kinds[0])
             if not kinds[0].is_read and outcome.result is not False:
                 self.changed_keys.update(written_keys(operation))
         elif outcome.type == "info":

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from itertools import count, cycle
@@ -26,10 +26,17 @@ _PAUSE_SECONDS = 0.1
 class ProbeClient(ClientProcess):
     """Continues the workload on fresh keys, until every kind of operation that has ever succeeded succeeds again.
 
-    If the workload has no fresh keys, such as a single counter, the probe uses the existing keys.
+    If the workload has no fresh keys, such as a single counter, the probe uses the existing keys. If `required` is given,
+    the probe instead continues until each of these kinds has taken effect.
     """
 
-    def __init__(self, context: ClientContext, clients: Sequence[ClientProcess], timeout_seconds: float) -> None:
+    def __init__(
+        self,
+        context: ClientContext,
+        clients: Sequence[ClientProcess],
+        timeout_seconds: float,
+        required: Collection[OperationKind] = (),
+    ) -> None:
         first, number = first_new_process(context, clients), context.furthest_number + _LEAP
         workload, processes = context.workload, range(first, first + context.spec.concurrency)
 
@@ -42,7 +49,8 @@ class ProbeClient(ClientProcess):
         self._used_keys = set(keys) - {""}
         finals = [] if workload.is_eventual else workload.final_operations(keys, context.present_replicas)
         self._old_reads = cycle([final.operation for final in reversed(finals) if workload.is_read(final.operation)])
-        self._untested = {kind for client in clients for kind in client.successful_kinds}
+        self._needs_effect = bool(required)
+        self._untested = set(required) or {kind for client in clients for kind in client.successful_kinds}
         self._until = context.now() + timeout_seconds
         self.errors: dict[OperationKind, str] = {}
         """The latest error of each kind of operation that was tried and has not succeeded again."""
@@ -55,7 +63,7 @@ class ProbeClient(ClientProcess):
     def _test_each_kind(self) -> Task[None]:
         sent, changes = 0, {kind for kind in self._untested if not kind.is_read}
         next_for_changes = None
-        while self._untested and (self.errors or sent < _ENOUGH_OPERATIONS):
+        while self._untested and (self.errors or self._needs_effect or sent < _ENOUGH_OPERATIONS):
             pause_seconds = max(self.selector.delay_seconds(), _PAUSE_SECONDS * (sent >= _ENOUGH_OPERATIONS))
             if (sent and self.context.now() > self._until) or (yield Wait(pause_seconds)):
                 break
@@ -71,7 +79,7 @@ class ProbeClient(ClientProcess):
             if is_change:
                 next_for_changes = None if outcome.type == "ok" else self.selector.replica
             sent += 1
-            if outcome.type == "ok":
+            if outcome.type == "ok" and not (self._needs_effect and kinds - self.effective_kinds):
                 self._untested -= kinds
                 self.errors = {kind: error for kind, error in self.errors.items() if kind not in kinds}
             elif kinds:

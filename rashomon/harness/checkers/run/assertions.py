@@ -54,6 +54,12 @@ class Assertions(Checker):
         )
 
 
+def failed_assertions(history: Sequence[Event]) -> list[str]:
+    """Return the names of the assertions that failed in a run."""
+    events = (event for event in history if event.get("process") == HARNESS and event.get("f") == _ASSERTION)
+    return [event[_ASSERTION] for event in events if event.get("verdict") == "violation"]
+
+
 def assertion_event(name: str, verdict: Verdict, text: str) -> Event:
     """Return the history event that records the outcome of an assertion."""
     return {"type": "info", "process": HARNESS, "f": _ASSERTION, _ASSERTION: name, "verdict": verdict, "value": text}

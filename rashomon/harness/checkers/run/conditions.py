@@ -7,6 +7,7 @@ evidence. Every entry point gets its verdict through this module.
     WORKS_AGAIN          after healing, the workload's operations succeed on fresh keys     `workloads/probe_client.py`
     DATA_SEEN_AGAIN      after healing, the keys with acknowledged changes can be read      `engine/recovery_evidence.py`
     CAUGHT_UP            no replica that serves reads still lacks an acknowledged write     the same
+    FIX_EXERCISED        in a replay, the operations that proved the finding succeeded      `engine/phases.py`
     TEST_SOUND           the run was complete, a fault took effect, and the client passed its check
 
 A history that does not come from a run needs only the first condition.
@@ -38,6 +39,7 @@ OPERATIONS_WORKED: Final = "the deciding operations worked"
 WORKS_AGAIN: Final = "the system works again"
 DATA_SEEN_AGAIN: Final = "the data was seen again"
 CAUGHT_UP: Final = "the replicas caught up"
+FIX_EXERCISED: Final = "the replay exercised the fix"
 TEST_SOUND: Final = "the test itself was sound"
 
 UNREADABLE_KEY, REPLICA_BEHIND, LOST_WRITE = "unreadable key", "replica behind", "lost write"
@@ -122,6 +124,8 @@ class Conditions(Checker):
         unmet = list(self._unmet_after_healing(history, options)) if options.verifies_recovery else []
         if violations := [result for result in unmet if result.verdict == "violation"]:
             return violations[0]
+        if event := recorded_conditions(history).get(FIX_EXERCISED):  # it is recorded only if it is not met
+            return CheckResult(self.name, "unknown", str(event["value"]), unmet=FIX_EXERCISED)
         if options.minimum_operations and (problem := _problem_of_operations_in_run(history, options)):
             return CheckResult(self.name, "unknown", problem, unmet=OPERATIONS_WORKED)
         return unmet[0] if unmet else CheckResult(self.name, "valid", "all conditions are met")

@@ -70,6 +70,8 @@ class ShrinkAttempts:
         digest = hashlib.sha256(repr(candidate).encode()).digest() if self._runs_programs else None
         if candidate == self.smallest or digest in self._rejected:
             return False
+        if self.finding.keeps_operations and RunSize.from_spec(candidate).operations < len(self._scenario.operations):
+            return False
         if self._failures >= self._patience:
             raise PassPostponed
         self._budget.attempts += 1

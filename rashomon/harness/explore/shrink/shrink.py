@@ -25,6 +25,7 @@ from functools import partial
 
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.executor import POLL_SECONDS, RemoteExecutor, as_rashomon_error
+from rashomon.harness.explore.shrink.assertions import keep_one_assertion
 from rashomon.harness.explore.shrink.budget import EXTRA_SECONDS, ShrinkBudget
 from rashomon.harness.explore.shrink.passes import Shrinker
 from rashomon.harness.explore.shrink.plans import PlanShrinker, similar_planned_runs
@@ -104,9 +105,12 @@ def shrink(
     simulated, finding = _simulate_until_found(spec, kind, found_at_ns, deadline)
     search = _ShrinkSearch(spec, finding, budget, progress, min_replicas, search_number)
     scenario_run = spec if spec.scenario is not None else as_scenario(spec, simulated, finding.kind)
+    is_converted = scenario_run is not spec
+    scenario_run, keeps_operations = keep_one_assertion(scenario_run, simulated, finding.kind, deadline)
     # For servers, testing the converted run would take as long as several attempts.
-    is_trusted = scenario_run is spec or spec.cluster_kind.runs_servers
+    is_trusted = not is_converted or spec.cluster_kind.runs_servers
     kept = finding if is_trusted and finding.sentence else same_finding(scenario_run, finding, deadline)
+    kept = kept and replace(kept, keeps_operations=keeps_operations)
     was_in_time = not deadline.is_set()
     budget.refund_elapsed_time()
     before = RunSize.from_spec(scenario_run)
@@ -121,13 +125,14 @@ def shrink(
         operations = RunSize.from_spec(best.smallest).operations
         raise out_of_time_error(cancelled(), f"when the run still had {operations:,} operations, too many to be shown")
     if runs_programs and not any(candidate.kind == best.kind for candidate in findings):
-        if is_trusted and scenario_run is not spec and best.smallest is scenario_run:
+        if is_trusted and is_converted and best.smallest is scenario_run:
             raise _lost_in_conversion(finding.kind)
         raise NotReproduced(
             "the smallest run lost its finding when it was repeated, so the program is not deterministic in virtual time: "
             "use the report of the original run"
         )
     finding = next((candidate for candidate in findings if candidate.kind == best.kind), best.finding)
+    finding = replace(finding, keeps_operations=keeps_operations)
     after, similar = RunSize.from_spec(best.smallest), search.has_used_similar_run
     return ShrinkResult(best.smallest, finding, simulated, before, after, budget.attempts, best.minimal, similar)
 
