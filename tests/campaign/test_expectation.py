@@ -12,12 +12,11 @@ import pytest
 import yaml
 from inline_snapshot import snapshot
 
-from rashomon.harness.outcome import conclude_runs
-from rashomon.harness.campaign.expectation import Expectation, anomalies_of, anomaly_name
+from rashomon.harness.campaign.expectation import anomalies_of, anomaly_name
 from rashomon.harness.campaign.load import BUILTIN_CAMPAIGNS, load_campaign, parse_campaign
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.cli import case as run_case
-from rashomon.harness.cli import explore_real, shrink
+from rashomon.harness.cli import shrink
 from rashomon.harness.cli.campaign import run_campaign
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.exploration import Exploration, ExplorationBudget
@@ -27,6 +26,7 @@ from rashomon.harness.explore.real.subject import subjects_of
 from rashomon.harness.explore.real.trials import RunOutcome
 from rashomon.harness.explore.simulate_and_check import ExploredRun, FindingKind, RunFinding, explore_run
 from rashomon.harness.home.explorations import read_exploration
+from rashomon.harness.outcome import conclude_runs
 from rashomon.harness.report import make_report, write_index
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.replay import read_spec

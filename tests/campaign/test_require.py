@@ -8,7 +8,6 @@ from xml.etree import ElementTree
 import pytest
 from click.testing import CliRunner
 
-from rashomon.harness.explore.simulate_and_check import ExploredRun
 from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.run.machine_delays import MachineDelays
@@ -26,7 +25,7 @@ from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.subject import load_entry, subjects_of
 from rashomon.harness.explore.real.trials import RunOutcome
 from rashomon.harness.explore.shrink.shrink import shrink
-from rashomon.harness.explore.simulate_and_check import explore_run, findings_of
+from rashomon.harness.explore.simulate_and_check import ExploredRun, explore_run, findings_of
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocol import Outcome

@@ -147,7 +147,7 @@ def test_runs_with_hardly_any_successful_operation_prove_nothing() -> None:
     exploration, _ = explore(fake_runs.few_operations_succeed, runs=7)
     assert exploration.cases[0].tally.verdict == "unknown"
     assert exploration.cases[0].reason == snapshot(
-        "none of 7 runs tested enough for a verdict; in the last one, only 3 operations succeeded, but a verdict needs at least 10"
+        "none of 7 runs proved anything; seed 7: only 3 operations succeeded, but a verdict needs at least 10"
     )
     assert exploration.outcome().exit_code == 2
 

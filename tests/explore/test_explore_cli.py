@@ -59,7 +59,7 @@ def test_what_a_killed_command_has_found_is_saved(
     command: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def run_until_killed(exploration: Exploration, interrupt: object, on_found: object, on_progress: Any) -> None:
-        exploration.cases[0].runs = 7
+        exploration.cases[0].tally.runs = 7
         on_progress()
         raise SystemExit(137)
 

@@ -181,7 +181,11 @@ def test_a_single_replica_waits_only_once_for_files_that_it_never_changes(tmp_pa
 def test_each_system_needs_valid_runs(tmp_path):
     path = describe(tmp_path)
     search = search_of(path, systems=[path.name, {path.name: {"size": 2}}])
-    play(search, lambda case: VALID if case.system.options["size"] == 1 else RunOutcome("unknown", "", "", set_aside="faults"), 3)
+    play(
+        search,
+        lambda case: VALID if case.system.options["size"] == 1 else RunOutcome("unknown", "", "", set_aside="faults"),
+        3,
+    )
     assert search.outcome().exit_code == 2
     play(search, lambda case: VALID, 3)
     assert search.outcome().exit_code == 0
@@ -216,12 +220,34 @@ def test_each_method_gets_one_meaning(tmp_path, methods, workloads):
     assert list(search_of(path).plans[0].subject.workloads) == workloads
 
 
-def test_a_workload_that_fails_without_faults_is_left_out_and_is_no_finding(tmp_path):
+def test_a_workload_that_fails_without_faults_is_a_finding_and_gets_no_further_runs(tmp_path):
     search = search_of(describe(tmp_path, "read write append enqueue dequeue role"))
     done = play(search, lambda case: LOST if case.workload.name == "log" else VALID, 6)
     assert [trial.purpose for trial, _ in done] == ["first try"] * 2 + ["shape"] * 4
     assert Counter(case.workload.name for _, case in done[2:]) == {"register": 2, "queue": 2}
-    assert not search.state.findings
+    assert (len(search.state.findings), search.outcome().exit_code) == (1, 1)
+
+
+def test_a_workload_that_proves_nothing_makes_the_search_unknown_also_when_it_is_resumed(tmp_path):
+    search = search_of(describe(tmp_path, "read write enqueue dequeue role"))
+    idle = RunOutcome("unknown", "no enqueue succeeded", "folder", set_aside="operations")
+    play(search, lambda case: idle if case.workload.name == "queue" else VALID, 4)
+    search.state.set_aside_earlier_doubts()
+    assert search.outcome().exit_code == 2
+    assert search.outcome().tallies[0].reason == snapshot(
+        "the only run with the workload queue proved nothing; run 1: no enqueue succeeded"
+    )
+
+
+def test_a_run_that_could_not_be_checked_decides_only_its_own_invocation(tmp_path):
+    search, outcomes = search_of(describe(tmp_path)), iter([VALID, RunOutcome("unknown", "too slow", "folder"), VALID])
+    play(search, lambda case: next(outcomes), 3)
+    assert search.outcome().exit_code == 2
+    search.state.set_aside_earlier_doubts()
+    assert search.outcome().exit_code == 0
+    assert [*search.outcome().describe_set_aside()] == snapshot(
+        ["Set aside: 1 run because an earlier invocation could not check the run."]
+    )
 
 
 def test_a_finding_is_repeated_and_reduced_to_a_campaign(tmp_path):

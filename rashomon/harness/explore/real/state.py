@@ -139,7 +139,11 @@ class SearchState(BaseModel):
         """Return the tally of the runs of one system."""
         expectation = dict(enumerate(self.expectations)).get(subject, Expectation())
         runs = (run.as_executed(number) for number, run in enumerate(self.runs, 1) if run.subject == subject)
-        return Tally.of(name, expectation, runs)
+        found = (name for finding in self.findings if finding.subject == subject for name in finding.anomalies)
+        tally = Tally(name, expectation, anomalies=list(dict.fromkeys(found)))
+        for run in runs:
+            tally.add(run)
+        return tally
 
     def set_aside_earlier_doubts(self) -> None:
         """Keep a run that could not be checked, perhaps because the machine was busy, from deciding all later invocations."""
