@@ -15,7 +15,7 @@ from rashomon.harness.history.operation_errors import ENDED, OVERRUN
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.systems.client import Client, RequestId
 from rashomon.harness.systems.redact import redact
-from rashomon.harness.workloads.records import with_run_suffix, without_run_suffix
+from rashomon.harness.workloads import workloads_with_operation
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 
@@ -34,27 +34,31 @@ _MAX_ERROR_LENGTH = 300
 class OperationFormat:
     """Converts operations to requests for the client process, and its responses to outcomes.
 
-    `run` identifies the run, so that its request IDs and records differ from those of earlier runs.
+    `run` identifies the run, so that its request IDs and values differ from those of earlier runs.
     """
 
     def __init__(self, key_prefix: str, run: str) -> None:
         self._key_prefix = key_prefix
         self._run = run
-        self._record_suffix = run and f"-{zlib.crc32(run.encode()):08x}"
+        self._run_suffix = run and f"-{zlib.crc32(run.encode()):08x}"
 
     def request(self, operation: Operation, request: RequestId) -> dict[str, Any]:
         request_id = str(uuid.uuid5(uuid.NAMESPACE_OID, f"{self._run} {request.client} {request.sequence}"))
         if operation["f"] == TRANSACTION:
             steps = [[f, self._key_prefix + key, value] for f, key, value in operation["value"]]
             return {"f": TRANSACTION, "value": steps, "request_id": request_id}
-        sent = with_run_suffix(operation, self._record_suffix)
-        return {**sent, "key": self._key_prefix + operation["key"], "request_id": request_id}
+        for workload in workloads_with_operation(operation["f"]):
+            operation = workload.with_run_suffix(operation, self._run_suffix)
+        return {**operation, "key": self._key_prefix + operation["key"], "request_id": request_id}
 
     def outcome(self, operation: Operation, response: Mapping[str, Any]) -> Outcome:
         if "ok" in response and operation["f"] == TRANSACTION:
             return Outcome.ok([[f, key.removeprefix(self._key_prefix), value] for f, key, value in response["ok"]])
         if "ok" in response:
-            return Outcome.ok(without_run_suffix(operation, response["ok"], self._record_suffix))
+            result = response["ok"]
+            for workload in workloads_with_operation(operation["f"]):
+                result = workload.without_run_suffix(operation, result, self._run_suffix)
+            return Outcome.ok(result)
         return Outcome.fail(response["fail"]) if "fail" in response else Outcome.info(response["info"])
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import cache
+
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads.workload import Workload
 from rashomon.node.registry import Registry
@@ -42,6 +44,12 @@ WORKLOADS = Registry(
 def default_candidates() -> list[str]:
     """Return the built-in workloads that may be chosen or suggested for a system whose campaign does not name them."""
     return [name for name in WORKLOADS.paths if not WORKLOADS[name].only_if_named]
+
+
+@cache
+def workloads_with_operation(function: str) -> list[type[Workload]]:
+    """Return the built-in workloads that declare an operation with this name in `operation_needs`."""
+    return [WORKLOADS[name] for name in WORKLOADS.paths if function in WORKLOADS[name].operation_needs]
 
 
 def has_lock_holders(spec: RunSpec) -> bool:

@@ -8,7 +8,7 @@ from pydantic import Field
 
 from rashomon.harness.workloads.keyed import KeyedOptions, KeyedWorkload, choose_by_weight
 from rashomon.harness.workloads.odd_values import LARGE
-from rashomon.harness.workloads.workload import WorkloadTraits
+from rashomon.harness.workloads.workload import RETURNS_RESULT, SENDS_KEY, WorkloadTraits
 from rashomon.node.machine import Operation
 from rashomon.node.option_types import Count
 
@@ -39,6 +39,7 @@ class Auction(KeyedWorkload):
     key_prefix = "h"
     processes_per_epoch = 1
     machine = "auction"
+    operation_needs = {**dict.fromkeys(("register", "open", "bid", "close"), SENDS_KEY), "look": RETURNS_RESULT}
     model = "auction"
     checkers = ("linearizable", "availability", "faults")
     Options = AuctionOptions

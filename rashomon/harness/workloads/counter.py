@@ -6,7 +6,7 @@ from pydantic import Field
 
 from rashomon.harness.workloads.keyed import BUSY_KEYS, KeyedOptions, KeyedWorkload, choose_by_weight
 from rashomon.harness.workloads.odd_values import LARGE
-from rashomon.harness.workloads.workload import WorkloadTraits
+from rashomon.harness.workloads.workload import RETURNS_RESULT, SENDS_KEY, WorkloadTraits
 from rashomon.node.machine import Operation
 from rashomon.node.option_types import Count, OperationsPerKey, PositiveWeight, Weight
 
@@ -35,6 +35,7 @@ class Counter(KeyedWorkload):
     summary = "Clients increment and read counters; each increment returns the new sum."
     key_prefix = "c"
     machine = "counter"
+    operation_needs = {"add": SENDS_KEY, "read": RETURNS_RESULT}
     model = "counter"
     checkers = ("linearizable", "counter", "availability", "faults")
     Options = CounterOptions

@@ -10,7 +10,7 @@ from pydantic import Field
 from rashomon.faults.randomness import random_share_for
 from rashomon.harness.checkers.models.lock.terms import MAX_LEASE_SECONDS, MIN_LEASE_SECONDS, LockTerms, owner_in
 from rashomon.harness.workloads.keyed import KeyedOptions, KeyedWorkload
-from rashomon.harness.workloads.workload import FinalOperation, Memory, WorkloadTraits
+from rashomon.harness.workloads.workload import SENDS_KEY, FinalOperation, Memory, WorkloadTraits
 from rashomon.node.machine import Operation
 from rashomon.node.option_types import Count, Share
 
@@ -74,6 +74,7 @@ class Lock(KeyedWorkload):
     key_prefix = "l"
     processes_per_epoch = 1
     machine = "lock"
+    operation_needs = {"acquire": SENDS_KEY, "release": SENDS_KEY}
     model = "lock"
     checkers = ("linearizable", "lock", "availability", "faults")
     Options = LockOptions

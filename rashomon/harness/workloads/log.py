@@ -5,7 +5,7 @@ from __future__ import annotations
 from pydantic import Field
 
 from rashomon.harness.workloads.keyed import BUSY_KEYS, KeyedOptions, KeyedWorkload, choose_by_weight
-from rashomon.harness.workloads.workload import WorkloadTraits
+from rashomon.harness.workloads.workload import RETURNS_RESULT, SENDS_VALUE, WorkloadTraits
 from rashomon.node.machine import Operation
 from rashomon.node.option_types import Count, PositiveWeight, Weight
 
@@ -32,6 +32,7 @@ class Log(KeyedWorkload):
     key_prefix = "g"
     takes_null = True
     machine = "log"
+    operation_needs = {"append": SENDS_VALUE, "read": RETURNS_RESULT}
     model = "log"
     checkers = ("linearizable", "availability", "faults")
     Options = LogOptions

@@ -8,7 +8,7 @@ from typing import Any
 from pydantic import Field
 
 from rashomon.harness.workloads.keyed import BUSY_KEYS, NEAR_VALUES, KeyedOptions, KeyedWorkload, choose_by_weight
-from rashomon.harness.workloads.workload import Memory, WorkloadTraits
+from rashomon.harness.workloads.workload import RETURNS_RESULT, SENDS_KEY, Memory, WorkloadTraits
 from rashomon.node.machine import Operation
 from rashomon.node.option_types import Count, PositiveWeight, Weight
 
@@ -42,6 +42,7 @@ class Mailbox(KeyedWorkload):
     key_prefix = "m"
     processes_per_epoch = 1
     machine = "mailbox"
+    operation_needs = {"send": SENDS_KEY, "mark": SENDS_KEY, "list": RETURNS_RESULT}
     model = "mailbox"
     checkers = ("mailbox", "linearizable", "availability", "faults")
     Options = MailboxOptions

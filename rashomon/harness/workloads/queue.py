@@ -7,7 +7,7 @@ from typing import Any
 from pydantic import Field
 
 from rashomon.harness.workloads.keyed import BUSY_KEYS, NEAR_VALUES, KeyedOptions, KeyedWorkload, choose_by_weight
-from rashomon.harness.workloads.workload import WorkloadTraits
+from rashomon.harness.workloads.workload import RETURNS_RESULT, SENDS_VALUE, WorkloadTraits
 from rashomon.node.machine import Operation
 from rashomon.node.option_types import PositiveWeight, Weight
 
@@ -48,6 +48,7 @@ class Queue(KeyedWorkload):
     summary = "Clients enqueue unique values into FIFO queues and dequeue them."
     key_prefix = "q"
     machine = "queue"
+    operation_needs = {"enqueue": SENDS_VALUE, "dequeue": RETURNS_RESULT}
     model = "queue"
     checkers = ("linearizable", "queue", "availability", "faults")
     Options = QueueOptions

@@ -12,7 +12,7 @@ from rashomon.faults.randomness import random_share_for
 from rashomon.harness.checkers.models.records import CREATE, LIST, unsettled_keys
 from rashomon.harness.history.events import Event
 from rashomon.harness.workloads.eventual import EventualOptions, EventualWorkload
-from rashomon.harness.workloads.workload import FinalOperation
+from rashomon.harness.workloads.workload import FinalOperation, OperationNeeds
 from rashomon.node.machine import Operation
 
 _VALUE = re.compile(r"r\d+-\d+")
@@ -47,6 +47,7 @@ class RecordsWorkload(EventualWorkload):
     summary = "Clients create records, such as orders, of which each must exist exactly once in the end."
     key = "records"
     client_functions = (CREATE, LIST)
+    operation_needs = {CREATE: OperationNeeds(("value",)), LIST: OperationNeeds((), has_result=True)}
     model = "records"
     checkers = ("records", "availability", "faults")
     only_if_named = False
@@ -76,18 +77,18 @@ class RecordsWorkload(EventualWorkload):
     def keys_with_missing_writes(self, history: Sequence[Event], since: int) -> Collection[str]:
         return unsettled_keys(history)
 
+    @classmethod
+    def with_run_suffix(cls, operation: Operation, suffix: str) -> Operation:
+        is_created = operation["f"] == CREATE and _is_value(operation["value"])
+        return {**operation, "value": operation["value"] + suffix} if is_created else operation
 
-def with_run_suffix(operation: Operation, suffix: str) -> Operation:
-    """Return the operation to send to an application, which may have records with the same values from earlier runs."""
-    is_created = operation["f"] == CREATE and _is_value(operation["value"])
-    return {**operation, "value": operation["value"] + suffix} if is_created else operation
-
-
-def without_run_suffix(operation: Operation, result: Any, suffix: str) -> Any:
-    """Return an application's result as the history records it. This undoes `with_run_suffix`."""
-    if not (suffix and operation["f"] == LIST and isinstance(result, list)):
-        return result
-    return [value.removesuffix(suffix) if isinstance(value, str) else value for value in result if not _is_value(value)]
+    @classmethod
+    def without_run_suffix(cls, operation: Operation, result: Any, suffix: str) -> Any:
+        if not (suffix and operation["f"] == LIST and isinstance(result, list)):
+            return result
+        return [
+            value.removesuffix(suffix) if isinstance(value, str) else value for value in result if not _is_value(value)
+        ]
 
 
 def _is_value(value: Any) -> bool:

@@ -31,7 +31,7 @@ from rashomon.faults.randomness import random_share_for
 from rashomon.harness.workloads.keyed import NEAR_VALUES, KeyedOptions, KeyedWorkload, choose_by_weight
 from rashomon.harness.workloads.odd_values import look_alike, near_value
 from rashomon.harness.workloads.pacing import client_of
-from rashomon.harness.workloads.workload import Memory, WorkloadTraits
+from rashomon.harness.workloads.workload import RETURNS_RESULT, SENDS_VALUE, Memory, OperationNeeds, WorkloadTraits
 from rashomon.node.machine import Operation
 from rashomon.node.option_types import Share, Weight
 
@@ -108,6 +108,7 @@ class Register(KeyedWorkload):
     key_prefix = "k"
     takes_null = True
     machine = "kv"
+    operation_needs = {"read": RETURNS_RESULT, "write": SENDS_VALUE, "cas": OperationNeeds(("key", "old", "new"), True)}
     model = "register"
     checkers = ("linearizable", "availability", "faults")
     Options = RegisterOptions

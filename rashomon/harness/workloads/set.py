@@ -9,7 +9,14 @@ from pydantic import Field
 
 from rashomon.harness.workloads.keyed import BUSY_KEYS, NEAR_VALUES, KeyedOptions, KeyedWorkload, choose_by_weight
 from rashomon.harness.workloads.odd_values import look_alike, near_value
-from rashomon.harness.workloads.workload import Memory, WorkloadTraits
+from rashomon.harness.workloads.workload import (
+    RETURNS_RESULT,
+    SENDS_KEY,
+    SENDS_VALUE,
+    Memory,
+    OperationNeeds,
+    WorkloadTraits,
+)
 from rashomon.node.machine import Operation
 from rashomon.node.option_types import Count, PositiveWeight, Weight
 
@@ -51,6 +58,12 @@ class Set(KeyedWorkload):
     key_prefix = "s"
     takes_null = True
     machine = "set"
+    operation_needs = {
+        "add": SENDS_KEY,
+        "remove": SENDS_VALUE,
+        "contains": OperationNeeds(("key", "value"), True),
+        "read": RETURNS_RESULT,
+    }
     model = "set"
     checkers = ("linearizable", "set", "availability", "faults")
     Options = SetOptions

@@ -66,6 +66,19 @@ class WorkloadTraits:
     """
 
 
+class OperationNeeds(NamedTuple):
+    """What a workload needs of the HTTP request that a description gives for one of its operations."""
+
+    arguments: tuple[str, ...] = ("key",)
+    """The arguments that the request must send."""
+    has_result: bool = False
+
+
+SENDS_KEY = OperationNeeds()
+SENDS_VALUE = OperationNeeds(("key", "value"))
+RETURNS_RESULT = OperationNeeds(has_result=True)
+
+
 class FinalOperation(NamedTuple):
     operation: Operation
     replica: str
@@ -133,6 +146,8 @@ class Workload(ABC):
     """
     client_functions: ClassVar[tuple[str, ...]] = ()
     """The functions of the operations, if the workload has neither a state machine nor transactions."""
+    operation_needs: ClassVar[Mapping[str, OperationNeeds]] = {}
+    """What each operation of a built-in workload needs of its request, if a description uses `http`."""
     model: ClassVar[str]
     """The model against which the `linearizable` checker verifies the history, or an empty string if there is no model."""
     checkers: ClassVar[tuple[str, ...]]
@@ -201,6 +216,19 @@ class Workload(ABC):
     def as_recorded(self, operation: Operation) -> Operation:
         """Return the operation as the history records it. The value may include facts that only the checker needs."""
         return operation
+
+    @classmethod
+    def with_run_suffix(cls, operation: Operation, suffix: str) -> Operation:
+        """Return the operation to send to an external system, which may have data of earlier runs under the same key.
+
+        `suffix` identifies the run. The operation may come from another workload with the same function.
+        """
+        return operation
+
+    @classmethod
+    def without_run_suffix(cls, operation: Operation, result: Any, suffix: str) -> Any:
+        """Return an external system's result as the history records it. This undoes `with_run_suffix`."""
+        return result
 
     @classmethod
     def model_for(cls, options: Mapping[str, Any]) -> str:

@@ -24,7 +24,7 @@ from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import pair_events
 from rashomon.harness.workloads.eventual import EventualOptions, EventualWorkload
 from rashomon.harness.workloads.pacing import client_of
-from rashomon.harness.workloads.workload import FinalOperation, Memory, WorkloadTraits
+from rashomon.harness.workloads.workload import SENDS_KEY, FinalOperation, Memory, WorkloadTraits
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 
@@ -61,6 +61,7 @@ class KafkaWorkload(EventualWorkload):
     name = "kafka"
     summary = "Clients send messages to Kafka-style logs, and poll them from an offset."
     client_functions = (SEND, POLL, ASSIGN, POLL_ALL)
+    operation_needs = dict.fromkeys(client_functions, SENDS_KEY)
     model = "kafka"
     checkers = ("kafka", "availability", "faults")
     Options = KafkaOptions

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from rashomon.faults.randomness import random_share_for
-from rashomon.harness.workloads.workload import Workload
+from rashomon.harness.workloads.workload import OperationNeeds, Workload
 from rashomon.node.machine import Operation
 
 _PAYLOADS = 1_000_000
@@ -21,6 +21,7 @@ class EchoWorkload(Workload):
     machine = ""
     model = "echo"
     client_functions = ("echo",)
+    operation_needs = {"echo": OperationNeeds(("value",), has_result=True)}
     checkers = ("echo", "availability", "faults")
     only_if_named = True
     every_function_must_succeed = True
@@ -42,6 +43,7 @@ class UniqueIdsWorkload(Workload):
     machine = ""
     model = "unique-ids"
     client_functions = ("generate",)
+    operation_needs = {"generate": OperationNeeds((), has_result=True)}
     checkers = ("unique-ids", "availability", "faults")
     only_if_named = True
     every_function_must_succeed = True
