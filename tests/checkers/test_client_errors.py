@@ -208,7 +208,7 @@ def test_a_wrong_call_and_a_terminated_coroutine_are_client_bugs(tmp_path: Path)
     ],
 )
 def test_null_is_a_value_that_can_be_written(operation: dict[str, Any], called_with: list[Any]) -> None:
-    assert arguments(operation) == called_with
+    assert list(arguments(operation).values()) == called_with
 
 
 class Balance(BaseHTTPRequestHandler):

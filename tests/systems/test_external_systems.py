@@ -387,19 +387,19 @@ def test_requests_have_headers_options_and_results_of_statuses(tmp_path: Path, s
         client = HttpOperations()
         client.options = {**json.loads(system.client_command[-1]), "port": port}
         client.connect("127.0.0.1", 5)
-        assert client.read("x") is None
-        client.write("x", 5)
-        assert client.read("x") == [5, 4]
+        assert client.perform("read", {"key": "x"}) is None
+        client.perform("write", {"key": "x", "value": 5})
+        assert client.perform("read", {"key": "x"}) == [5, 4]
         assert Store.values == {"/x?stale&wait=1%20s": [5, 4]}
         assert Store.seen == ["correct horse/x-5 application/json"]
 
         # A connection that the service has closed is noticed before anything is sent.
         wait_until_closed(client)
-        client.write("x", 6)
-        assert client.read("x") == [6, 4]
+        client.perform("write", {"key": "x", "value": 6})
+        assert client.perform("read", {"key": "x"}) == [6, 4]
         wait_until_closed(client)
     with pytest.raises(NotDone, check=message_contains(snapshot("cannot connect: ConnectionRefusedError"))):
-        client.write("x", 7)
+        client.perform("write", {"key": "x", "value": 7})
     client.close()
 
 

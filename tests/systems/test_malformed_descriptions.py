@@ -9,7 +9,7 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.description import HttpDescription
+from rashomon.harness.systems.http_description import HttpDescription
 
 HTTP = "http: {port: 8000, operations: {read: {request: 'GET /{key}', result: ''}}}"
 
@@ -71,4 +71,13 @@ def test_a_client_with_a_syntax_error(tmp_path: Path) -> None:
 def test_the_create_of_a_custom_workload_needs_no_value() -> None:
     HttpDescription.model_validate({"port": 80, "operations": {"create": {"request": "PUT /locks/{key}"}}}).check(())
     with pytest.raises(ValueError, match=r"has no \{value\}"):
-        HttpDescription.model_validate({"port": 80, "operations": {"create": {"request": "POST /orders"}}}).check(())
+        HttpDescription.model_validate(
+            {
+                "port": 80,
+                "operations": {"create": {"request": "POST /orders"}, "list": {"request": "GET /orders", "result": ""}},
+            }
+        ).check(())
+
+
+def test_an_operation_of_no_built_in_workload_needs_no_key() -> None:
+    HttpDescription.model_validate({"port": 80, "operations": {"login": {"request": "POST /login"}}}).check(())

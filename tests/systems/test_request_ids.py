@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from rashomon.harness.systems.executables.clients import Session
-from rashomon.harness.systems.executables.http_operations import _select
+from rashomon.harness.systems.executables.templates import select
 
 
 class ReturnsId:
@@ -45,4 +45,4 @@ def test_a_client_gets_the_request_id_unless_it_has_its_own(client_class: type, 
     ],
 )
 def test_a_star_selects_every_element(path: str, response: Any, result: Any) -> None:
-    assert _select(response, path.split(".")) == result
+    assert select(response, path.split(".")) == result

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import json
 import re
-from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Any
 
-from pydantic import AfterValidator, BaseModel, ConfigDict, Field, ValidationError, field_validator, model_validator
+from pydantic import BaseModel, ConfigDict, Field, field_validator, model_validator
 
 from rashomon.harness.checkers.isolation.models import MODEL_OF
 from rashomon.harness.systems.assertion import Assertion
+from rashomon.harness.systems.http_description import HTTP_ARGUMENTS, HttpDescription
 from rashomon.harness.systems.replica_kinds import ReplicaKind as ReplicaKind
 from rashomon.harness.systems.replica_kinds import ReplicaKinds, Scripts
 from rashomon.harness.systems.survived_faults import parse_survived_faults
@@ -24,173 +23,7 @@ _MODEL_METHODS = ("model_dump", "model_validate")
 """The prefixes that pydantic does not allow in the name of a field."""
 _ONLY_FOR_STARTED = ("prepare", "assemble", "user", "assertions")
 _ADDRESS = re.compile(r"([\w.-]+|\[[\w.:%]+\])(:\d{1,5})?")
-HTTP_ARGUMENTS = ("key", "value", "old", "new", "request_id")
-_OPERATIONS_WITHOUT_KEY = ("role", "echo", "generate", "create")
-_REQUIRED_ARGUMENTS = {
-    **dict.fromkeys(("write", "enqueue", "append", "remove", "contains", "echo", "create"), ("value",)),
-    "cas": ("old", "new"),
-}
-"""The placeholders that the HTTP request of each operation must contain, in addition to `{key}`."""
-_NEED_RESULT = ("read", "cas", "contains", "dequeue", "list", "look", "echo", "generate")
 PROGRAM_SUFFIXES = (".py", ".js", ".mjs", ".cjs", ".ts", ".jar", ".sh", ".rb", ".pl", ".php", ".lua", ".exs", ".dll")
-_PLACEHOLDER = re.compile(r"(?<!\$)\{(\w+)\}")
-
-
-def _check_headers(headers: dict[str, str]) -> dict[str, str]:
-    for name, value in headers.items():
-        if not re.fullmatch(r"[\w!#$%&'*+.^`|~-]+", name, re.ASCII):
-            raise validation_error(f"{name!r} is not a valid header name", name)
-        if re.search(r"[\x00-\x1f\x7f]", value):
-            raise validation_error(f"the header {name!r} has a line break or another control character", name)
-    return headers
-
-
-Headers = Annotated[dict[str, str], AfterValidator(_check_headers)]
-
-
-class HttpOperation(BaseModel):
-    """Describes how to send one operation as an HTTP request.
-
-    The placeholders `{key}` and `{value}`, or `{key}`, `{old}` and `{new}` for `cas`, are replaced by the arguments of
-    the operation. The name of an option in braces, such as `{mode}`, is replaced by the option's value.
-    `{request_id}` is a UUID that stays the same when a client resends the operation. Write placeholders in quotes,
-    because YAML reads an unquoted `{value}` as a mapping.
-
-    ```yaml
-    write: {request: "PUT /kv/{key}", body: {value: "{value}"}}
-    read: {request: "GET /kv/{key}", result: value, results: {404: null}}
-    ```
-    """
-
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
-
-    request: str = Field(
-        description="The HTTP method and the path, with an optional query string, such as `GET /kv/{key}`. Every operation "
-        "except `role`, `create` and its `list` must use `{key}` here or in `body`."
-    )
-    body: Any = Field(
-        default=None,
-        description="The request body, which is sent as JSON. A string that consists of exactly one placeholder, such as "
-        '`"{value}"`, is replaced by that value. Placeholders within longer strings are not replaced. By default, the '
-        "request has no body.",
-    )
-    result: str | None = Field(
-        default=None,
-        description="The location of the operation's result in the JSON response, as a dotted path such as `data.value`. "
-        "A number selects an element of an array, and `*` every element, so `orders.*.item` is the array of the orders' items. "
-        'An empty string (`""`) selects the whole response. By default, the operation has no result. Operations that '
-        "return a value, such as `read` and `cas`, need `result` or `results`.",
-    )
-    results: dict[int, Any] = Field(
-        default={},
-        description="Maps HTTP status codes to fixed results. With `{404: null}`, a missing key reads as null. With "
-        "`{200: true, 412: false}`, the status says whether a `cas` succeeded. A response with a listed status counts as "
-        "a successful operation, and its body is ignored.",
-    )
-    headers: Headers = Field(
-        default={},
-        description="Additional HTTP headers of this request, which override those in `http.headers`. A value can contain "
-        'placeholders and secret environment variables (`$NAME`). Example: `{Idempotency-Key: "{request_id}"}`.',
-    )
-
-    @property
-    def uses_request_id(self) -> bool:
-        in_texts = _placeholders_of({**self.headers, "": self.request})
-        return "request_id" in {*in_texts, *_placeholders_in(self.body)}
-
-    @field_validator("results", mode="before")
-    @classmethod
-    def _has_statuses(cls, results: Any) -> Any:
-        """Convert status codes written as strings, such as `"404"`, to integers, and validate them."""
-        if not isinstance(results, dict):
-            return results
-        statuses = {int(key) if str(key).isdecimal() else key: value for key, value in results.items()}
-        if wrong := [key for key in statuses if key not in range(100, 600)]:
-            raise validation_error(
-                f"{wrong[0]!r} is not an HTTP status code: use a number, as in `results: {{404: null}}`", wrong[0]
-            )
-        if len(statuses) < len(results):
-            raise validation_error("a status code is listed twice: remove the duplicate")
-        return statuses
-
-    @field_validator("request")
-    @classmethod
-    def _has_a_method(cls, request: str) -> str:
-        if not re.fullmatch(r"[A-Z]+ /\S*", request):
-            raise validation_error(
-                f"{request!r} is not a valid request: write a method and a path, as in `GET /kv/{{key}}`"
-            )
-        return request
-
-
-class HttpDescription(BaseModel):
-    """Describes the operations of a system with an HTTP API, so that no client class is needed.
-
-    The outcome of an operation is unknown if its request was sent but gets no response. It is also unknown if the
-    status is 300 or higher and is listed in neither `results` nor `not_done`. If the client cannot connect, the
-    operation is recorded as failed.
-    """
-
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
-
-    port: int = Field(ge=1, le=65535, description="The TCP port on which every replica serves HTTP.")
-    operations: dict[str, HttpOperation] = Field(
-        min_length=1,
-        description="Maps the name of each supported operation, such as `read`, `write` or `cas`, to its HTTP request. The "
-        "optional operation `role` returns the replica's role (see `leader_role`) and also serves as the health check. Its "
-        "`results` must list every status of 300 or higher that a healthy replica can return. Without `role`, the health "
-        "check is `GET /`, and any status is accepted.",
-    )
-    not_done: list[int] = Field(
-        default=[],
-        description="HTTP status codes which guarantee that the operation had no effect, such as `[409]`. The operation is "
-        "then recorded as failed instead of having an unknown outcome.",
-    )
-    headers: Headers = Field(
-        default={},
-        description='HTTP headers of every request, for example for authentication: `{Authorization: "Bearer $API_TOKEN"}`. '
-        "`$NAME` is replaced by an environment variable, and `{name}` by an option. To keep the variable out of logs, its "
-        "value must have at least six characters and its name must mark it as secret, like `API_TOKEN` or `DB_PASSWORD`.",
-    )
-
-    def check(self, options: Iterable[str]) -> None:
-        """Reject operations that lack a required placeholder or a result. `options` names the additional valid
-        placeholders.
-        """
-        known = dict.fromkeys([*HTTP_ARGUMENTS, *options])
-        if wrong := sorted(_placeholders_of(self.headers) - {*options}):
-            sentence = f"{{{wrong[0]}}} is not an option, so it cannot be used here: move the header to an operation"
-            raise validation_error(sentence, "http", "headers")
-        for name, operation in self.operations.items():
-            used = {*_PLACEHOLDER.findall(operation.request), *_placeholders_in(operation.body)}
-            if unknown := sorted((used | _placeholders_of(operation.headers)) - {*known}):
-                available = ", ".join(f"{{{placeholder}}}" for placeholder in known)
-                raise _problem(f"unknown placeholder {{{unknown[0]}}}: use one of {available}", name)
-            lists_records = name == "list" and "create" in self.operations
-            if name not in _OPERATIONS_WITHOUT_KEY and not lists_records and "key" not in used:
-                sentence = (
-                    f"{name!r} has no {{key}}: without it, the system cannot distinguish the keys that clients use"
-                )
-                raise _problem(sentence, name)
-            is_custom = name == "create" and "key" in used and "list" not in self.operations  # for a user's workload
-            required = () if is_custom else _REQUIRED_ARGUMENTS.get(name, ())
-            if missing := [f"{{{argument}}}" for argument in required if argument not in used]:
-                is_inside = missing[0] in json.dumps(operation.body)
-                hint = (
-                    "a placeholder in `body` must be the entire string"
-                    if is_inside
-                    else "add it to `request` or `body`"
-                )
-                raise _problem(f"{name!r} has no {missing[0]}: {hint}", name)
-            if name in _NEED_RESULT and operation.result is None and not operation.results:
-                sentence = (
-                    f'{name!r} has no `result`: give its path in the response, or `result: ""` for the whole response'
-                )
-                raise _problem(sentence, name)
-
-
-def _problem(sentence: str, operation: str) -> ValidationError:
-    return validation_error(sentence, "http", "operations", operation)
 
 
 class Description(BaseModel):
@@ -475,16 +308,3 @@ def program_without_here(description: Description, directory: Path) -> str | Non
     if not isinstance(run, str) or description.prepare or re.search(r"[$]\{?HERE|dir\b|-C\b|[;&|\n]", run.strip()):
         return None
     return next((name for name in files_without_here(run, directory) if name.endswith(PROGRAM_SUFFIXES)), None)
-
-
-def _placeholders_of(headers: Mapping[str, str]) -> set[str]:
-    return {name for value in headers.values() for name in _PLACEHOLDER.findall(value)}
-
-
-def _placeholders_in(body: Any) -> Iterator[str]:
-    """Yield the names of the placeholders in a request body. Only a string that consists of a single placeholder counts."""
-    if isinstance(body, dict | list):
-        for part in body.values() if isinstance(body, dict) else body:
-            yield from _placeholders_in(part)
-    elif isinstance(body, str) and (match := _PLACEHOLDER.fullmatch(body)):
-        yield match[1]

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import os
-import re
 
 from rashomon.harness.systems.description import (
     Description,
 )
+from rashomon.harness.systems.executables.templates import variables_in
 from rashomon.harness.systems.redact import redact
-
-_VARIABLE = re.compile(r"\$(?:(\w+)|\{(\w+)\})")
 
 
 def problem_of_headers(description: Description) -> str | None:
@@ -20,7 +18,7 @@ def problem_of_headers(description: Description) -> str | None:
         return None
     for headers in [http.headers, *(operation.headers for operation in http.operations.values())]:
         for header, text in headers.items():
-            for name in map("".join, _VARIABLE.findall(text)):
+            for name in variables_in(text):
                 if problem := _problem_of_variable(name):
                     return f"the header {header} needs the environment variable {name}, which {problem}"
     return None

@@ -191,6 +191,7 @@ class Session:
     ) -> None:
         self.client_class, self.options, self.shared = client_class, options, shared
         self.rollback = rollback or Rollback()
+        self._is_http = _is_http(_file_of(client_class))
         self.client: Any = None
         self.loop: asyncio.AbstractEventLoop | None = None
         self.address: tuple[str, float] = ("", 0.0)
@@ -227,7 +228,7 @@ class Session:
             else:
                 if self.shared is not None:
                     self.shared.record(request)
-                result = self.call(request["f"], *arguments(request))
+                result = self._perform(request["f"], arguments(request))
             return json.dumps({"ok": result})
         # Includes `SystemExit` and `CancelledError`, which would silently end this thread.
         except BaseException as error:
@@ -244,6 +245,9 @@ class Session:
                 self._close_client()  # the connection may be broken
                 is_listed = self.rollback.works is True and not steps.all_taken
             return json.dumps({"fail" if is_listed and not is_client_bug else "info": text})
+
+    def _perform(self, function: str, named: dict[str, Any]) -> Any:
+        return self.call("perform", function, named) if self._is_http else self.call(function, *named.values())
 
     def _connect(self) -> None:
         """Create and connect an instance of the client class, unless this session already has an instance."""
@@ -347,16 +351,16 @@ def _is_listed(error: BaseException, client: Any) -> bool:
     return isinstance(error, listed)
 
 
-def arguments(operation: dict[str, Any]) -> list[Any]:
-    """Return the arguments for the client method of an operation: `read(key)`, `write(key, value)` or
+def arguments(operation: dict[str, Any]) -> dict[str, Any]:
+    """Return the arguments of an operation by name, in the order of its client method: `read(key)`, `write(key, value)` or
     `cas(key, old, new)`.
     """
     value: Any = operation.get("value")
     if operation["f"] == "cas":
         old, new = value
-        return [operation["key"], old, new]
+        return {"key": operation["key"], "old": old, "new": new}
     has_value = value is not None or ("value" in operation and operation["f"] in _TAKES_VALUE)
-    return [operation["key"], value] if has_value else [operation["key"]]
+    return {"key": operation["key"], "value": value} if has_value else {"key": operation["key"]}
 
 
 def _is_timeout(error: BaseException | None) -> bool:

@@ -1,6 +1,6 @@
 """A generic client for systems whose description defines the operations as HTTP requests.
 
-`options` holds the `http` section of the description (`rashomon.harness.systems.description.HttpDescription`), with the
+`options` holds the `http` section of the description (`rashomon.harness.systems.http_description.HttpDescription`), with the
 system's options added under the key `options`. This file imports only the standard library.
 """
 
@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import runpy
 import time
 from collections.abc import Container
@@ -21,14 +20,13 @@ from urllib.parse import quote, urljoin, urlsplit
 
 if TYPE_CHECKING or __package__:
     from rashomon.harness.history import operation_errors
-    from rashomon.harness.systems.executables import http_connection
+    from rashomon.harness.systems.executables import http_connection, templates
 else:  # this Python may not have Rashomon installed
-    operation_errors, http_connection = (
+    operation_errors, http_connection, templates = (
         SimpleNamespace(**runpy.run_path(str(Path(__file__).resolve().parent / file)))
-        for file in ("../../history/operation_errors.py", "http_connection.py")
+        for file in ("../../history/operation_errors.py", "http_connection.py", "templates.py")
     )
 
-_WORD = re.compile(r"\$\{(\w+)\}|\$(\w+)|\{(\w+)\}")
 _MAX_REDIRECTS = 10
 
 
@@ -63,7 +61,7 @@ class HttpOperations:
         Otherwise send `GET /` as a health check, accept any response, and return None.
         """
         if "role" in self.options["operations"]:
-            return self.request("role", {})
+            return self.perform("role", {})
         try:
             self.connection.open(time.monotonic() + self.timeout)
             self.connection.exchange("GET", "/", None, self.headers({}, self.options["options"]))
@@ -75,24 +73,13 @@ class HttpOperations:
             ) from error
         return None
 
-    def __getattr__(self, function: str) -> Any:
-        if function not in self.__dict__.get("options", {}).get("operations", {}):
-            raise AttributeError(function)
-
-        def call(key: str, *values: Any) -> Any:
-            names = ("old", "new") if len(values) == 2 else ("value",)
-            return self.request(function, {"key": key, **dict(zip(names, values, strict=False))})
-
-        return call
-
-    def request(self, function: str, arguments: dict[str, Any]) -> Any:
+    def perform(self, function: str, arguments: dict[str, Any]) -> Any:
+        """Send the request of an operation, and return its result."""
         operation = self.options["operations"][function]
         values = {"request_id": self.request_id, **self.options["options"], **arguments}
         method, _, path = operation["request"].partition(" ")
-        for name, value in values.items():
-            # An option may be a part of the path or of the query, such as `stale&wait=5s`.
-            path = path.replace(f"{{{name}}}", quote(_text(value), safe="" if name in arguments else "/?&=:,;+%"))
-        body = None if operation["body"] is None else json.dumps(_fill(operation["body"], values))
+        path = templates.fill_path(path, values, self.options["options"].keys() - arguments.keys())
+        body = None if operation["body"] is None else json.dumps(templates.fill_body(operation["body"], values))
         headers = self.headers(operation["headers"], values)
         # A standby's `role` must not be that of the leader to which it redirects.
         final = range(600) if function == "role" else [*self.options["not_done"], *map(int, operation["results"])]
@@ -153,15 +140,10 @@ class HttpOperations:
 
     def headers(self, operation_headers: dict[str, str], values: dict[str, Any]) -> dict[str, bytes]:
         """Return the headers of a request, with environment variables, options and operation arguments substituted."""
-
-        def replace(word: re.Match[str]) -> str:
-            variable, name = word[1] or word[2], word[3]
-            return os.environ[variable] if variable else _text(values[name]) if name in values else word[0]
-
         stated = {**self.options["headers"], **operation_headers}
         if "content-type" not in map(str.lower, stated):
             stated["Content-Type"] = "application/json"
-        return {name: _WORD.sub(replace, text).encode() for name, text in stated.items()}
+        return {name: templates.fill_text(text, values).encode() for name, text in stated.items()}
 
 
 def _may_follow(method: str, path: str, status: int, target: str, needs_body: bool) -> bool:
@@ -184,43 +166,7 @@ def _quote(response: http_connection.ServiceResponse) -> str:
 
 def _result(response: http_connection.ServiceResponse, path: str) -> Any:
     try:
-        return _select(json.loads(response.body), path.split("."))
+        return templates.select(json.loads(response.body), path.split("."))
     except (ValueError, LookupError) as error:
         problem = f"has no `{path}`" if isinstance(error, LookupError) else "is not JSON"
         raise http_connection.UnusableResponse(f"the response {problem}: {_quote(response) or 'it is empty'}") from None
-
-
-def _select(result: Any, path: list[str]) -> Any:
-    """Return the part of a response at a path, or raise `LookupError`.
-
-    A number selects an element of an array. `*` stands for every element of an array, or every value of an object.
-    """
-    for position, part in enumerate(path):
-        if part == "*" and isinstance(result, (list, dict, type(None))):
-            rest = path[position + 1 :]
-            selected = [
-                _select(child, rest) for child in (result.values() if isinstance(result, dict) else result or ())
-            ]
-            return [value for values in selected for value in values] if "*" in rest else selected
-        if isinstance(result, list) and re.fullmatch(r"-?[0-9]+", part):
-            result = result[int(part)]
-        elif part:
-            result = (result if isinstance(result, dict) else {})[part]
-    return result
-
-
-def _text(value: Any) -> str:
-    return value if isinstance(value, str) else json.dumps(value)
-
-
-def _fill(body: Any, values: dict[str, Any]) -> Any:
-    """Return a copy of a request body in which each string that is exactly a placeholder, such as `{key}`, is replaced
-    by its value.
-    """
-    if isinstance(body, dict):
-        return {name: _fill(part, values) for name, part in body.items()}
-    if isinstance(body, list):
-        return [_fill(part, values) for part in body]
-    if isinstance(body, str) and body[1:-1] in values and body == f"{{{body[1:-1]}}}":
-        return values[body[1:-1]]
-    return body
