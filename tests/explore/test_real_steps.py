@@ -2,22 +2,24 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.campaign.load import parse_campaign
-from rashomon.harness.checkers.result import Finding
+from rashomon.harness.campaign.load import load_campaign, parse_campaign
+from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real.plan import faults_of
-from rashomon.harness.explore.real.resume import new_state
+from rashomon.harness.explore.real.resume import campaign_path, new_state, save_state
 from rashomon.harness.explore.real.search import Search
+from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.subject import subjects_of
-from rashomon.harness.explore.real.trials import RunOutcome
+from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.request_steps import Exchange, TriedStep, describe_step, watched_request
-from rashomon.harness.report.explanation.request_steps import StepFinding, explain_steps
+from rashomon.harness.report.explanation.request_steps import StepFinding, attribute_findings, name_confirmed_step
 
 DESCRIPTION = """
 run: exec sleep 100
@@ -41,29 +43,143 @@ def search_of(directory: Path, key: str = "{request_id}") -> Search:
     return Search(subjects, new_state(subjects, 1))
 
 
-def spec_of(directory):
-    return search_of(directory).plans[0].subject.cases[0]
+def spec_of(directory, faults, absent=()):
+    (directory / "shop.yaml").write_text(DESCRIPTION % "")
+    campaign = {"systems": "shop.yaml", "faults": {"steps": faults}, "absent_without_faults": list(absent)}
+    return parse_campaign(campaign, directory / "steps.yaml")[0]
+
+
+TWICE, LOST = "created twice", "lost element"
+COMMIT = {"lose-response": {"from": "n1", "to": "n2", "trigger": {"step": "response", "message": 2}}}
+SELECT = {"reset": {"from": "n1", "to": "n2", "trigger": {"step": "request", "message": 1}}}
+
+
+def outcome_of(trial, anomalies, suspect=None):
+    """Return the outcome of a run with these anomalies, whose timing suggests the fault `suspect`."""
+    faults = faults_of(trial.entry)
+    step = TriedStep(faults.index(suspect), "a step", 0, []) if suspect in faults else None
+    found = {
+        name: StepFinding(
+            Finding("records", name, name), step, len(faults) == 1 and name in trial.absent_without_faults
+        )
+        for name in anomalies
+    }
+    return RunOutcome("violation" if found else "valid", "", "", anomalies, {}, None, EXCHANGES, found)
+
+
+def play(search, system, suspect=None, runs=30):
+    """Execute the runs of the step search. Return the purpose and the number of faults of each that examined a finding."""
+    done = []
+    while runs and next(search.targeted_trials(), None):
+        trial, runs = search.next_trial(), runs - 1
+        result = system(faults_of(trial.entry))
+        search.record(trial, result if isinstance(result, RunOutcome) else outcome_of(trial, result, suspect))
+        done += [(trial.purpose, len(faults_of(trial.entry)))] * trial.examines_finding
+    return done
+
+
+def saved_case(search, directory, number=0):
+    save_state(directory, search.state)
+    return load_campaign(campaign_path(directory, number))[0]
+
+
+def duplicates_at_commit(faults):
+    return [TWICE] * (COMMIT in faults)
 
 
 @pytest.mark.slow
-def test_a_finding_whose_step_does_not_repeat_it_goes_back_to_all_steps_and_halves_them(tmp_path: Path) -> None:
+def test_a_step_is_confirmed_by_a_run_without_faults_and_a_run_with_only_that_step(tmp_path):
     search = search_of(tmp_path)
-
-    def run(*found: StepFinding) -> tuple[str, int]:
-        trial = search.next_trial()
-        assert trial is not None
-        anomalies = [finding.anomaly for finding in found]
-        search.record(
-            trial, RunOutcome("violation" if found else "valid", "", "", anomalies, {}, None, EXCHANGES, found)
-        )
-        return trial.purpose, len(faults_of(trial.entry))
-
-    twice = StepFinding("created twice", "sentence", TriedStep(1, "a step", 0, []))
-    assert [run(), run(twice)] == [("step", 1), ("step", 5)]
-    assert [run()[0], run(), run(), run()] == ["step", ("step", 2), ("isolation", 1), ("isolation", 1)]
+    assert play(search, duplicates_at_commit, COMMIT) == [("control", 0), ("isolation", 1)]
     (finding,) = search.state.findings
-    assert len(faults_of(finding.best.entry)) == 5
-    assert run()[0] == "shape"
+    assert finding.reproduction == snapshot("reproduced in 1 of 1 run; a run without faults did not show it")
+    case = saved_case(search, tmp_path)
+    assert (case.expected_anomalies, case.absent_without_faults) == ((TWICE,), [TWICE])
+
+    subjects, regressions = [search.plans[0].subject], [Trial("regression", 0, finding.best.entry)]
+    assert Search(subjects, search.state, regressions).next_trial().absent_without_faults == (TWICE,)
+    assert not Search(subjects, new_state(subjects, 1), regressions).next_trial().absent_without_faults
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("suspect", [SELECT, None])
+def test_a_wrong_guess_is_never_saved_and_halving_finds_the_step(tmp_path, suspect):
+    search = search_of(tmp_path)
+    while next(search.targeted_trials(), None):
+        play(search, duplicates_at_commit, suspect, runs=1)
+        for finding in search.state.findings:  # the budget may end after any run
+            assert COMMIT in faults_of(finding.best.entry)
+            is_confirmed = faults_of(finding.best.entry) == [COMMIT]
+            assert bool(saved_case(search, tmp_path).absent_without_faults) is is_confirmed
+            assert ("could not isolate the step" in finding.reproduction) is not is_confirmed
+    assert search.state.findings[0].isolation.is_confirmed
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("system", "faults", "reason"),
+    [
+        (lambda faults: [LOST], 0, "the finding also occurs without any fault"),
+        (lambda faults: [LOST] * (COMMIT in faults and SELECT in faults), 5, "no single step reproduced the finding"),
+        (
+            lambda faults: [LOST] if faults else RunOutcome("unknown", "", ""),
+            1,
+            "the run without faults proved nothing",
+        ),
+        (
+            lambda faults: [LOST] if faults else RunOutcome("violation", "", "", ["no progress"], has_doubts=True),
+            1,
+            "the run without faults proved nothing",
+        ),
+    ],
+)
+def test_a_step_that_cannot_be_isolated_is_not_named(tmp_path, system, faults, reason):
+    search = search_of(tmp_path)
+    play(search, system, COMMIT)
+    assert not list(search.targeted_trials())
+    assert search.state.findings[0].reproduction.endswith(f"could not isolate the step: {reason}")
+    case = saved_case(search, tmp_path)
+    assert (len(case.nemesis.streams), case.absent_without_faults) == (faults, [])
+
+
+@pytest.mark.slow
+def test_a_saved_finding_expects_its_own_anomaly_and_tolerates_those_seen_with_it(tmp_path):
+    search = search_of(tmp_path)
+    play(search, lambda faults: [LOST, *duplicates_at_commit(faults)], COMMIT)
+    lost, twice = (saved_case(search, tmp_path, number) for number in range(2))
+    assert (lost.expected_anomalies, lost.tolerated_anomalies, lost.absent_without_faults) == ((LOST,), (), [])
+    assert (twice.expected_anomalies, twice.tolerated_anomalies, twice.absent_without_faults) == (
+        (TWICE,),
+        (LOST,),
+        [TWICE],
+    )
+
+
+@pytest.mark.slow
+def test_a_run_without_faults_that_proves_nothing_is_repeated_with_a_light_load(tmp_path):
+    search = search_of(tmp_path)
+    trial = search.next_trial()
+    search.record(trial, replace(outcome_of(trial, [LOST]), operations=100))
+    control = search.next_trial()
+    assert control.entry["clients"] == trial.entry["clients"]
+    search.record(control, RunOutcome("unknown", "the workers were still busy", ""))
+    control = search.next_trial()
+    assert control.purpose == "control"
+    assert control.entry["clients"]["rate_per_second"] * control.entry["duration_seconds"] == 300
+
+
+@pytest.mark.slow
+def test_the_guess_of_an_earlier_version_is_withdrawn(tmp_path):
+    search = search_of(tmp_path)
+    play(search, duplicates_at_commit, runs=2)
+    stored = search.state.model_dump(exclude={"findings": {0: {"isolation", "accompanying"}}})
+    (finding,) = stored["findings"]
+    finding |= {"step_run": "each message of a request is lost", "sentence": "It was created twice: a guess.\nFact."}
+    finding["best"]["entry"]["faults"] = {"a guess": [SELECT]}
+    search = Search([search.plans[0].subject], SearchState.model_validate(stored))
+    assert search.state.findings[0].sentence == "It was created twice.\nFact."
+    play(search, duplicates_at_commit)
+    assert faults_of(search.state.findings[0].best.entry) == [COMMIT]
 
 
 @pytest.mark.slow
@@ -72,25 +188,53 @@ def test_a_request_is_resent_only_if_it_has_an_id(tmp_path: Path, key: str, rese
     assert next(search_of(tmp_path, key).targeted_trials()).entry["clients"].get("resend", False) is resends
 
 
-def test_a_finding_is_attributed_to_the_step_that_hit_its_request_or_followed_it(tmp_path) -> None:
-    def step(number: int, *failed: str) -> dict[str, Any]:
-        tried = TriedStep(number, f"step {number}", 100 * number + 50, ["client"] * number, failed)
-        return {**tried.as_event(), "time": 100 * number + 90}
+def violation(*findings):
+    return CheckResult(findings[0].checker, "violation", "", list(findings))
 
-    def about(anomaly: str, called: int) -> Finding:
-        return Finding("records", anomaly, "Headline.\nFact.", operations=[{"call": called}, {"call": 900}])
 
-    history = [watched_request(EXCHANGES), step(0, "paid"), step(1), {**step(2, "paid"), "retried_by": []}]
-    findings = [about("created twice", 10), about("created twice", 160), about("lost element", 20)]
-    findings += [about("failed write seen", 800), Finding("assertions", "failed assertion", "It failed.")]
-    assert [finding.sentence for finding in explain_steps(spec_of(tmp_path), findings, history)] == snapshot(
-        [
-            "The order was created twice: step 1, and the client tried again.\nFact.",
-            "The order was acknowledged but lost: step 0.\nFact.",
-            "Headline.\nFact.",
-            "It failed: step 2.",
-        ]
-    )
+def injection(is_effective=True):
+    fault = {"process": "nemesis", "fault": "kill", "number": 1}
+    return [
+        {**fault, "type": "invoke", "f": "inject", "time": 20},
+        {**fault, "type": "ok", "f": "inject", "time": 31, "applied": 30, "evidence": {"effective": is_effective}},
+        {**fault, "type": "invoke", "f": "heal", "time": 39},
+        {**fault, "type": "ok", "f": "heal", "time": 41, "applied": 40},
+    ]
+
+
+def test_the_timing_suggests_the_step_that_hit_a_request_or_followed_it(tmp_path):
+    def step(number, *failed):
+        return {
+            **TriedStep(number, f"step {number}", 100 * number + 50, [], failed).as_event(),
+            "time": 100 * number + 90,
+        }
+
+    def about(anomaly, called):
+        return Finding("records", anomaly, "Headline.", operations=[{"call": called}, {"call": 900}])
+
+    history = [watched_request(EXCHANGES), *injection(), step(0, "paid"), step(1, "shipped"), step(2, "paid")]
+    checks = [violation(about(TWICE, 10), about(TWICE, 160), about(LOST, 20), about("failed write seen", 800))]
+    checks.append(violation(Finding("assertions", "failed assertion", "It failed.", assertion="paid")))
+    spec = spec_of(tmp_path, [COMMIT, SELECT, COMMIT], [TWICE, LOST])
+    suspects = {
+        name: found.step and found.step.stream for name, found in attribute_findings(spec, checks, history).items()
+    }
+    assert suspects == {TWICE: 1, LOST: 0, "failed write seen": None, "failed assertion": 2}
+    assert name_confirmed_step(spec, checks, history) == checks
+
+
+@pytest.mark.parametrize(
+    ("absent", "is_effective", "evident_at", "is_named"),
+    [([TWICE], True, 90, True), ([], True, 90, False), ([TWICE], False, 90, False), ([TWICE], True, 5, False)],
+)
+def test_only_a_confirmed_step_is_named(tmp_path, absent, is_effective, evident_at, is_named):
+    # This is the event of earlier versions, which lacks the fault, the target and the step.
+    step = {"process": "harness", "f": "request step", "value": "it was lost", "stream": 0, "began": 10, "time": 50}
+    history = [*injection(is_effective), {**step, "retried_by": ["client"], "failed_assertions": []}]
+    findings = Finding("records", LOST, "Lost."), Finding("records", TWICE, "Twice.\nFact.", prefix_end=evident_at)
+    (check,) = name_confirmed_step(spec_of(tmp_path, [COMMIT], absent), [violation(*findings)], history)
+    named = [snapshot("The order was created twice: it was lost, and the client tried again.\nFact."), "Lost."]
+    assert [finding.sentence for finding in check.findings] == (named if is_named else ["Lost.", "Twice.\nFact."])
 
 
 @pytest.mark.parametrize(
@@ -116,16 +260,11 @@ def test_a_kill_follows_the_acknowledgment_only_if_the_lost_record_was_acknowled
         "store",
         "acknowledgment",
     )
-    history = [
-        {"process": "nemesis", "type": "invoke", "f": "inject", "time": 20},
-        {"process": "nemesis", "type": "ok", "f": "inject", "time": 31, "applied": 30},
-        {"process": "nemesis", "type": "ok", "f": "heal", "time": 41, "applied": 40},
-        {**step.as_event(), "time": 50},
-    ]
+    history = [*injection(), {**step.as_event(), "time": 50}]
     creates = [{"type": "ok", "call": time - 4, "return": time} for time in acknowledged]
     findings = [Finding("records", "lost element", "Lost.", operations=[create]) for create in creates]
-    (found,) = explain_steps(spec_of(tmp_path), findings, history)
-    assert found.sentence == f"The order was acknowledged but lost: {cause}."
+    (check,) = name_confirmed_step(spec_of(tmp_path, [COMMIT], [LOST]), [violation(*findings)], history)
+    assert check.findings[0].sentence == f"The order was acknowledged but lost: {cause}."
 
 
 @pytest.mark.slow

@@ -342,6 +342,7 @@ class _CampaignEntry(BaseModel):
     )
     expect: Annotated[Expectation, PlainValidator(parse_expectation)] = Expectation()
     until_violation: bool = False
+    absent_without_faults: list[str] = []
     cluster: Literal["local", "docker", "simulated"] = "local"
     replicas: int = Field(default=5, ge=1, le=MAX_PROGRAM_REPLICAS)
     names: list[ReplicaName] = Field(default=[], max_length=MAX_PROGRAM_REPLICAS)

@@ -53,7 +53,7 @@ from rashomon.harness.files import locked
 from rashomon.harness.history.events import SavedHistory
 from rashomon.harness.history.request_steps import describe_request, find_steps, name_of
 from rashomon.harness.outcome import run_set_aside
-from rashomon.harness.report.explanation.request_steps import explain_steps
+from rashomon.harness.report.explanation.request_steps import attribute_findings
 from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummarySection
 from rashomon.harness.runs.directories import campaign_directory, make_results_directory, make_run_directory
 from rashomon.harness.runs.run import run
@@ -228,7 +228,7 @@ def _explore(
 def _run(
     out: Console, trial: Trial, results: Path, interrupt: threading.Event, client_bugs: Mapping[str, str]
 ) -> RunOutcome:
-    (case,) = load_entry(trial.entry)
+    (case,) = load_entry({**trial.entry, "absent_without_faults": list(trial.absent_without_faults)})
     directory, trigger_events = make_run_directory(results, case), TriggerEventCounter()
     observe = trigger_events.observe if trial.purpose == "shape" or case.replicas == 1 else None
     try:
@@ -241,15 +241,18 @@ def _run(
     outcome = RunOutcome(
         result.verdict, result.reason, str(directory), result.anomalies, trigger_events.counts, overhead
     )
-    outcome = replace(outcome, set_aside=run_set_aside(result))
+    has_doubts = any(check.verdict == "unknown" for check in result.checks)
+    outcome = replace(
+        outcome, set_aside=run_set_aside(result), operations=result.operations.total, has_doubts=has_doubts
+    )
     if result.verdict == "violation" and result.faults and 0 < result.faults.ineffective == result.faults.injected:
         outcome = replace(outcome, reason=f"{result.reason}\nNo fault of this run took effect.")
     if not case.has_request_steps:
         return outcome
     history = SavedHistory(directory / "history.jsonl")
-    found = explain_steps(case, result.findings if result.verdict == "violation" else (), history)
+    found = attribute_findings(case, result.checks, history)
     exchanges, steps = find_steps(history)
-    reason = found[0].sentence if found else result.reason
+    reason = outcome.reason
     if result.verdict == "valid" and (missed := len(case.nemesis.streams) - len(steps)):
         reason += f"; no request reached {missed} of the steps"
     # The duration of such a run is only an estimate, so its overhead is unknown.
@@ -263,7 +266,10 @@ def _describe(trial: Trial) -> str:
     size = f"({size}, {length})"
     if trial.purpose == "regression":
         return f"{case.case}, which showed {trial.words} before {size}"
-    if trial.purpose in ("repetition", "isolation"):
+    if trial.purpose in ("control", "isolation"):
+        faults = "without faults" if trial.purpose == "control" else f"with {case.nemesis.name}"
+        return f"finding {trial.number + 1} again, {faults} {size}"
+    if trial.purpose == "repetition":
         return f"finding {trial.number + 1} again, with seed {case.seed} {size}"
     if trial.purpose == "reduction":
         return f"finding {trial.number + 1} reduced: {trial.words} {size}"
@@ -329,7 +335,7 @@ def _print_outcome(
     out: Console, state: SearchState, trial: Trial, outcome: RunOutcome, finding: RealFinding | None
 ) -> None:
     verdict = f"[{VERDICT_STYLE.get(outcome.verdict, 'bold red')}]{outcome.verdict}[/]"
-    if trial.examines_finding and outcome.verdict == "violation":
+    if trial.purpose in ("repetition", "reduction") and outcome.verdict == "violation":
         out.print(f"  {verdict}: {escape(', '.join(outcome.anomalies))}")
     else:
         print_indented(out, f"  {verdict}: {escape(first_line(outcome.reason))}", "    ")

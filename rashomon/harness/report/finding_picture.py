@@ -169,7 +169,9 @@ def _view(
     faults: Sequence[RecordedInjection],
     end: int,
 ) -> FindingView:
-    proof = _with_attempts([operation_of_finding(operation) for operation in finding.operations], operations)
+    proof = _with_attempts(
+        [operation_of_finding(operation, finding.operations) for operation in finding.operations], operations
+    )
     prefix_end = finding.prefix_end
     times = [operation.call for operation in proof]
     times += [operation.returned for operation in proof if operation.returned is not None]

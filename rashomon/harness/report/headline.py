@@ -65,13 +65,15 @@ class Causes:
     """The time of the run's last event, in nanoseconds."""
     has_programs: bool = False
     """Whether messages explain the findings. A fault that was merely active at the time is then not named as their cause."""
+    has_steps: bool = False
+    """Whether the faults hit the steps of a request. A finding then names its own cause, if that was confirmed."""
 
     def describe_cause(self, finding: FindingView) -> str:
         """Describe what happened in a finding and why, or return an empty string if the cause is unknown.
 
         Findings with the same cause get exactly the same description.
         """
-        if not finding.operations or self.has_programs:
+        if not finding.operations or self.has_programs or self.has_steps:
             return ""
         last = max(finding.operations, key=lambda operation: operation.call)
         if finding.anomaly in _LOST and (successor := self._successor(finding.operations, last)):
@@ -228,7 +230,8 @@ def read_causes(run: RunDirectory, operations: Sequence[DisplayedOperation] = ()
     if any(finding.anomaly == "stale read" and finding.key in lost_by_key for finding in findings):
         lost = _lost_write_indexes(read_operations(run.events), lost_by_key)
         findings = [_rename_if_lost(finding, lost) for finding in findings]
-    return Causes(findings, read_roles(run.statuses, end, faults), faults, lost_by_key.keys(), end, run.has_programs)
+    roles = read_roles(run.statuses, end, faults)
+    return Causes(findings, roles, faults, lost_by_key.keys(), end, run.has_programs, run.has_request_steps)
 
 
 def headline(result: RunResult, causes: Causes, point: CheckedPoint | None = None) -> str:
@@ -247,6 +250,8 @@ def headline(result: RunResult, causes: Causes, point: CheckedPoint | None = Non
     first = causes.findings[0]  # the report shows this finding below the headline, so the two must agree
     if cause := causes.describe_cause(first):
         return cause
+    if causes.has_steps:
+        return first.lines.headline.rstrip(".")
     if result.gone:
         return _first_clause(result.gone)
     if is_invariant(first.checker):

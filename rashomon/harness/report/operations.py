@@ -5,7 +5,7 @@ The checkers use the stricter `rashomon.harness.history.operations`.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -13,6 +13,7 @@ from rashomon.harness.history.events import HARNESS, NEMESIS, Event
 from rashomon.harness.history.formats.jepsen import RETURNING
 from rashomon.harness.history.operations import TRANSACTION, TXN
 from rashomon.harness.history.values import show_steps
+from rashomon.harness.report.long_lists import abbreviate_result
 from rashomon.harness.report.text import as_integer, as_list, as_number, plain_text, value_text
 
 OUTCOMES = ("ok", "fail", "info")
@@ -103,11 +104,12 @@ def read_operations(events: Iterable[Event]) -> list[DisplayedOperation]:
     return sorted(operations, key=lambda operation: operation.call)
 
 
-def operation_of_finding(operation: dict[str, Any]) -> DisplayedOperation:
-    """Convert an operation of a finding (see `rashomon.harness.checkers.result.Finding`)."""
+def operation_of_finding(operation: dict[str, Any], proof: Sequence[dict[str, Any]]) -> DisplayedOperation:
+    """Convert an operation of a finding whose operations are `proof` (see `rashomon.harness.checkers.result.Finding`)."""
     outcome = operation.get("type")
     result = operation.get("result")
     steps = _steps(operation, operation)
+    has_result = steps is None and (result is not None or _is_successful_read(operation))
     return DisplayedOperation(
         process=plain_text(operation.get("process"), 40),
         f=plain_text(operation.get("f"), 60),
@@ -116,7 +118,7 @@ def operation_of_finding(operation: dict[str, Any]) -> DisplayedOperation:
         call=as_integer(operation.get("call")) or 0,
         returned=as_integer(operation.get("return")),
         value=_value(operation.get("value")) if steps is None else steps,
-        result=value_text(result) if steps is None and (result is not None or _is_successful_read(operation)) else None,
+        result=(abbreviate_result(operation, proof) or value_text(result)) if has_result else None,
         error=_optional(operation.get("error"), 300),
         replica=_optional(operation.get("replica"), 200),
         index=as_integer(operation.get("index")),

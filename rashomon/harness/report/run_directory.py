@@ -16,6 +16,7 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.files import reject_links
 from rashomon.harness.history.events import Event, SavedHistory
 from rashomon.harness.report.parse_results import parse_results
+from rashomon.harness.report.text import as_dictionaries, as_dictionary
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.yaml_document import Document
 
@@ -76,6 +77,12 @@ class RunDirectory:
     def has_programs(self) -> bool:
         """Whether the replicas were programs that speak Maelstrom's protocol. Only such a run counts its messages."""
         return self.results.messages is not None
+
+    @property
+    def has_request_steps(self) -> bool:
+        """Whether the run's faults were triggered by the steps of a request."""
+        streams = as_dictionaries(as_dictionary(self.spec.get("nemesis")).get("streams"))
+        return any(as_dictionary(stream.get("trigger")).get("step") for stream in streams)
 
     @property
     def has_servers(self) -> bool:

@@ -42,6 +42,7 @@ from rashomon.harness.files import locked
 from rashomon.harness.history.events import HistoryWriter
 from rashomon.harness.history.validate import validate
 from rashomon.harness.report.explanation.findings import explain_findings
+from rashomon.harness.report.explanation.request_steps import name_confirmed_step
 from rashomon.harness.report.trace_file import stream_steps
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.directories import make_run_directory, save_system
@@ -241,7 +242,8 @@ class _Run:
         record, began = self._record, time.monotonic()
         record.interrupted = self.interrupt.is_set()
         self._save_results()
-        if self.spec.cluster_kind.runs_programs and self.results.verdict == "violation":
+        can_explain = self.spec.cluster_kind.runs_programs or self.spec.absent_without_faults
+        if can_explain and self.results.verdict == "violation":
             self._explain_findings()
         try:
             from rashomon.harness.report import make_report
@@ -257,7 +259,10 @@ class _Run:
     def _explain_findings(self) -> None:
         record = self._record
         try:
-            record.checks = explain_findings(record.checks, record.saved_history(), stream_steps(self.directory))
+            if self.spec.absent_without_faults:
+                record.checks = name_confirmed_step(self.spec, record.checks, record.saved_history())
+            if self.spec.cluster_kind.runs_programs:
+                record.checks = explain_findings(record.checks, record.saved_history(), stream_steps(self.directory))
         except Exception as error:  # the findings are proved without their explanations
             _log.exception("no explanation")
             record.note(f"the findings could not be explained with messages: {type(error).__name__}: {error}")

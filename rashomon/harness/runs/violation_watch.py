@@ -34,7 +34,8 @@ class ViolationWatch:
         self._history = history
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._watch, name="violation watch", daemon=True)
-        if spec.until_violation and self._checkers():
+        # A run with steps is short, and records a step only after healing its fault.
+        if spec.until_violation and not spec.has_request_steps and self._checkers():
             self._thread.start()
 
     def stop(self) -> None:

@@ -230,6 +230,7 @@ class RunSpec(ExtensibleSpec):
         "avoids_stopped_replicas",
         "expected_anomalies",
         "tolerated_anomalies",
+        "absent_without_faults",
         "require",
         "interactive",
         "failover_plan",
@@ -341,6 +342,11 @@ class RunSpec(ExtensibleSpec):
     tolerated_anomalies: tuple[str, ...] = Field(
         default=(),
         description="The anomalies listed under `expect: {tolerate: ...}`. They may occur in addition to an expected anomaly.",
+    )
+    absent_without_faults: list[str] = Field(
+        default_factory=list,
+        description="The anomalies that the same run without any fault did not show. `rashomon explore` saves this key. If "
+        "the only fault is a step of a request, the findings with these anomalies name that step as their cause.",
     )
     until_violation: bool = Field(
         default=False,

@@ -2,20 +2,25 @@
 
 from __future__ import annotations
 
-from rashomon.harness.explore.real.state import RealFinding, SearchState, Version
+from collections.abc import Sequence
+
+from rashomon.harness.explore.real.plan import has_steps
+from rashomon.harness.explore.real.state import RealFinding, SearchState, StepIsolation, Version
 from rashomon.harness.explore.real.subject import Entry, load_entry
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 
 
-def add_finding(state: SearchState, trial: Trial, outcome: RunOutcome) -> RealFinding | None:
+def add_finding(
+    state: SearchState, trial: Trial, outcome: RunOutcome, anomalies: Sequence[str] = ()
+) -> RealFinding | None:
     """Record a violation. Return the new finding, or None if the violation duplicates a known finding.
 
-    A violation is a duplicate if it shares an anomaly with a known finding, and its run has all kinds of faults
-    that the known finding needs.
+    `anomalies` restricts the finding to some of the run's anomalies. A violation is a duplicate if it shares an anomaly with
+    a known finding, and its run has all kinds of faults that the known finding needs.
     """
-    faults = _kinds_of_faults(trial.entry)
+    faults, anomalies = _kinds_of_faults(trial.entry), anomalies or outcome.anomalies
     for known in state.findings:
-        is_similar = known.subject == trial.subject and not set(outcome.anomalies).isdisjoint(known.anomalies)
+        is_similar = known.subject == trial.subject and not set(anomalies).isdisjoint(known.anomalies)
         needed = _kinds_of_faults(known.best.entry)
         if is_similar and set(needed) <= set(faults):
             known.runs += 1
@@ -24,11 +29,13 @@ def add_finding(state: SearchState, trial: Trial, outcome: RunOutcome) -> RealFi
         state.shapes_with_findings.append(trial.shape_key)
     finding = RealFinding(
         subject=trial.subject,
-        anomalies=list(outcome.anomalies),
+        anomalies=list(anomalies),
         sentence=outcome.reason,
         folder=outcome.folder,
         best=Version(entry=trial.entry),
+        isolation=StepIsolation() if has_steps(trial.entry) else None,
     )
+    use_as_example(finding, outcome)
     state.findings.append(finding)
     return finding
 
@@ -39,13 +46,23 @@ def count_attempt(version: Version, finding: RealFinding, trial: Trial, outcome:
     has_shown = not set(outcome.anomalies).isdisjoint(finding.anomalies)
     if has_shown:
         version.showed.append(trial.entry["seeds"])
+        _note_accompanying(finding, outcome)
     return has_shown
 
 
 def use_as_example(finding: RealFinding, outcome: RunOutcome) -> None:
     """Make a run that has shown a finding the run from which the finding is reported."""
-    sentences = (found.sentence for found in outcome.step_findings if found.anomaly in finding.anomalies)
-    finding.folder, finding.sentence = outcome.folder, next(sentences, outcome.reason)
+    found = next((found for anomaly, found in outcome.step_findings.items() if anomaly in finding.anomalies), None)
+    finding.folder, finding.sentence = outcome.folder, found.finding.sentence if found else outcome.reason
+    _note_accompanying(finding, outcome)
+    if finding.isolation:
+        finding.isolation.operations = outcome.operations
+        finding.isolation.suspect = found.step.stream if found and found.step else None
+        finding.isolation.is_confirmed = found is not None and found.is_confirmed
+
+
+def _note_accompanying(finding: RealFinding, outcome: RunOutcome) -> None:
+    finding.accompanying = sorted({*finding.accompanying, *outcome.anomalies} - {*finding.anomalies})
 
 
 def _kinds_of_faults(entry: Entry) -> list[str]:

@@ -180,9 +180,7 @@ class Plan:
 
     def with_steps(self, workload: str, name: str, faults: list[FaultItem]) -> Entry:
         """Return a run whose faults are triggered by the steps of a request. Its duration is only an estimate."""
-        seconds = _QUIET_SECONDS + sum(
-            _QUIET_SECONDS if "for_seconds" in options else 1 for item in faults for options in item.values()
-        )
+        seconds = estimate_seconds(faults)
         entry = self._entry(workload, False, rng_for(self._seed, self.subject.name, name), seconds, name, faults)
         clients = {"concurrency": self.subject.cases[0].replicas} | (
             {"resend": True} if self.subject.has_request_ids else {}
@@ -304,6 +302,13 @@ def _workload_options(workload: str, rng: random.Random) -> dict[str, Any]:
 def faults_of(entry: Entry) -> list[FaultItem]:
     """Return the list of faults in a generated campaign entry."""
     return [] if entry["faults"] == "none" else list(*entry["faults"].values())
+
+
+def estimate_seconds(steps: Sequence[FaultItem]) -> int:
+    """Estimate the duration of a run whose faults are triggered by the steps of a request."""
+    return _QUIET_SECONDS + sum(
+        _QUIET_SECONDS if "for_seconds" in options else 1 for item in steps for options in item.values()
+    )
 
 
 def has_steps(entry: Entry) -> bool:

@@ -72,9 +72,16 @@ def _campaign_text(finding: RealFinding) -> str:
         "description": f"{', '.join(finding.anomalies)}: {finding.reproduction}",
         **best.entry,
         "seeds": best.showed or best.entry["seeds"],
-        "expect": "violation",
+        "expect": {"violation": finding.anomalies}
+        | ({"tolerate": finding.accompanying} if finding.accompanying else {}),
         "until_violation": True,
     }
+    if why_impossible(
+        {**best.entry, "expect": campaign["expect"]}
+    ):  # a violation without findings has no anomaly's name
+        campaign["expect"] = "violation"
+    if finding.isolation and finding.isolation.is_confirmed:
+        campaign["absent_without_faults"] = finding.anomalies
     # The round trip through JSON copies shared objects, which YAML would otherwise write as aliases.
     plain = json.loads(json.dumps(campaign))
     return yaml.safe_dump(plain, sort_keys=False, default_flow_style=None, allow_unicode=True, width=120)

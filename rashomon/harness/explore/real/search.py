@@ -21,6 +21,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from itertools import chain, zip_longest
 
 from rashomon.harness.campaign.expectation import Expectation
@@ -64,6 +65,17 @@ class Search:
         """Return the next run to execute, or None if every fault pattern has a finding and nothing else remains to be
         tried.
         """
+        trial = self._choose_trial()
+        if trial is None:
+            return None
+        findings = [self.state.findings[trial.number]] if trial.examines_finding else []
+        findings += [
+            known for known in self.state.findings if trial.purpose == "regression" and _is_run_of(known, trial)
+        ]
+        absent = tuple(name for known in findings for name in known.absent_without_faults)
+        return replace(trial, absent_without_faults=absent)
+
+    def _choose_trial(self) -> Trial | None:
         if self.regressions:
             return self.regressions[0]
         if trial := next(chain(self.targeted_trials(), self.first_tries()), None):
@@ -251,9 +263,8 @@ class Search:
             return None
         self.regressions = [other for other in self.regressions if other.number != trial.number]
         for known in self.state.findings:
-            is_same_run = {**known.best.entry, "seeds": trial.entry["seeds"]} == trial.entry
-            if is_same_run and not set(outcome.anomalies).isdisjoint(known.anomalies):
-                known.folder, known.sentence = outcome.folder, outcome.reason  # the earlier directory may be gone
+            if _is_run_of(known, trial) and not set(outcome.anomalies).isdisjoint(known.anomalies):
+                use_as_example(known, outcome)  # the earlier directory may be gone
                 return None
         return add_finding(self.state, trial, outcome)
 
@@ -274,6 +285,10 @@ class Search:
         if has_shown and version is finding.best:
             use_as_example(finding, outcome)
         finding.smaller = _next_version(finding) if finding.is_repeated and finding.best.showed else None
+
+
+def _is_run_of(finding: RealFinding, trial: Trial) -> bool:
+    return {**finding.best.entry, "seeds": trial.entry["seeds"]} == trial.entry
 
 
 def _next_version(finding: RealFinding) -> Version | None:

@@ -15,7 +15,9 @@ from rashomon.harness.text import counted
 
 REPETITIONS = 4
 
-Purpose = Literal["shape", "moment", "step", "isolation", "first try", "repetition", "reduction", "regression"]
+Purpose = Literal[
+    "shape", "moment", "step", "control", "isolation", "first try", "repetition", "reduction", "regression"
+]
 
 
 class Run(BaseModel):
@@ -72,6 +74,29 @@ class Version(BaseModel):
         return {**self.entry, "seeds": self.entry["seeds"] + self.tried + 1}
 
 
+class StepIsolation(BaseModel):
+    """The progress of isolating the step of a request that causes a finding (see `step_search.py`)."""
+
+    stage: Literal["control", "steps", "finished", "needs no fault", "inconclusive"] = "control"
+    """The last two stages end the isolation, because the run without faults showed the finding or proved nothing."""
+    tried: int = Field(default=0, ge=0)
+    """The number of runs since the stage or the finding's best version changed."""
+    suspect: int | None = None
+    """The index of the fault that the timing suggests."""
+    operations: int = Field(default=0, ge=0, le=10**9)
+    """The number of operations in the run that showed the finding."""
+    is_confirmed: bool = False
+    """Whether the finding's sentence names the step."""
+
+    def __str__(self) -> str:
+        reason = {
+            "finished": ": no single step reproduced the finding",
+            "needs no fault": ": the finding also occurs without any fault",
+            "inconclusive": ": the run without faults proved nothing",
+        }.get(self.stage, " yet, which takes more runs")
+        return "a run without faults did not show it" if self.is_confirmed else f"could not isolate the step{reason}"
+
+
 class RealFinding(BaseModel):
     """A violation that was found on real replicas, with the progress of reproducing and reducing it."""
 
@@ -88,7 +113,16 @@ class RealFinding(BaseModel):
     changes: list[str] = []
     refused: list[str] = []
     step_run: str = ""
-    """The name of the run with many steps that showed the finding, until its single step has reproduced it."""
+    """Set only by earlier versions: the name of the run that showed the finding, if `best` is a guess that has not."""
+    isolation: StepIsolation | None = None
+    """None unless a run with steps discovered the finding."""
+    accompanying: list[str] = []
+    """The other anomalies of the runs that showed the finding."""
+
+    @property
+    def absent_without_faults(self) -> list[str]:
+        """The finding's anomalies if a run without faults has not shown them, and otherwise none."""
+        return self.anomalies if self.isolation and self.isolation.stage in ("steps", "finished") else []
 
     @property
     def is_repeated(self) -> bool:
@@ -96,9 +130,10 @@ class RealFinding(BaseModel):
 
     @property
     def reproduction(self) -> str:
-        """A phrase that says how often the finding has recurred."""
+        """A phrase that says how often the finding has recurred, and whether its step is known."""
         showed, tried = len(self.best.showed), self.best.tried
-        return f"reproduced in {showed} of {counted(tried, 'run')}" if tried else "not repeated yet"
+        phrase = f"reproduced in {showed} of {counted(tried, 'run')}" if tried else "not repeated yet"
+        return f"{phrase}; {self.isolation}" if self.isolation else phrase
 
     @property
     def is_reduced(self) -> bool:

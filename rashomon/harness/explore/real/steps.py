@@ -10,10 +10,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
 from rashomon.faults.cluster import CLIENT
-from rashomon.harness.explore.real.plan import Plan, faults_of
+from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import FAULT_BY_STEP
 from rashomon.harness.explore.real.subject import Entry, FaultItem, Subject, why_impossible
-from rashomon.harness.history.request_steps import Exchange, TriedStep
+from rashomon.harness.history.request_steps import Exchange
 from rashomon.harness.workloads import WORKLOADS
 
 _DOWN_SECONDS = 0.5
@@ -48,11 +48,6 @@ def step_runs(plan: Plan, exchanges: Sequence[Exchange]) -> dict[str, Entry]:
     }
     entries = {name: _entry(plan, name, faults) for name, faults in faults_by_name.items() if faults}
     return {name: entry for name, entry in entries.items() if not why_impossible(entry)}
-
-
-def with_single_step(plan: Plan, entry: Entry, step: TriedStep) -> Entry:
-    """Return a run that has only one of the steps of `entry`, and is named after it."""
-    return _entry(plan, step.description, [faults_of(entry)[step.stream]])
 
 
 def _entry(plan: Plan, name: str, faults: list[FaultItem]) -> Entry:

@@ -36,6 +36,7 @@ _NOT_KEPT = (
     "seeds",
     "expect",
     "until_violation",
+    "absent_without_faults",
     "explore",
     "scenario",
     "replicas",

@@ -31,11 +31,13 @@ class Trial:
     reaction: int = 0
     is_first_pass: bool = False
     """Whether the run comes from `Plan.first_pass`, and therefore has no `number`."""
+    absent_without_faults: Sequence[str] = ()
+    """The anomalies that the same run without faults did not show, for the campaign key of this name."""
 
     @property
     def examines_finding(self) -> bool:
         """Whether the run is a version of the known finding with the index `number`."""
-        return self.purpose in ("isolation", "repetition", "reduction")
+        return self.purpose in ("control", "isolation", "repetition", "reduction")
 
     @property
     def shape_key(self) -> str:
@@ -55,7 +57,11 @@ class RunOutcome:
     overhead_seconds: float | None = None
     exchanges: Sequence[Exchange] = ()
     """The exchanges of the request that the run watched, if its faults had steps."""
-    step_findings: Sequence[StepFinding] = ()
+    step_findings: Mapping[str, StepFinding] = field(default_factory=dict)
+    """The finding that represents each anomaly, if the run's faults had steps."""
+    operations: int = 0
+    has_doubts: bool = False
+    """Whether a checker's verdict was `unknown`, so that an anomaly may have gone unnoticed."""
     set_aside: SetAside | None = None
 
 

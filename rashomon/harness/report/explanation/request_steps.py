@@ -1,14 +1,24 @@
-"""Names the step of a request that caused a finding."""
+"""Names the step of a request that caused a finding.
+
+Timing only suggests a step. A step is confirmed if it was the only fault of a run that shows the finding, and a run
+without any fault did not show the finding. `rashomon explore` establishes the second fact, and records it in the
+campaign key `absent_without_faults`.
+"""
 
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
+from dataclasses import replace
+from itertools import takewhile
+from operator import itemgetter
 from typing import NamedTuple
 
-from rashomon.harness.checkers.result import Finding
+from rashomon.harness.campaign.expectation import anomalies_of
+from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import Event
+from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.request_steps import TriedStep, find_steps, name_of
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
@@ -20,33 +30,61 @@ _BEING_KILLED, _DOWN, _RESTARTED = "while {} was being killed", "while {} was do
 
 
 class StepFinding(NamedTuple):
-    """An anomaly of a run with steps."""
+    """The finding that represents an anomaly of a run with steps."""
 
-    anomaly: str
-    sentence: str
+    finding: Finding
     step: TriedStep | None
-    """The step that caused the anomaly, if that is known."""
+    """The step that the timing suggests, or None."""
+    is_confirmed: bool
 
 
-def explain_steps(spec: RunSpec, findings: Sequence[Finding], history: Iterable[Event]) -> list[StepFinding]:
+def attribute_findings(
+    spec: RunSpec, checks: Sequence[CheckResult], history: Sequence[Event]
+) -> dict[str, StepFinding]:
     """Return one finding for each anomaly of a run, preferably one that concerns the very request that a step hit.
 
     A request that overlaps a kill or a restart is the last choice, because their order is uncertain.
     """
     _, steps = find_steps(history)
-    best: dict[str, tuple[tuple[bool, bool], StepFinding]] = {}
-    for finding in findings:
-        step, is_direct = _cause(finding, steps)
-        period = _period(finding, step, spec) if step else ""
-        rank = step is not None and period in ("", _DOWN), is_direct or bool(period)
-        if finding.anomaly not in best or rank > best[finding.anomaly][0]:
-            sentence = _sentence(finding, step, period, spec) if step else finding.sentence
-            best[finding.anomaly] = rank, StepFinding(finding.anomaly, sentence, step)
-    return [explained for _, explained in best.values()]
+    has_effect = any(injection.proof not in ("ineffective", "failed") for injection in find_injections(history))
+    only_step = steps[0] if has_effect and len(steps) == len(spec.nemesis.streams) == 1 else None
+    ranked = []
+    for check in checks:
+        for finding in check.findings if check.verdict == "violation" else ():
+            (anomaly,) = anomalies_of([replace(check, findings=[finding])])
+            step, is_direct = _suspect(finding, steps)
+            period = _period(finding, step, spec) if step else ""
+            is_confirmed = anomaly in spec.absent_without_faults and _could_cause(only_step, finding)
+            rank = is_confirmed, step is not None and period in ("", _DOWN), is_direct or bool(period)
+            ranked.append((rank, anomaly, StepFinding(finding, only_step if is_confirmed else step, is_confirmed)))
+    best: dict[str, StepFinding] = {}
+    for _, anomaly, found in sorted(ranked, key=itemgetter(0), reverse=True):
+        best.setdefault(anomaly, found)
+    return best
 
 
-def _cause(finding: Finding, steps: Sequence[TriedStep]) -> tuple[TriedStep | None, bool]:
-    """Return the step that caused a finding, and whether the finding's first operation was sent during that step.
+def name_confirmed_step(spec: RunSpec, checks: Sequence[CheckResult], history: Sequence[Event]) -> list[CheckResult]:
+    """Return the checks with the cause added to the findings whose step is confirmed. These findings come first."""
+    confirmed = [found for found in attribute_findings(spec, checks, history).values() if found.is_confirmed]
+    steps = {id(found.finding): found.step for found in confirmed}
+
+    def explained(finding: Finding) -> Finding:
+        step = steps.get(id(finding))
+        return finding if step is None else replace(finding, sentence=_sentence(finding, step, spec))
+
+    return [
+        replace(check, findings=[*map(explained, sorted(check.findings, key=lambda finding: id(finding) not in steps))])
+        for check in sorted(checks, key=lambda check: steps.keys().isdisjoint(map(id, check.findings)))
+    ]
+
+
+def _could_cause(step: TriedStep | None, finding: Finding) -> bool:
+    """Return whether a step was tried before the violation was complete."""
+    return step is not None and (finding.prefix_end is None or step.began <= finding.prefix_end)
+
+
+def _suspect(finding: Finding, steps: Sequence[TriedStep]) -> tuple[TriedStep | None, bool]:
+    """Return the step that probably caused a finding, and whether the finding's first operation was sent during that step.
 
     An earlier operation is attributed to the next step, because a crash can lose several acknowledged writes.
     """
@@ -57,8 +95,8 @@ def _cause(finding: Finding, steps: Sequence[TriedStep]) -> tuple[TriedStep | No
     if len(steps) == 1:
         return steps[0], False
     # An assertion may fail for a while, so its cause is the step since which it has never held.
-    failing = [step for number, step in enumerate(steps) if all(later.failed_assertions for later in steps[number:])]
-    return next(iter(failing), None), False
+    failing = [*takewhile(lambda step: finding.assertion in step.failed_assertions, reversed(steps))]
+    return failing[-1] if failing else None, False
 
 
 def _period(finding: Finding, step: TriedStep, spec: RunSpec) -> str:
@@ -74,7 +112,7 @@ def _period(finding: Finding, step: TriedStep, spec: RunSpec) -> str:
     return ("", _BEING_KILLED, _DOWN, _RESTARTED)[bisect_left(step.fault_times, ended)]
 
 
-def _sentence(finding: Finding, step: TriedStep, period: str, spec: RunSpec) -> str:
+def _sentence(finding: Finding, step: TriedStep, spec: RunSpec) -> str:
     headline, _, facts = finding.sentence.partition("\n")
     if template := WORKLOADS[spec.workload.name].record_headlines.get(finding.anomaly):
         headline = template.format(make_system(spec.system.name).record_name)
@@ -82,6 +120,6 @@ def _sentence(finding: Finding, step: TriedStep, period: str, spec: RunSpec) -> 
         f", and {join_names([name_of(sender) for sender in step.retried_by])} tried again" if step.retried_by else ""
     )
     cause = step.description
-    if period:
+    if period := _period(finding, step, spec):
         cause = f"it was {_OUTCOMES.get(finding.operations[0]['type'], 'sent')} {period.format(step.target)}"
     return f"{headline.rstrip('.')}: {cause}{retries}.\n{facts}".strip()
