@@ -17,6 +17,8 @@ from rashomon.node.registry import UnknownName, renamed, unknown_name
 
 _MAX_REPEATED_VALUES = 10_000
 """The maximum number of values that YAML aliases (`*name`) may add. A few nested aliases could otherwise exhaust memory."""
+MAX_REPEATED_CHARACTERS = 2_000_000
+"""The maximum length of the text that aliases, or the variables of a compose file, may add."""
 MAX_FILE_BYTES = 16 * 2**20
 """The size limit of a YAML file. Larger files are rejected without being read completely."""
 _MERGE = "tag:yaml.org,2002:merge"
@@ -78,11 +80,14 @@ class Document:
         self.text = text
         self.words_in_braces: dict[KeyPath, str] = {}
         """Each occurrence of `{word}`, by key path. YAML parses it as a mapping, but the user may have meant a string."""
+        self.replacements: set[KeyPath] = set()
+        """In a compose file, the places of the values with the tag `!override` or `!reset`."""
         self._number_keys = number_keys
         self._max_items = max_items
         self._lines: dict[KeyPath, int] = {(): 1}
         # Without aliases, each value takes at least one character of the text.
         self._values_left = len(text) + _MAX_REPEATED_VALUES
+        self._characters_left = len(text) + MAX_REPEATED_CHARACTERS
         self._passwords = password_spans(text)
         try:
             self.data: Any = self._parse(text)
@@ -117,7 +122,8 @@ class Document:
         self._lines[key_path] = node.start_mark.line + 1
         self._reject_split_password(node)
         self._values_left -= 1
-        if self._values_left < 0:
+        self._characters_left -= len(node.value) if isinstance(node, yaml.ScalarNode) else 0
+        if min(self._values_left, self._characters_left) < 0:
             raise self.error(
                 "the aliases (*name) expand to too many values: write out only the values needed", key_path
             )
@@ -129,7 +135,7 @@ class Document:
                 if key_node.tag == _MERGE:
                     merged = {**self._read_merged(value_node, key_path, loader), **merged}
                     continue
-                key: Any = loader.construct_object(key_node) if isinstance(key_node, yaml.ScalarNode) else None
+                key: Any = self._read_scalar(key_node, loader) if isinstance(key_node, yaml.ScalarNode) else None
                 may_be_number = bool(key_path) and key_path[-1] in self._number_keys and str(key_node.value).isdecimal()
                 if not isinstance(key, str) and not (may_be_number and type(key) is int):
                     raise BadInput(f"{self.path}:{key_node.start_mark.line + 1}: a key must be a plain word")
@@ -149,9 +155,12 @@ class Document:
         if isinstance(node, yaml.SequenceNode):
             return [self._read(item, (*key_path, index), loader) for index, item in enumerate(node.value)]
         try:
-            return loader.construct_object(node, deep=True)
+            return self._read_scalar(node, loader)
         except ValueError as error:  # for example, a date with month 13 or a number with 5,000 digits
             raise self.error(f"this value can't be read: {str(error).partition(';')[0]}", key_path) from error
+
+    def _read_scalar(self, node: yaml.Node, loader: yaml.SafeLoader) -> Any:
+        return loader.construct_object(node, deep=True)
 
     def _reject_split_password(self, node: yaml.Node) -> None:
         """Reject a value that ends inside a URL's password. Another error would quote the rest of the password."""
@@ -195,9 +204,11 @@ class Document:
         return DocumentError(self.path, self.line(place), problem)
 
 
-def read_document(path: Path, number_keys: Sequence[str] = (), max_items: int | None = None) -> Document:
-    """Read and parse a YAML file. The parameters are those of `Document`. Raises `BadInput` if the file is unreadable
-    or invalid.
+def read_document(
+    path: Path, number_keys: Sequence[str] = (), max_items: int | None = None, kind: type[Document] = Document
+) -> Document:
+    """Read a YAML file, and parse it with the class `kind`. The other parameters are those of `Document`. Raises
+    `BadInput` if the file is unreadable or invalid.
     """
     try:
         with path.open("rb") as file:
@@ -206,7 +217,7 @@ def read_document(path: Path, number_keys: Sequence[str] = (), max_items: int | 
             raise BadInput(
                 f"{path}: is larger than {MAX_FILE_BYTES // 2**20} MB, the limit for a YAML file: is it the right file?"
             )
-        return Document(path, re.sub(r"\r\n?", "\n", data.decode("utf-8")), number_keys, max_items)
+        return kind(path, re.sub(r"\r\n?", "\n", data.decode("utf-8")), number_keys, max_items)
     except FileNotFoundError:
         # The path may be a database URL that was given instead of a campaign.
         raise BadInput(f"{hide_passwords(str(path))}: there is no such file") from None

@@ -15,11 +15,12 @@ from click.testing import CliRunner, Result
 from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.cli.init import known_system
+from rashomon.harness.cli.compose.roles import database_of
 from rashomon.harness.cli.main import main
 from rashomon.harness.errors import EXIT_BAD_INPUT, EXIT_INTERRUPTED
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.compose_format import ComposeService
 from rashomon.harness.systems.external import ExternalSystem
 from tests.support.snapshots import wording
 
@@ -81,7 +82,8 @@ def test_a_compose_file_of_a_known_system(directory: Path) -> None:
     ],
 )
 def test_systems_are_known_by_image_or_program(service: dict[str, Any], system: str | None) -> None:
-    assert known_system(service) == system
+    database = database_of(ComposeService("", service))
+    assert (database and database.client) == system
 
 
 def test_a_single_service_of_a_compose_file() -> None:

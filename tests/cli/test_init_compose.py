@@ -11,11 +11,10 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.cli.compose.choice import Guess
-from rashomon.harness.cli.compose.roles import Role
-from rashomon.harness.cli.init import find_replicas, known_system
+from rashomon.harness.cli.compose.roles import Role, database_of
 from rashomon.harness.errors import EXIT_BAD_INPUT
 from rashomon.harness.systems.compose_file import preview_compose_file
-from rashomon.harness.systems.compose_format import Project
+from rashomon.harness.systems.compose_format import ComposeService, Project
 from tests.cli.test_init import init, written
 
 SHOP = """
@@ -91,6 +90,8 @@ wrote store.yaml, break-store.yaml; next:
 # All keys: see "System description keys" in the manual.
 compose: compose.yaml
 replicas: [api]
+# Migrations go into `assemble`, unless the compose file runs them. It runs in a container of api after the start.
+# assemble: python manage.py migrate
 http:
   port: 8080
   operations:
@@ -114,6 +115,8 @@ faults:
   - kill: {target: db}
   - lose-response: {from: api, to: db}
   - lose-response: {from: client, to: api}
+  - kill: {target: mailer}
+  - kill: {target: cache}
 """)
 
 
@@ -166,7 +169,8 @@ def test_a_service_can_have_a_name_that_means_something_else(name: str) -> None:
     ],
 )
 def test_images_are_known_by_their_whole_name(image: str, system: str | None) -> None:
-    assert known_system({"image": image}) == system
+    database = database_of(ComposeService("", {"image": image}))
+    assert (database and database.client) == system
 
 
 @pytest.mark.parametrize(
@@ -213,6 +217,21 @@ def test_roles(service: str, role: Role) -> None:
         ("etcd1: {image: patroni}\npg1: {image: patroni, links: [etcd1]}\npg2: {image: patroni}", "pg1 pg2"),
         ("web: {image: nginx}\napp: {image: 'php:8-fpm'}\ndb: {image: mysql}", "web"),
         ("cache: {image: redis}\ndb: {image: postgres}\nadmin: {image: adminer, ports: [8080]}", "db"),
+        ("login-proxy: {image: x/login, ports: [9000], links: [db]}\ndb: {image: postgres}", "login-proxy"),
+        ("sql-proxy: {image: x/pool, ports: [5432], links: [db]}\ndb: {image: postgres}", "db"),
+        ("api: {build: ., command: [api], ports: [80]}\nsync: {build: ., command: [sync], ports: [80]}", "api"),
+        (
+            "shop: {build: ., command: node shop.js, links: [db]}\nfeed: {build: ., command: node feed.js}\ndb: {image: mysql}",
+            "shop",
+        ),
+        (
+            "shop: {build: ., command: python -m shop, links: [db]}\nfeed: {build: ., command: python -m feed}\ndb: {image: mysql}",
+            "shop",
+        ),
+        ("alice: {build: ., command: kv alice}\nbob: {build: ., command: kv bob}", "alice bob"),
+        ("kv-a: {build: {args: {ZONE: east}}}\nkv-b: {build: {args: {ZONE: west}}}", "kv-a kv-b"),
+        ("alice: {build: {args: [NODE_ID=a, N=1]}}\nbob: {build: {args: [NODE_ID=b, N=2]}}", "alice bob"),
+        ("api: {build: {args: {PROGRAM: api}}}\nmail: {build: {args: {PROGRAM: mail}}}", "api"),
         ("api: {build: ., profiles: [old]}\nshop: {build: shop}", "shop"),
     ],
 )
@@ -247,8 +266,41 @@ def test_the_campaign_names_no_database_that_a_run_leaves_out() -> None:
     assert snapshot("db is not started (profile a): set COMPOSE_PROFILES") in said(services)
 
 
-def test_replicas_can_be_found_without_a_file() -> None:
-    assert find_replicas({"a1": {"build": "."}, "a2": {"build": "."}, "db": {"image": "redis"}}) == ["a1", "a2"]
+def test_the_campaign_kills_workers_and_brokers() -> None:
+    said("""
+        api: {build: ., ports: [80], depends_on: [events, db, results]}
+        events: {image: "rabbitmq:4"}
+        db: {image: postgres}
+        results: {image: redis}
+        sessions: {image: redis}
+        worker: {build: ., command: celery worker, scale: 2, depends_on: [events, results]}
+        nightly-worker: {build: ., command: celery beat, profiles: [night]}
+    """)
+    assert Path("break-store.yaml").read_text().partition("faults:\n")[2] == snapshot("""\
+  - kill: {target: db}
+  - lose-response: {from: api, to: db}
+  - lose-response: {from: client, to: api}
+  - kill: {target: worker}
+  - kill: {target: events}
+  - kill: {target: results}
+""")
+
+
+@pytest.mark.parametrize(
+    ("keys", "is_warned"),
+    [
+        ("volumes: ['/var/run/docker.sock:/var/run/docker.sock:ro']", True),
+        ("volumes: [{type: bind, source: /run/user/1000/podman/podman.sock, target: /s}]", True),
+        ("volumes: ['/var/run:/host']", True),
+        ("use_api_socket: true", True),
+        ("volumes: ['/run/mysqld/mysqld.sock:/s', './run:/run']", False),
+        ("volumes: ['/var/run/docker.sock:/s'], profiles: [admin]", False),
+    ],
+)
+def test_access_to_the_engine_gets_a_warning(keys: str, is_warned: bool, caplog: pytest.LogCaptureFixture) -> None:
+    output = said(f"api: {{build: ., ports: [80]}}\nagent: {{image: example/agent, {keys}}}")
+    assert ("Warning: agent mounts the container engine's socket" in output) is is_warned
+    assert caplog.text.count("agent mounts the container engine's socket") == is_warned  # from loading the campaign
 
 
 @pytest.mark.parametrize(
@@ -265,6 +317,9 @@ def test_replicas_can_be_found_without_a_file() -> None:
         ("command: [flask, run]", {}, 5000),
         ("init: true", {"Dockerfile": "FROM node\nENV PORT 3000\nEXPOSE $PORT\n"}, 3000),
         ("init: true", {"site.conf": "proxy_pass http://api:3000;"}, 3000),
+        ("ports: ['2222:22', '25:25', 3000]", {}, 3000),
+        ("ports: [{target: 7000, app_protocol: amqp}, 3000]", {}, 3000),
+        ("ports: [7000, {target: 3000, app_protocol: http}], environment: {PORT: 7000}", {}, 3000),
         ("command: [7000]", {}, None),
     ],
 )
@@ -375,6 +430,12 @@ def test_a_password_from_another_place_is_not_copied(keys: str, files: dict[str,
         ("a: {extends: b}\nb: {extends: a}", snapshot("compose.yaml:2: the service 'a' extends itself")),
         ("a: {extends: b}", snapshot("the service 'b' is not defined")),
         ("a: {extends: {file: gone.yaml, service: b}}", snapshot("gone.yaml: there is no such file")),
+        pytest.param(
+            "\n".join(f"a{number}: {{extends: a{number + 1}}}" for number in range(1100)),
+            "is nested too deeply",
+            id="chain",
+            marks=pytest.mark.slow,
+        ),
         ("a:", snapshot("compose.yaml:2: the service 'a' is not defined")),
     ],
 )
@@ -385,8 +446,32 @@ def test_a_broken_file_is_rejected(services: str, sentence: str) -> None:
     assert sentence in result.output
 
 
+@pytest.mark.parametrize(
+    ("services", "files", "sentence"),
+    [
+        (f"a: {{image: &text {'x' * 5000}, command: [{'*text, ' * 1000}]}}", {}, "the aliases (*name) expand to too"),
+        ("a: {image: a}", {".env": "A=xxxxxxxxxx\n" + "A=$A$A$A$A\n" * 30}, ".env: with A, the variables expand to"),
+        (f"a: {{image: {'$A' * 1000}}}", {".env": f"A={'x' * 5000}"}, ".env: with A, the variables expand to"),
+        (
+            "include: [0.yaml]\nservices: {}",
+            {f"{number}.yaml": f"include: [{number + 1}.yaml, {number + 1}.yaml]" for number in range(30)},
+            "includes files more than 500 times",
+        ),
+    ],
+    ids=["aliases", "growing variables", "repeated variable", "includes"],
+)
+def test_a_file_that_expands_too_far_is_rejected(services: str, files: dict[str, str], sentence: str) -> None:
+    write(services, files)
+    result = init("compose.yaml")
+    assert result.exit_code == EXIT_BAD_INPUT
+    assert sentence in " ".join(result.output.split())
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize("value", ["7000", "null", "''", "[]", "[[1], null]", "{a: [1]}", "true", '"\'"', '"a\\0"'])
+@pytest.mark.parametrize(
+    "value",
+    ["7000", "null", "''", "[]", "[[1], null]", "{a: [1]}", "true", "!reset", "!override [1]", '"\'"', '"a\\0"'],
+)
 def test_no_type_of_value_causes_a_crash(value: str) -> None:
     keys = "image build command entrypoint ports expose environment env_file depends_on links deploy scale profiles "
     keys += "extends volumes healthcheck labels restart hostname container_name"

@@ -46,6 +46,8 @@ http:
 """
 
 _APPLICATION = """\
+# Migrations go into `assemble`, unless the compose file runs them. It runs in a container of {application} after the start.
+# assemble: python manage.py migrate
 http:
   port: {port}
   operations:
@@ -136,9 +138,13 @@ class ReplicaSetup(NamedTuple):
         elif "addresses" in self.keys:
             faults = "{both: [partition: {shape: clients}, latency: {links: clients}]}"
         elif self.compose and self.compose.databases:
-            return _APPLICATION_CAMPAIGN.format(
-                application=_target(self.compose.replicas[0]), database=_target(self.compose.databases[0])
-            )
+            project, guess, chosen, (database, *_) = self.compose
+            started = project.started(self.keys["replicas"])
+            others = [
+                other for other in guess.workers_and_brokers(chosen) if other.name in started and other is not database
+            ]
+            kills = "".join(f"  - kill: {{target: {_target(other)}}}\n" for other in others)
+            return _APPLICATION_CAMPAIGN.format(application=_target(chosen[0]), database=_target(database)) + kills
         elif (size_of(self.compose.replicas) if self.compose else len(self.keys["replicas"])) == 1:
             faults = "kill"
         return f"{replicas}duration_seconds: 10\nfaults: {faults}\n"
@@ -296,17 +302,6 @@ def _read_compose_file(path: Path, replicas: str | None) -> ReplicaSetup:
     )
 
 
-def find_replicas(services: Mapping[str, Mapping[str, Any]]) -> list[str]:
-    """Guess which of the services in a compose file are the replicas."""
-    return [service.name for service in Guess([ComposeService(*item) for item in services.items()]).replicas]
-
-
-def known_system(service: Mapping[str, Any]) -> str | None:
-    """Return the name of the built-in system that a compose service runs, based on its image and command, or None."""
-    database = database_of(ComposeService("", service))
-    return database.client if database and database.client in _BUILTIN_CLIENTS else None
-
-
 def _remarks(compose: ComposeSetup, name: str, client: str, port: int | None) -> Iterator[str]:
     """Yield sentences about the client of a compose project. `port` is None if nothing revealed it."""
     if client in _BUILTIN_CLIENTS:
@@ -336,7 +331,8 @@ def _describe_client(
     if client == "http":
         quoted = {name: json.dumps(request) for name, request in requests.items()}
         if start.compose and start.compose.databases:
-            return _APPLICATION.format(port=port, **quoted, **_example_assertion(start.compose)), ""
+            names = {"application": start.compose.replicas[0].name, **_example_assertion(start.compose)}
+            return _APPLICATION.format(port=port, **quoted, **names), ""
         return _HTTP.format(port=port, **quoted), ""
     if client == "python":
         return f"client: {name}_client.py:Client\n", _CLIENT.format(name=name, port=port)

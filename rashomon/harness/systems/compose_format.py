@@ -6,25 +6,34 @@ asks Compose for the final configuration (see `compose_file.py`), and interprets
 
 from __future__ import annotations
 
+import copy
 import os
 import re
 import shlex
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cached_property, reduce
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from rashomon.harness.yaml_document import MAX_FILE_BYTES, read_document
+from rashomon.harness.errors import BadInput
+from rashomon.harness.systems.compose_yaml import ComposeDocument, merge
+from rashomon.harness.yaml_document import MAX_FILE_BYTES, MAX_REPEATED_CHARACTERS, Document, read_document
 
 STARTED, HEALTHY, COMPLETED = "service_started", "service_healthy", "service_completed_successfully"
 """The conditions in `depends_on`."""
-_VARIABLE = re.compile(r"\$(?:\$|(\w+)|\{(\w+)(?:(:?[-+?])((?:[^{}]|\{[^{}]*\})*))?\})")
+_NESTED_BRACES = reduce(lambda inner, _: rf"(?:[^{{}}]|\{{{inner}\}})*+", range(8), "[^{}]*")
+_VARIABLE = re.compile(rf"\$(?:\$|([A-Za-z_]\w*)|\{{(\w+)(?:(:?[-+?])({_NESTED_BRACES}))?\}})", re.ASCII)
 _ASSIGNMENT = re.compile(
-    r"""^[ \t]*(?:export +)?([\w.]+) *= *(?:"(.*)"|'(.*)'|(.*?))(?:[ \t]+#.*|[ \t]*)$""", re.MULTILINE
+    r"""^[ \t]*(?:export +)?([\w.-]+)[ \t]*(?:$|([=:])[ \t]*(?:"((?:\\.|[^"\\])*+)"|'((?:\\.|[^'\\])*+)'|([^\n]*)))""",
+    re.MULTILINE | re.DOTALL,
 )
+_ESCAPES = {"n": "\n", "r": "\r", "t": "\t", "$": "$$", '"': '"', "\\": "\\"}
 _CONFIGURATION = re.compile(r"(conf|cfg|cnf|Caddyfile)$")
-_MERGED_BY_KEY = ("environment", "labels", "depends_on")
+_ENGINE_SOCKET = re.compile(r"\b(docker|podman|containerd)(\.raw)?\.sock$|^(/var)?/run(/podman|/user/\d+)?/?$")
+_MAX_INCLUDES = 500
+_VARIABLES_KEY = "x-rashomon-variables"
+"""The key that holds the variables of the file that defines a service, until all files have been read."""
 
 
 class Origin(NamedTuple):
@@ -34,6 +43,10 @@ class Origin(NamedTuple):
     """The name of the variable, or an empty string if the value is the whole file."""
     file: Path | None
     """None for a variable in the environment of this process."""
+
+
+Values = dict[str, tuple[str, Origin | None]]
+"""The value of each variable, and its origin unless that is the compose file."""
 
 
 @dataclass
@@ -74,7 +87,7 @@ class ComposeService:
         shared += [mode for mode in modes if mode.startswith("service:")]
         conditions = {str(entry).removeprefix("service:").partition(":")[0]: STARTED for entry in shared}
         for name, options in as_mapping(self.keys.get("depends_on")).items():
-            if as_mapping(options).get("required", True) or not only_required:
+            if str(as_mapping(options).get("required")).lower() != "false" or not only_required:
                 conditions[name] = str(as_mapping(options).get("condition", STARTED))
         return conditions
 
@@ -110,6 +123,18 @@ class ComposeService:
             if match := re.search(r"(?:^|:)([0-9]{1,5})(?:-\d+)?(?:/tcp)?$", text):
                 ports.append(int(match[1]))
         return [port for port in dict.fromkeys(ports) if 0 < port < 2**16]
+
+    @property
+    def socket_warning(self) -> str | None:
+        """The warning for a service that can control the container engine. A read-only mount allows that too."""
+        mounts = map(_mount, as_list(self.keys.get("volumes")))
+        has_socket = any(_ENGINE_SOCKET.search(mount["source"]) for mount in mounts)
+        if not has_socket and str(self.keys.get("use_api_socket")).lower() != "true":
+            return None
+        return (
+            f"{self.name} mounts the container engine's socket, so it can start, stop and change containers outside the "
+            "test, and undo faults. If the test does not need this service, give it a profile."
+        )
 
     @property
     def network_mode(self) -> str:
@@ -166,25 +191,40 @@ class Variables:
         """The origin of each value that came from outside the compose file."""
         self.unset: set[str] = set()
         """The variables that were used without a default, and that have no value."""
-        self._inherited = {**os.environ, **overrides}
-        self._values: dict[str, tuple[str, Path | None]] = {
-            name: (value, None) for name, value in self._inherited.items()
+        self._values: Values = {
+            name: (value, Origin(name, None)) for name, value in {**os.environ, **overrides}.items()
         }
-        self.read(directory / ".env", is_global=True)
+        self._directory, self._characters_left = directory, MAX_REPEATED_CHARACTERS
+        self._original = self  # copies share its limit
+        self._values = self.read([directory / ".env"]) | self._values
 
     @property
     def profiles(self) -> list[str]:
         """The enabled profiles."""
         return re.findall(r"[\w.*-]+", self._values.get("COMPOSE_PROFILES", ("",))[0])
 
-    def read(self, file: Path, is_global: bool = False) -> dict[str, str]:
-        """Return the variables in an environment file."""
-        values = {}
-        for name, double_quoted, literal, plain in _ASSIGNMENT.findall(_read_text(file)):
-            values[name] = literal or self.substitute(double_quoted or plain)
-            if is_global and name not in self._inherited:  # later lines may refer to it
-                self._values[name] = values[name], file
-        return values
+    def with_defaults(self, defaults: Values) -> Variables:
+        """Return a copy that has more variables. The variables that are set already keep their values."""
+        extended = copy.copy(self)
+        extended._values = defaults | self._values
+        return extended
+
+    def read(self, files: Iterable[Path]) -> Values:
+        """Return the variables in environment files."""
+        found, scope = Values(), self.with_defaults({})
+        for file in files:
+            for name, separator, quoted, literal, plain in _ASSIGNMENT.findall(_read_text(file)):
+                quoted = re.sub(r"\\(.)", lambda escape: _ESCAPES.get(escape[1], escape[0]), quoted)
+                value = literal.replace("\\'", "'") or scope.substitute(quoted or plain.partition(" #")[0].rstrip())
+                if separator or name in self._values:
+                    found[name] = (value, Origin(name, file)) if separator else self._values[name]
+                    scope._values[name] = self._values.get(name, found[name])  # later lines may refer to it
+        return found
+
+    def complete(self, assignments: Any) -> dict[str, str]:
+        """Return the values of `environment` or `args`, where a name without a value stands for its variable."""
+        pairs = as_mapping(assignments).items()
+        return {name: self.substitute(f"${{{name}:-}}") if value is None else str(value) for name, value in pairs}
 
     def substitute(self, data: Any) -> Any:
         """Replace the variables in all strings of `data`."""
@@ -198,13 +238,21 @@ class Variables:
         name, operator = match[1] or match[2], match[3] or ""
         if name is None:
             return "$"
-        value, file = self._values.get(name, ("", None))
+        value, origin = self._values.get(name, ("", None))
         is_set = bool(value) or (name in self._values and not operator.startswith(":"))
         if operator.endswith("+" if is_set else "-"):
             return str(self.substitute(match[4]))
+        if operator.endswith("+"):
+            return ""
+        self._original._characters_left -= len(value)
+        if self._original._characters_left < 0:
+            raise BadInput(
+                f"{(origin and origin.file) or self._directory}: with {name}, the variables expand to more than "
+                f"{MAX_REPEATED_CHARACTERS:,} characters: shorten their values"
+            )
         if value:
-            self.origins[value] = Origin(name, file)
-        elif not is_set and not operator.endswith("+"):
+            self.origins |= {value: origin} if origin else {}
+        elif not is_set:
             self.unset.add(name)
         return value
 
@@ -219,10 +267,19 @@ class Project:
         self.variables = Variables(path.parent, overrides or {})
         self.problems: list[str] = []
         """A sentence for each part that could not be read."""
-        self._files: dict[Path, dict[str, Any]] = {}
-        self.services = self._read_services(path, ())
+        self._documents: dict[Path, Document] = {}
+        self._files: dict[tuple[Path, Variables], dict[str, Any]] = {}
+        self._secrets: dict[str, tuple[Path, Variables, dict[str, Any]]] = {}
+        """The definition of each secret, with the directory and the variables of its file."""
+        name = as_mapping(self._document(path).data).get("name") or path.resolve().parent.name.lower()
+        variables = self.variables.with_defaults({"COMPOSE_PROJECT_NAME": (self.variables.substitute(str(name)), None)})
+        try:
+            definitions = self._definitions([path], path.parent, variables, [path.resolve()])
+        except RecursionError:
+            raise BadInput(f"{path}: `extends` or `include` is nested too deeply: shorten the chain") from None
+        self.services = {name: self._service(name, keys) for name, keys in definitions.items()}
         if not self.services:
-            raise read_document(path).error("this compose file has no `services`")
+            raise self._document(path).error("this compose file has no `services`")
         started = self.started(replicas)
         for name, service in self.services.items():
             service.is_active = name in started
@@ -236,9 +293,9 @@ class Project:
 
         A value that is written in the compose file too, such as `postgres`, is not private.
         """
-        for name in as_mapping(self._file(self.path).get("secrets")):
+        for name in self._secrets:
             self.secret(name)
-        text = _read_text(self.path)
+        text = "".join(document.text for document in self._documents.values())
         return [
             (origin.variable or "secret", value)
             for value, origin in self.variables.origins.items()
@@ -247,70 +304,128 @@ class Project:
 
     def secret(self, path: str) -> str | None:
         """Return the content of the Compose secret that a container finds at `path`, or None if it is unknown."""
-        secret = as_mapping(as_mapping(self._file(self.path).get("secrets")).get(path.removeprefix("/run/secrets/")))
+        directory, variables, secret = self._secrets.get(
+            path.removeprefix("/run/secrets/"), (Path(), self.variables, {})
+        )
         if "environment" in secret:
-            return self.variables.substitute(f"${{{secret['environment']}}}") or None
-        if value := _read_text(file := self.path.parent / str(secret.get("file", ""))).strip():
+            return variables.substitute(f"${{{secret['environment']}}}") or None
+        if value := _read_text(file := directory / str(secret.get("file", ""))).strip():
             self.variables.origins[value] = Origin("", file)
         return value or None
 
-    def _file(self, path: Path) -> dict[str, Any]:
-        if path not in self._files:
-            data = read_document(path).data
-            self._files[path] = self.variables.substitute(data) if isinstance(data, dict) else {}
-        return self._files[path]
+    def _document(self, path: Path) -> Document:
+        if path not in self._documents:
+            self._documents[path] = read_document(path, kind=ComposeDocument)
+        return self._documents[path]
 
-    def _read_services(self, path: Path, parents: Sequence[Path]) -> dict[str, ComposeService]:
-        services: dict[str, ComposeService] = {}
-        for entry in as_list(self._file(path).get("include")):
-            for file in as_list(entry.get("path") if isinstance(entry, dict) else entry)[:1]:
-                if not (included := path.parent / str(file)).is_file():
-                    self.problems.append(f"The included file {file} was not read.")
-                elif included.resolve() not in parents:
-                    services |= self._read_services(included, [*parents, included.resolve()])
-        for name in defined if isinstance(defined := self._file(path).get("services"), dict) else ():
-            keys = self._extended(path, name, ())
-            services[name] = service = ComposeService(name, keys, environment=self._environment(keys))
-            files = [path.parent / _source_of(volume) for volume in as_list(keys.get("volumes"))]
-            if build := keys.get("build"):
-                files += [Path(build["context"], name) for name in ("conf", "nginx.conf", "default.conf")]
-                file = Path(build["context"], str(build.get("dockerfile", "Dockerfile")))
-                service.dockerfile = _with_arguments(_read_text(file), as_mapping(build.get("args")))
-            service.configuration = "\n".join(_read_text(file) for file in files if _CONFIGURATION.search(file.name))
+    def _file(self, path: Path, variables: Variables) -> dict[str, Any]:
+        if (path, variables) not in self._files:
+            if len(self._files) > _MAX_INCLUDES:
+                raise BadInput(f"{self.path}: includes files more than {_MAX_INCLUDES} times: include each file once")
+            data = self._document(path).data
+            self._files[path, variables] = variables.substitute(data) if isinstance(data, dict) else {}
+        return self._files[path, variables]
+
+    def _definitions(
+        self, paths: Sequence[Path], directory: Path, variables: Variables, parents: Sequence[Path]
+    ) -> dict[str, Any]:
+        """Return the keys of the services in files that override each other, and whose paths start at `directory`."""
+        services: dict[str, Any] = {}
+        for path in paths:
+            file, replacements = self._file(path, variables), self._document(path).replacements
+            for entry in as_list(file.get("include")):
+                services |= self._included(
+                    entry if isinstance(entry, dict) else {"path": entry}, directory, variables, parents
+                )
+            for name, secret in as_mapping(file.get("secrets")).items():
+                self._secrets[name] = directory, variables, as_mapping(secret)
+            defined = file["services"] if isinstance(file.get("services"), dict) else {}
+            own = {name: self._extended(path, name, directory, variables, ()) for name in defined}
+            services = merge(services, own, ("services",), replacements)
+        for keys in services.values():
+            if isinstance(keys.get("build"), dict):
+                keys["build"].setdefault("context", os.path.normpath(directory))
+            keys.setdefault(_VARIABLES_KEY, variables)
         return services
 
-    def _extended(self, path: Path, name: str, chain: Sequence[tuple[Path, str]]) -> dict[str, Any]:
+    def _included(
+        self, entry: Mapping[str, Any], directory: Path, variables: Variables, parents: Sequence[Path]
+    ) -> dict[str, Any]:
+        """Return the keys of the services that one entry of `include` adds."""
+        names = list(map(str, as_list(entry.get("path"))))
+        self.problems += [
+            f"The included file {name} was not read." for name in names if not (directory / name).is_file()
+        ]
+        paths = [directory / name for name in names if (directory / name).is_file()]
+        if not paths or paths[0].resolve() in parents:
+            return {}
+        own_directory = (
+            directory / str(entry["project_directory"]) if entry.get("project_directory") else paths[0].parent
+        )
+        files = [directory / str(name) for name in as_list(entry.get("env_file"))] or [own_directory / ".env"]
+        return self._definitions(
+            paths, own_directory, variables.with_defaults(variables.read(files)), [*parents, paths[0].resolve()]
+        )
+
+    def _extended(
+        self, path: Path, name: str, directory: Path, variables: Variables, chain: Sequence[tuple[Path, str]]
+    ) -> Any:
         """Return the keys of a service, merged with those of the service that it extends."""
-        keys = as_mapping(self._file(path).get("services")).get(name)
+        keys = as_mapping(self._file(path, variables).get("services")).get(name)
         if not isinstance(keys, dict) or (path.resolve(), name) in chain:
             problem = "extends itself" if isinstance(keys, dict) else "is not defined: give it an `image` or a `build`"
-            raise read_document(path).error(f"the service {name!r} {problem}", ("services", name))
-        keys = {**keys, **{key: as_mapping(keys.get(key)) for key in _MERGED_BY_KEY}}
-        if build := keys.pop("build", None):
-            build = build if isinstance(build, dict) else {"context": build}
-            keys["build"] = {**build, "context": os.path.normpath(path.parent / str(build.get("context", ".")))}
-        files = [entry.get("path") if isinstance(entry, dict) else entry for entry in as_list(keys.get("env_file"))]
-        keys["env_file"] = [path.parent / str(file) for file in files]
+            raise self._document(path).error(f"the service {name!r} {problem}", ("services", name))
+        keys = _in_long_syntax(keys, directory)
         if not (parent := keys.pop("extends", None)):
             return keys
         parent = parent if isinstance(parent, dict) else {"service": parent}
-        file = path.parent / str(parent["file"]) if parent.get("file") else path
-        base = self._extended(file, str(parent.get("service")), [*chain, (path.resolve(), name)])
-        for key in keys.keys() & base.keys() - {"command", "entrypoint"}:
-            if isinstance(keys[key], dict) and isinstance(base[key], dict):
-                keys[key] = base[key] | keys[key]
-            elif isinstance(keys[key], list):
-                keys[key] = [*as_list(base[key]), *keys[key]]
-        return base | keys
+        file = directory / str(parent["file"]) if parent.get("file") else path
+        directory, chain = file.parent if parent.get("file") else directory, [*chain, (path.resolve(), name)]
+        base = self._extended(file, str(parent.get("service")), directory, variables, chain)
+        return merge(base, keys, ("services", name), self._document(path).replacements)
 
-    def _environment(self, keys: Mapping[str, Any]) -> dict[str, str]:
-        environment = {}
-        for file in keys["env_file"]:
-            for name, value in self.variables.read(file).items():
-                environment[name], self.variables.origins[value] = value, Origin(name, file)
-        for name, value in keys["environment"].items():
-            environment[name] = self.variables.substitute(f"${{{name}:-}}") if value is None else str(value)
-        return environment
+    def _service(self, name: str, keys: dict[str, Any]) -> ComposeService:
+        variables = keys.pop(_VARIABLES_KEY)
+        environment = variables.complete(keys.get("environment"))
+        scope = variables.with_defaults({variable: (value, None) for variable, value in environment.items() if value})
+        for variable, (value, origin) in scope.read(dict.fromkeys(as_list(keys.get("env_file")))).items():
+            environment.setdefault(variable, value)
+            variables.origins |= {value: origin} if origin else {}
+        service = ComposeService(name, keys, environment=environment)
+        keys["volumes"] = list({mount["target"]: mount for mount in as_list(keys.get("volumes"))}.values())
+        files = [Path(mount["source"]) for mount in keys["volumes"]]
+        if build := keys.get("build"):
+            files += [Path(build["context"], name) for name in ("conf", "nginx.conf", "default.conf")]
+            text = build.get("dockerfile_inline") or _read_text(
+                Path(build["context"], str(build.get("dockerfile", "Dockerfile")))
+            )
+            service.dockerfile = _with_arguments(str(text), variables.complete(build.get("args")))
+        service.configuration = "\n".join(_read_text(file) for file in files if _CONFIGURATION.search(file.name))
+        return service
+
+
+def _in_long_syntax(service: Mapping[str, Any], directory: Path) -> dict[str, Any]:
+    """Return the keys of a service in a form that can be merged. Relative paths in them start at `directory`."""
+    keys = dict(service)
+    for key, value in service.items():
+        if value is None:
+            continue
+        if key in ("environment", "labels", "networks"):
+            keys[key] = as_mapping(value)
+        elif key == "depends_on" and not isinstance(value, dict):
+            keys[key] = {name: {"condition": STARTED, "required": True} for name in as_mapping(value)}
+        elif key == "env_file":
+            keys[key] = [
+                directory / str(file.get("path") if isinstance(file, dict) else file) for file in as_list(value)
+            ]
+        elif key == "volumes":
+            keys[key] = [_mount(volume, directory) for volume in as_list(value) if volume]
+        elif key == "build":
+            build = keys[key] = dict(value) if isinstance(value, dict) else {"context": value}
+            build |= {"args": as_mapping(build["args"])} if build.get("args") else {}
+            if context := build.pop("context", None):
+                build["context"] = os.path.normpath(directory / str(context))
+    return keys
 
 
 def as_list(value: Any) -> list[Any]:
@@ -329,8 +444,12 @@ def without_tag(image: str) -> str:
     return re.sub(r"(:[^/]*|@.*)$", "", image)
 
 
-def _source_of(volume: Any) -> str:
-    return str(volume.get("source")) if isinstance(volume, dict) else str(volume).partition(":")[0]
+def _mount(volume: Any, directory: Path = Path()) -> dict[str, str]:
+    """Return the `source` and the `target` of an entry in `volumes`. The source of an anonymous volume is empty."""
+    parts = [volume.get("source") or "", volume.get("target")] if isinstance(volume, dict) else str(volume).split(":")
+    source, target = map(str, parts[:2] if len(parts) > 1 else ["", *parts])
+    target = target.rstrip("/")
+    return {"source": os.path.normpath(directory / source) if source.startswith(".") else source, "target": target}
 
 
 def _has_host(variable: str) -> bool:

@@ -2,23 +2,31 @@
 
 from __future__ import annotations
 
+import logging
 import re
 import shutil
 import subprocess
 from collections.abc import Mapping
 from dataclasses import replace
+from functools import cache
 from pathlib import Path
 from typing import Any, Self
 
 from rashomon.faults.services import ServiceMap
 from rashomon.harness.systems.compose_command import compose_error
 from rashomon.harness.systems.compose_file import ComposeFile, preview_compose_file, read_compose_file
+from rashomon.harness.systems.compose_format import ComposeService
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.place import Place
 from rashomon.harness.systems.upgrades import problem_of_changes
 
 IMAGE = "image"
 """The key in an upgrade's `to` that replaces the image of its targets, unless the description has such an option."""
+
+
+@cache
+def _warn_once(path: Path, warning: str) -> None:
+    logging.getLogger(__name__).warning("warning: %s: %s", path.name, warning)
 
 
 class ComposeSystem(ExternalSystem):
@@ -43,7 +51,12 @@ class ComposeSystem(ExternalSystem):
         return file
 
     def services(self, replicas: int) -> ServiceMap:
-        return self.preview().service_map(replicas, self.leader_role)
+        """Return the containers, and warn of those that a test cannot isolate. Every command calls this before a start."""
+        file = self.preview()
+        for name, keys in file.services.items():
+            if warning := ComposeService(name, keys).socket_warning:
+                _warn_once(file.path, warning)
+        return file.service_map(replicas, self.leader_role)
 
     @property
     def option_variables(self) -> dict[str, str]:

@@ -4,19 +4,40 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Sequence
+from dataclasses import replace
 from itertools import takewhile
 
 from rashomon.harness.cli.compose import images
 from rashomon.harness.cli.compose.roles import Role, database_of, role_of, words_of
-from rashomon.harness.systems.compose_format import ComposeService, as_mapping
+from rashomon.harness.systems.compose_format import ComposeService, as_list, as_mapping
 
 Group = list[ComposeService]
 """Services that run the same server."""
 
 _CLUSTER = 3
 """The size from which the replicas of a database are more likely to be under test than a smaller application."""
-_OTHER_PORTS = (22, 443, 2345, 5005, 5678, 5858, 8443, 9229, 9230, 24678, 35729, 40000)
-"""The usual ports of SSH, TLS, debuggers and live reloading."""
+_MAIL_PORTS = (25, 110, 143, 465, 587, 993, 995, 1025, 2525)
+_OTHER_PORTS = (
+    *_MAIL_PORTS,
+    21,
+    22,
+    53,
+    443,
+    1883,
+    2222,
+    50051,
+    2345,
+    5005,
+    5678,
+    5858,
+    8443,
+    9229,
+    9230,
+    24678,
+    35729,
+    40000,
+)
+"""The usual ports of mail, SSH, TLS, gRPC, other protocols than HTTP, debuggers and live reloading."""
 _PORT_VARIABLE = re.compile(r"((APP|API|HTTP|SERVER|WEB|LISTEN|FLASK_RUN|UVICORN)_)?PORT")
 _IN_COMMAND = re.compile(
     r"(?:--(?:http[-.]|server\.)?port[= ]|\s-p |(?:0\.0\.0\.0|\[::\]|[\s=]0|[\s=+*/]):)(\d{2,5})\b"
@@ -32,6 +53,8 @@ class Guess:
         self.services = services
         self.roles = {service.name: role_of(service, services) for service in services}
         self.databases = [service for service in services if self.roles[service.name] is Role.DATABASE]
+        if Role.APPLICATION not in self.roles.values():
+            self.roles |= {service.name: Role.APPLICATION for service in services if self._has_misleading_name(service)}
         groups: list[Group] = []
         for service in services:
             if (group := next((group for group in groups if self._belongs(service, group)), None)) is None:
@@ -68,10 +91,19 @@ class Guess:
         ]
 
     def databases_of(self, application: ComposeService) -> list[ComposeService]:
-        """Return the databases that an application uses, with caches last. If it names none, return all that it can reach."""
+        """Return the databases that an application uses, or else all that it can reach. Brokers and caches come last."""
         reachable = [database for database in self.databases if database.networks & application.networks]
         used = [database for database in reachable if application.uses(database)] or reachable
-        return sorted(used, key=lambda used: (_is_cache(used), _is_standby(used)))
+        return sorted(used, key=lambda used: (_is_cache(used), _is_broker(used), _is_standby(used)))
+
+    def workers_and_brokers(self, replicas: Group) -> list[ComposeService]:
+        """Return one service of each group of workers or message brokers. Redis is a broker if a worker uses it."""
+        others = [group[0] for group in self.candidates if group[0] not in replicas]
+        workers = [service for service in others if self.roles[service.name] is Role.WORKER]
+        queues = [store for worker in workers for store in self.databases_of(worker) if _title(store) == "Redis"]
+        return workers + [
+            store for store in others if store in queues or (store in self.databases and _is_broker(store))
+        ]
 
     def stores_of(self, replicas: Group) -> list[ComposeService]:
         """Return the services that the replicas use, and that seem to store data although they are no known database."""
@@ -91,9 +123,23 @@ class Guess:
             variable = rf"\b(?:PGPORT|MYSQL_TCP_PORT|{database.title.upper()}_PORT_NUMBER)="
             stated = re.search(rf"(?:--port[= ]|{variable})(\d{{1,5}})\b", service.settings)
             return int(stated[1]) if stated else database.port
-        declared = sorted(service.ports, key=lambda port: port in _OTHER_PORTS)
+        entries = map(as_mapping, as_list(service.keys.get("ports")))
+        protocols = {str(entry.get("target")): str(entry.get("app_protocol") or "").lower() for entry in entries}
         hints = [port for port in map(int, self._hints(service)) if 0 < port < 2**16]
-        return next(iter([*(port for port in hints if port in declared), *declared, *hints]), None)
+
+        def unlikelihood(port: int) -> tuple[bool, ...]:
+            protocol, is_declared = protocols.get(str(port), ""), port in service.ports
+            is_other = port in _MAIL_PORTS or (port in _OTHER_PORTS and port not in hints)
+            return protocol != "http", protocol != "", not is_declared, is_other, port not in hints
+
+        return min([*hints, *service.ports], key=unlikelihood, default=None)
+
+    def _has_misleading_name(self, service: ComposeService) -> bool:
+        """Return whether a service such as `login-proxy` looks like an application, except for a word in its name."""
+        ports = {self.port_of(database) for database in self.databases if service.uses(database)}
+        is_candidate = service.is_active and service not in self.databases and len(words_of(service.name)) > 1
+        has_own_port = bool(ports and service.ports) and ports.isdisjoint(service.ports)
+        return is_candidate and has_own_port and role_of(replace(service, name=""), self.services) is Role.APPLICATION
 
     def _hints(self, service: ComposeService) -> Sequence[str | int]:
         command = " ".join(service.command)
@@ -123,9 +169,10 @@ class Guess:
             is_linked = any(service.uses(member) or member.uses(service) for member in group)
             is_same = database == database_of(first) and _replica_set(service) == _replica_set(first)
             return is_same and (has_same_name or is_linked or bool(_replica_set(service)))
-        if (service.image, service.keys.get("build")) != (first.image, first.keys.get("build")):
+        if (service.image, _build(service)) != (first.image, _build(first)):
             # One service often builds the image that the others run.
-            return has_same_name and service.image == first.image != ""
+            is_same_source = _build(service, with_arguments=False) == _build(first, with_arguments=False) != {}
+            return has_same_name and (service.image == first.image != "" or is_same_source)
         is_alike = (_program(service), service.ports) == (_program(first), first.ports)
         return has_same_name or (is_alike and service.uses(first) == first.uses(service))
 
@@ -156,10 +203,23 @@ def _stem(service: ComposeService) -> list[str]:
 
 def _program(service: ComposeService) -> list[str]:
     """Return what a service runs, without the flags and numbers by which replicas differ."""
-    words = takewhile(lambda word: not word.startswith("-"), service.command)
-    return [
-        re.sub(r"\d+", "", word.replace(service.name, "")) for word in [*words, str(service.keys.get("working_dir"))]
-    ]
+    command = " ".join(takewhile(lambda word: word == "-m" or not word.startswith("-"), service.command))
+    # The name of the service may identify a replica, unless it names the program, a script or a module.
+    program = re.match(r"(.* (-m|run) \S+|.*\.(py|[cm]?js|ts|rb|sh|php|jar|dll)\b|\S*)", command)
+    end = len(command) if set(words_of(service.name)) & {*images.APPLICATION_WORDS} or not program else program.end()
+    words = [command[:end], command[end:].replace(service.name, ""), str(service.keys.get("working_dir"))]
+    return [re.sub(r"\d+", "", word) for word in words]
+
+
+def _build(service: ComposeService, with_arguments: bool = True) -> dict[str, str]:
+    """Return how a service is built, without the numbers and identifiers in the arguments, by which replicas differ."""
+    build = as_mapping(service.keys.get("build"))
+    arguments = as_mapping(build.get("args")) if with_arguments else {}
+    return {key: str(value) for key, value in build.items() if key != "args"} | {
+        f"args.{name}": re.sub(r"\d+", "", str(value))
+        for name, value in arguments.items()
+        if not re.search(r"(?i)(^|_)(id|index|node|peers?|replica)(_name)?$", name)
+    }
 
 
 def _replica_set(service: ComposeService) -> str:
@@ -174,6 +234,13 @@ def _is_standby(service: ComposeService) -> bool:
     )
 
 
+def _title(service: ComposeService) -> str:
+    return database.title if (database := database_of(service)) else ""
+
+
+def _is_broker(service: ComposeService) -> bool:
+    return not images.BROKERS.isdisjoint(words_of(_title(service) or service.name))
+
+
 def _is_cache(service: ComposeService) -> bool:
-    database = database_of(service)
-    return "cache" in service.name or (database is not None and database.title in ("Redis", "Memcached"))
+    return "cache" in service.name or _title(service) in ("Redis", "Memcached")

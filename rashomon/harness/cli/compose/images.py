@@ -32,6 +32,8 @@ DATABASES = (
     Database("NATS", 4222, "nats", "nats"),
     Database("Tarantool", 3301, "tarantool", "tarantool"),
     Database("ZooKeeper", 2181, "zookeeper", "zookeeper"),
+    Database("ActiveMQ", 61616, "activemq artemis"),
+    Database("Beanstalkd", 11300, "beanstalkd"),
     Database("Cassandra", 9042, "cassandra scylla"),
     Database("ClickHouse", 8123, "clickhouse", "http"),
     Database("CockroachDB", 26257, "cockroach"),
@@ -84,9 +86,10 @@ JOBS = _words(
     "init initdb initializer setup prestart bootstrap migrate migration migrations migrator seed seeder job creator "
     "createbuckets provision flyway liquibase dbmate k6 locust cypress playwright"
 )
-WORKERS = _words("worker workers celery sidekiq beat cron scheduler consumer horizon rq rqworker dramatiq")
+WORKERS = _words("worker workers celery sidekiq beat cron scheduler consumer horizon rq rqworker dramatiq queue:work")
+BROKERS = _words("activemq beanstalkd kafka mosquitto nats rabbitmq broker")
 FRONTENDS = _words("frontend front dashboard ui webui client webpack vite css js assets storybook docs")
-DATABASE_WORDS = _words("db database cache")
+DATABASE_WORDS = _words("db database cache broker")
 APPLICATION_WORDS = ("api", "backend", "app", "server", "web")
 """The usual names of the service that clients talk to, with the most likely one first."""
 UTILITY_IMAGES = _words("busybox alpine curl mc aws-cli bash hello-world composer")

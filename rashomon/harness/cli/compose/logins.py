@@ -42,8 +42,8 @@ _ANY_PASSWORD = re.compile(r"\b(\w*(?:PASSWORD|_PASS|_TOKEN|_AUTH))(?:_FILE)?=\S
 _READ_VARIABLE = '''\
 def variable(name: str, file: str) -> str:
     """Return the value of a variable in an environment file of the Compose project."""
-    lines = Path(__file__).parent.joinpath(file).read_text("utf-8-sig").splitlines()
-    text = [line.partition("=")[2] for line in lines if line.partition("=")[0].split()[-1:] == [name]][-1].strip()
+    lines = Path(__file__).parent.joinpath(file).read_text("utf-8-sig")
+    text = re.findall(rf"^ *(?:export +)?{re.escape(name)} *[=:](.*)", lines, re.MULTILINE)[-1].strip()
     return text[1:].rpartition(text[0])[0] if text.startswith(("'", '"')) else text.partition(" #")[0].strip()
 
 
@@ -90,7 +90,7 @@ class Login:
                 )
                 code["password"] = f'Path(__file__).parent.joinpath({file}).read_text("utf-8-sig").strip()'
                 if origin.variable:
-                    preamble += "\n" + _READ_VARIABLE
+                    preamble = f"import re\n{preamble}\n{_READ_VARIABLE}"
                     code["password"] = f"variable({json.dumps(origin.variable)}, {file})"
         entries = ", ".join(f'"{names.get(key, key)}": {value}' for key, value in code.items())
         return f"{preamble}LOGIN: dict[str, Any] = {{{entries}}}"

@@ -57,6 +57,8 @@ def warnings_about(project: Project, guess: Guess, replicas: Group, client: str)
         if service.name not in started and any(replica is service or replica.uses(service) for replica in replicas):
             advice = "set COMPOSE_PROFILES in .env if the test needs it" if service.instances else "change that"
             yield f"{service.name} is {_describe(service, Role.INACTIVE)}: {advice}."
+        if service.name in started and service.socket_warning:
+            yield f"Warning: {service.socket_warning}"
     for service in replicas:
         if mode := service.network_mode:
             yield f"{service.name} has `network_mode: {mode}`, which a replica cannot have: remove it."
