@@ -107,9 +107,9 @@ def test_only_a_new_connection_counts_as_a_connect_failure() -> None:
     assert OperationError.parse(f"NotDone: {text}").while_connecting
 
 
-@pytest.mark.parametrize("program", ["clients.py", "http_operations.py"])
+@pytest.mark.parametrize("program", ["clients.py", "http_requests.py"])
 def test_the_programs_load_the_format_without_rashomon(program: str) -> None:
     path = Path(clients.__file__).with_name(program)
-    code = f"import runpy; print(runpy.run_path({str(path)!r})['operation_errors'].OperationError('A', 'b', 'c.py:1'))"
+    code = f"import runpy, sys; sys.path.insert(0, {str(path.parent)!r}); print(runpy.run_path({str(path)!r})['operation_errors'].OperationError('A', 'b', 'c.py:1'))"
     done = subprocess.run([sys.executable, "-I", "-S", "-c", code], capture_output=True, text=True, check=True)
     assert done.stdout == "A (c.py:1): b\n"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import textwrap
 import threading
 from contextlib import closing, contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -12,6 +13,7 @@ import yaml
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.executables.clients import Session
 from rashomon.harness.systems.executables.http_operations import HttpOperations
+from rashomon.harness.systems.external_client import parse_response
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -59,7 +61,8 @@ def service(handle):
 def described(directory, http, port=80, **keys):
     """Return the system of a description whose `http` section is the YAML text `http`."""
     path = directory / f"service-{len(list(directory.iterdir()))}.yaml"
-    path.write_text(yaml.safe_dump({"run": "ls", "http": {"port": port, **yaml.safe_load(http)}, **keys}))
+    top = yaml.safe_dump({"run": "ls", **keys})
+    path.write_text(f"{top}http:\n  port: {port}\n{textwrap.indent(http, '  ')}\n")
     return make_system(str(path))
 
 
@@ -69,5 +72,10 @@ def session_of(system, timeout=30.0):
     return closing(session)
 
 
+def exchange(session, request):
+    """Send a request to the client as the harness does."""
+    return parse_response(session.handle({"request_id": "id", **request}).encode())
+
+
 def call(session, f, value=None):
-    return json.loads(session.handle({"f": f, "key": "k", "value": value, "request_id": "id"}))
+    return exchange(session, {"f": f, "key": "k", "value": value})

@@ -21,7 +21,8 @@ from rashomon.harness.errors import EXIT_BAD_INPUT, BadInput
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.death import describe_death
-from rashomon.harness.systems.executables.http_operations import HttpOperations, NotDone
+from rashomon.harness.systems.executables.http_operations import HttpOperations
+from rashomon.harness.systems.executables.http_requests import NotDone
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem
 from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.harness.systems.redact import _secrets
@@ -423,11 +424,11 @@ def test_the_requests_of_the_manual_are_a_description(tmp_path: Path, secret: py
 
 
 def wait_until_closed(client: HttpOperations) -> None:
-    client.connection.sock.setblocking(False)
+    client.sender.connection.sock.setblocking(False)
     deadline = time.monotonic() + 30
     while time.monotonic() < deadline:
         try:
-            assert client.connection.sock.recv(1) == b""
+            assert client.sender.connection.sock.recv(1) == b""
             return
         except BlockingIOError:
             time.sleep(0.01)

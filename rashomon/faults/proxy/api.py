@@ -23,7 +23,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from rashomon.faults.proxy.errors import ApiError
-from rashomon.faults.proxy.http_server import HttpRequest, HttpResponse
+from rashomon.faults.proxy.http_server import HttpResponse, ReceivedRequest
 from rashomon.faults.proxy.table import ProxyTable
 
 VERSION = "2.12.0"
@@ -31,7 +31,7 @@ VERSION = "2.12.0"
 
 EXTENSIONS = ("apply", "traffic")
 
-Endpoint = Callable[[HttpRequest], Awaitable[HttpResponse]]
+Endpoint = Callable[[ReceivedRequest], Awaitable[HttpResponse]]
 
 
 class Api:
@@ -62,7 +62,7 @@ class Api:
             ("rashomon", "traffic"): {"GET": self._traffic},
         }
 
-    async def handle(self, request: HttpRequest) -> HttpResponse:
+    async def handle(self, request: ReceivedRequest) -> HttpResponse:
         """Return the response to an API request. Raises `ApiError` if the request fails."""
         for pattern, methods in self._endpoints.items():
             if len(pattern) == len(request.parts) and all(
@@ -80,56 +80,56 @@ class Api:
             raise ApiError("bad request body: it must be a list of objects", 400)
         return await self._table.populate(bodies)
 
-    async def _version(self, request: HttpRequest) -> HttpResponse:
+    async def _version(self, request: ReceivedRequest) -> HttpResponse:
         return HttpResponse(200, {"version": VERSION, "extensions": EXTENSIONS})
 
-    async def _reset(self, request: HttpRequest) -> HttpResponse:
+    async def _reset(self, request: ReceivedRequest) -> HttpResponse:
         await self._table.reset()
         return HttpResponse(204)
 
-    async def _populate(self, request: HttpRequest) -> HttpResponse:
+    async def _populate(self, request: ReceivedRequest) -> HttpResponse:
         return HttpResponse(201, {"proxies": await self.populate(request.body)})
 
-    async def _list_proxies(self, request: HttpRequest) -> HttpResponse:
+    async def _list_proxies(self, request: ReceivedRequest) -> HttpResponse:
         return HttpResponse(200, self._table.describe())
 
-    async def _create_proxy(self, request: HttpRequest) -> HttpResponse:
+    async def _create_proxy(self, request: ReceivedRequest) -> HttpResponse:
         return HttpResponse(201, await self._table.create(_object(request)))
 
-    async def _show_proxy(self, request: HttpRequest) -> HttpResponse:
+    async def _show_proxy(self, request: ReceivedRequest) -> HttpResponse:
         return HttpResponse(200, self._table.proxy(request.parts[1]).describe())
 
-    async def _update_proxy(self, request: HttpRequest) -> HttpResponse:
+    async def _update_proxy(self, request: ReceivedRequest) -> HttpResponse:
         return HttpResponse(200, await self._table.update(request.parts[1], _object(request)))
 
-    async def _delete_proxy(self, request: HttpRequest) -> HttpResponse:
+    async def _delete_proxy(self, request: ReceivedRequest) -> HttpResponse:
         await self._table.delete(request.parts[1])
         return HttpResponse(204)
 
-    async def _list_toxics(self, request: HttpRequest) -> HttpResponse:
+    async def _list_toxics(self, request: ReceivedRequest) -> HttpResponse:
         return HttpResponse(200, self._table.proxy(request.parts[1]).describe()["toxics"])
 
-    async def _add_toxic(self, request: HttpRequest) -> HttpResponse:
+    async def _add_toxic(self, request: ReceivedRequest) -> HttpResponse:
         return HttpResponse(200, await self._table.add_toxic(request.parts[1], _object(request)))
 
-    async def _show_toxic(self, request: HttpRequest) -> HttpResponse:
+    async def _show_toxic(self, request: ReceivedRequest) -> HttpResponse:
         return HttpResponse(200, self._table.toxic(request.parts[1], request.parts[3]).describe())
 
-    async def _update_toxic(self, request: HttpRequest) -> HttpResponse:
+    async def _update_toxic(self, request: ReceivedRequest) -> HttpResponse:
         body = _object(request)
         return HttpResponse(200, await self._table.update_toxic(request.parts[1], request.parts[3], body))
 
-    async def _remove_toxic(self, request: HttpRequest) -> HttpResponse:
+    async def _remove_toxic(self, request: ReceivedRequest) -> HttpResponse:
         await self._table.remove_toxic(request.parts[1], request.parts[3])
         return HttpResponse(204)
 
-    async def _apply(self, request: HttpRequest) -> HttpResponse:
+    async def _apply(self, request: ReceivedRequest) -> HttpResponse:
         changes = _object(request).get("changes")
         if not isinstance(changes, list) or not all(isinstance(change, dict) for change in changes):
             raise ApiError("bad request body: changes must be a list of objects", 400)
         return HttpResponse(200, {"proxies": await self._table.apply(changes)})
 
-    async def _traffic(self, request: HttpRequest) -> HttpResponse:
+    async def _traffic(self, request: ReceivedRequest) -> HttpResponse:
         return HttpResponse(200, {"proxies": self._table.traffic()})
 
 
@@ -146,7 +146,7 @@ _decoder = json.JSONDecoder(
 )
 
 
-def _object(request: HttpRequest) -> dict[str, Any]:
+def _object(request: ReceivedRequest) -> dict[str, Any]:
     body = _json(request.body)
     if not isinstance(body, dict):
         raise ApiError("bad request body: it must be an object", 400)

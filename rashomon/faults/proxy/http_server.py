@@ -21,7 +21,7 @@ IDLE_SECONDS = 60.0
 """How long a connection may stay open without a request."""
 
 
-class HttpRequest(NamedTuple):
+class ReceivedRequest(NamedTuple):
     method: str
     parts: tuple[str, ...]
     """The decoded path: `/proxies/a` is `("proxies", "a")`, and `/proxies/` is `("proxies", "")`."""
@@ -34,7 +34,7 @@ class HttpResponse(NamedTuple):
     """The response body as a JSON value, or None for an empty body."""
 
 
-Handler = Callable[[HttpRequest], Awaitable[HttpResponse]]
+Handler = Callable[[ReceivedRequest], Awaitable[HttpResponse]]
 
 
 class _Head(NamedTuple):
@@ -114,7 +114,7 @@ class HttpServer:
         *segments, last = head.target.partition("?")[0].split("/")
         parts = tuple(unquote(part) for part in [*filter(None, segments), last])
         try:
-            return await self._handler(HttpRequest(head.method, parts, body))
+            return await self._handler(ReceivedRequest(head.method, parts, body))
         except ApiError as error:
             return _error_response(error)
 

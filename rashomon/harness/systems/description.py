@@ -285,8 +285,11 @@ def reject_common_errors(document: Document) -> None:
         )
         raise document.error(sentence, ("services",))
     options = document.data.get("options")
+    names = {*HTTP_ARGUMENTS, "unique", *(options if isinstance(options, dict) else ())}
     for place, word in document.words_in_braces.items():
-        if place[:1] == ("http",) and word in {*HTTP_ARGUMENTS, *(options if isinstance(options, dict) else ())}:
+        if place[:1] == ("http",) and (
+            word in names or ("operations" not in place and "save" not in place) or "form" in place
+        ):
             raise document.error(f'{{{word}}} is a mapping in YAML: write "{{{word}}}" in quotes', place)
 
 

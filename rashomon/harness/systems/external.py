@@ -210,7 +210,7 @@ class ExternalSystem(System):
 
     @property
     def problem_of_environment(self) -> str | None:
-        """An error message if an HTTP header refers to an environment variable that is unset or unusable, otherwise None."""
+        """An error message if an HTTP request refers to an environment variable that is unset or unusable, otherwise None."""
         problem = problem_of_headers(self.description)
         return problem and f"{self.path}: {problem}"
 
@@ -326,7 +326,7 @@ class ExternalSystem(System):
             return [
                 self._python,
                 f"{_EXECUTABLES / 'http_operations.py'}:HttpOperations",
-                json.dumps({**http.model_dump(mode="json"), "options": options}),
+                json.dumps({**http.for_client(), "options": options}),
             ]
         return [self._python, f"{self.path.parent / self.description.client}", json.dumps(options)]
 

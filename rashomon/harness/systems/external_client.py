@@ -14,7 +14,7 @@ from typing import Any, Literal
 from rashomon.harness.history.operation_errors import ENDED, OVERRUN
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.systems.client import Client, RequestId
-from rashomon.harness.systems.redact import redact
+from rashomon.harness.systems.redact import learn_secrets, redact
 from rashomon.harness.workloads import workloads_with_operation
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
@@ -154,4 +154,6 @@ def response_seconds(timeout_seconds: float) -> float:
 
 def parse_response(line: bytes) -> dict[str, Any]:
     """Parse a response of the client process. An error message is redacted and truncated."""
-    return {key: value if key == "ok" else redact(value)[:_MAX_ERROR_LENGTH] for key, value in json.loads(line).items()}
+    response = json.loads(line)
+    learn_secrets(response.pop("secrets", ()))
+    return {key: value if key == "ok" else redact(value)[:_MAX_ERROR_LENGTH] for key, value in response.items()}

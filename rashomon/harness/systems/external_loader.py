@@ -83,7 +83,11 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     members["client_class"] = client
     members["uses_request_ids"] = client is not None and client.uses_request_id
     if description.http is not None:
-        with_id = {name for name, operation in description.http.operations.items() if operation.uses_request_id}
+        with_id = {
+            name
+            for name, operation in description.http.operations.items()
+            if description.http.uses_request_id(operation)
+        }
         members["uses_request_ids"] = bool(with_id)
         members["functions_without_request_id"] = frozenset(description.http.operations.keys() - with_id)
     members["replicas"] = len(description.replicas or description.addresses) or None

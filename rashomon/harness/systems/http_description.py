@@ -2,18 +2,23 @@
 
 from __future__ import annotations
 
+import difflib
 import re
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Annotated, Any
 
-from pydantic import AfterValidator, BaseModel, ConfigDict, Field, field_validator
+from pydantic import AfterValidator, BaseModel, ConfigDict, Field, field_validator, model_validator
 
 from rashomon.harness.systems.executables.templates import placeholders_in
+from rashomon.harness.systems.redact import is_secret_name
 from rashomon.harness.workloads import workloads_with_operation
 from rashomon.harness.workloads.workload import OperationNeeds
 from rashomon.harness.yaml_document import validation_error
 
 HTTP_ARGUMENTS = ("key", "value", "old", "new", "request_id")
+_GENERATED = ("request_id", "unique")
+"""The placeholders that have a value in every request."""
+_CREDENTIAL_HEADER = re.compile(r"auth|cookie|token|api-?key|[cx]srf|session", re.IGNORECASE)
 
 
 def _check_headers(headers: dict[str, str]) -> dict[str, str]:
@@ -28,13 +33,112 @@ def _check_headers(headers: dict[str, str]) -> dict[str, str]:
 Headers = Annotated[dict[str, str], AfterValidator(_check_headers)]
 
 
-class HttpOperation(BaseModel):
+class ValueSource(BaseModel):
+    """The place in a response from which `save` takes a value. A string is short for `path`."""
+
+    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
+
+    path: str | None = None
+    header: str | None = None
+    cookie: str | None = None
+    regex: str | None = None
+
+    @model_validator(mode="before")
+    @classmethod
+    def _is_mapping(cls, source: Any) -> Any:
+        return source if isinstance(source, dict) else {"path": str(source) if type(source) is int else source}
+
+    @model_validator(mode="after")
+    def _has_one_place(self) -> ValueSource:
+        kinds = self.model_dump(exclude_none=True).keys()
+        if len(kinds) != 1 and kinds not in ({"header", "regex"}, {"cookie", "regex"}):
+            raise validation_error("write a path in the JSON response, or one of `header`, `cookie` and `regex`")
+        try:
+            re.compile(self.regex or "")
+        except re.error as error:
+            raise validation_error(f"`regex` is not a valid regular expression: {error}", "regex") from None
+        return self
+
+
+class HttpRequest(BaseModel):
+    """A template of an HTTP request. `executables/templates.py` fills it in."""
+
+    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
+
+    request: str = Field(
+        description="The HTTP method and the path, with an optional query string, such as `GET /kv/{key}`."
+    )
+    body: Any = Field(
+        default=None,
+        description='The body, which is sent as JSON. A string that is exactly one placeholder, such as `"{value}"`, is '
+        "replaced by that value, with its type. In `operations`, only saved values are replaced within longer strings.",
+    )
+    form: dict[str, Any] | None = Field(
+        default=None, description="The fields of a URL-encoded form, instead of `body`. A list repeats its field."
+    )
+    headers: Headers = Field(
+        default={},
+        description="Additional headers, which override those in `http.headers`, such as "
+        '`{Idempotency-Key: "{request_id}"}`.',
+    )
+    save: dict[str, ValueSource] = Field(
+        default={},
+        description="Names values of the response for later requests. Each is a path like that of `result`, "
+        "`{header: NAME}`, `{cookie: NAME}`, or `{regex: PATTERN}`, which takes the first group from the body, or from a "
+        "`header` or `cookie`.",
+    )
+    user: str = Field(
+        default="",
+        alias="as",
+        description="The name of the user who sends the request. Each user has separate cookies and tokens, and runs the "
+        "steps of `login` that have the same `as`.",
+    )
+
+    @property
+    def method(self) -> str:
+        return self.request.partition(" ")[0]
+
+    @property
+    def placeholders(self) -> set[str]:
+        """The names in braces, including those within longer strings of the body, which may be ordinary text."""
+        return self.certain_placeholders | placeholders_in(self.body)
+
+    @property
+    def certain_placeholders(self) -> set[str]:
+        return self._sent_arguments | placeholders_in(self.headers)
+
+    @property
+    def _sent_arguments(self) -> set[str]:
+        return placeholders_in([self.request, self.form]) | placeholders_in(self.body, only_whole_strings=True)
+
+    @field_validator("request")
+    @classmethod
+    def _has_a_method(cls, request: str) -> str:
+        if not re.fullmatch(r"[A-Z]+ /\S*", request):
+            raise validation_error(
+                f"{request!r} is not a valid request: write a method and a path, as in `GET /kv/{{key}}`"
+            )
+        return request
+
+    @model_validator(mode="after")
+    def _is_consistent(self) -> HttpRequest:
+        if self.form is not None and self.body is not None:
+            raise validation_error("a request has either `body` (JSON) or `form`: remove one", "form")
+        for name, field in (self.form or {}).items():
+            items = field if isinstance(field, list) else [field]
+            if not all(isinstance(item, str | int | float) for item in items):
+                raise validation_error(f"the field {name!r} must be text or a list: put it in quotes", "form", name)
+        for name in self.save:
+            if not re.fullmatch(r"[A-Za-z_]\w*", name, re.ASCII):
+                raise validation_error(f"{name!r} cannot be a placeholder: use letters, digits and `_`", "save", name)
+        return self
+
+
+class HttpOperation(HttpRequest):
     """Describes how to send one operation as an HTTP request.
 
     The placeholders `{key}` and `{value}`, or `{key}`, `{old}` and `{new}` for `cas`, are replaced by the arguments of
-    the operation. The name of an option in braces, such as `{mode}`, is replaced by the option's value.
-    `{request_id}` is a UUID that stays the same when a client resends the operation. Write placeholders in quotes,
-    because YAML reads an unquoted `{value}` as a mapping.
+    the operation.
 
     ```yaml
     write: {request: "PUT /kv/{key}", body: {value: "{value}"}}
@@ -42,18 +146,6 @@ class HttpOperation(BaseModel):
     ```
     """
 
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
-
-    request: str = Field(
-        description="The HTTP method and the path, with an optional query string, such as `GET /kv/{key}`. Every operation "
-        "except `role`, `create` and its `list` must use `{key}` here or in `body`."
-    )
-    body: Any = Field(
-        default=None,
-        description="The request body, which is sent as JSON. A string that consists of exactly one placeholder, such as "
-        '`"{value}"`, is replaced by that value. Placeholders within longer strings are not replaced. By default, the '
-        "request has no body.",
-    )
     result: str | None = Field(
         default=None,
         description="The location of the operation's result in the JSON response, as a dotted path such as `data.value`. "
@@ -67,23 +159,10 @@ class HttpOperation(BaseModel):
         "`{200: true, 412: false}`, the status says whether a `cas` succeeded. A response with a listed status counts as "
         "a successful operation, and its body is ignored.",
     )
-    headers: Headers = Field(
-        default={},
-        description="Additional HTTP headers of this request, which override those in `http.headers`. A value can contain "
-        'placeholders and secret environment variables (`$NAME`). Example: `{Idempotency-Key: "{request_id}"}`.',
-    )
-
-    @property
-    def uses_request_id(self) -> bool:
-        return "request_id" in self.placeholders
 
     @property
     def placeholders(self) -> set[str]:
-        return self._sent_arguments | placeholders_in(self.headers)
-
-    @property
-    def _sent_arguments(self) -> set[str]:
-        return placeholders_in(self.request) | placeholders_in(self.body, only_whole_strings=True)
+        return self.certain_placeholders  # arguments within longer strings of the body are sent as they are
 
     def unmet_need(self, needs: OperationNeeds) -> str | None:
         """Return what this request lacks for an operation with these needs, or None."""
@@ -112,15 +191,6 @@ class HttpOperation(BaseModel):
             raise validation_error("a status code is listed twice: remove the duplicate")
         return statuses
 
-    @field_validator("request")
-    @classmethod
-    def _has_a_method(cls, request: str) -> str:
-        if not re.fullmatch(r"[A-Z]+ /\S*", request):
-            raise validation_error(
-                f"{request!r} is not a valid request: write a method and a path, as in `GET /kv/{{key}}`"
-            )
-        return request
-
 
 class HttpDescription(BaseModel):
     """Describes the operations of a system with an HTTP API, so that no client class is needed.
@@ -134,11 +204,16 @@ class HttpDescription(BaseModel):
 
     port: int = Field(ge=1, le=65535, description="The TCP port on which every replica serves HTTP.")
     operations: dict[str, HttpOperation] = Field(
-        min_length=1,
+        default={},
         description="Maps the name of each supported operation, such as `read`, `write` or `cas`, to its HTTP request. The "
         "optional operation `role` returns the replica's role (see `leader_role`) and also serves as the health check. Its "
         "`results` must list every status of 300 or higher that a healthy replica can return. Without `role`, the health "
         "check is `GET /`, and any status is accepted.",
+    )
+    login: list[HttpRequest] = Field(
+        default=[],
+        description="The requests that log a user in. They run before the user's first request, and again after the status "
+        "401 or a redirect to the login page. Operations send cookies only if there is a `login`.",
     )
     not_done: list[int] = Field(
         default=[],
@@ -148,26 +223,140 @@ class HttpDescription(BaseModel):
     headers: Headers = Field(
         default={},
         description='HTTP headers of every request, for example for authentication: `{Authorization: "Bearer $API_TOKEN"}`. '
-        "`$NAME` is replaced by an environment variable, and `{name}` by an option. To keep the variable out of logs, its "
-        "value must have at least six characters and its name must mark it as secret, like `API_TOKEN` or `DB_PASSWORD`.",
+        "A header is left out until its values have been saved.",
     )
 
-    def check(self, options: Iterable[str]) -> None:
-        """Reject operations that lack a required placeholder or a result. `options` names the additional valid
-        placeholders.
-        """
-        known = dict.fromkeys([*HTTP_ARGUMENTS, *options])
-        if wrong := sorted(placeholders_in(self.headers) - {*options}):
-            sentence = f"{{{wrong[0]}}} is not an option, so it cannot be used here: move the header to an operation"
+    def requests(self) -> Iterator[HttpRequest]:
+        """Yield every request of the description."""
+        yield from self.login
+        yield from self.operations.values()
+
+    @property
+    def users_with_login(self) -> list[str]:
+        return list(dict.fromkeys(step.user for step in self.login))
+
+    @property
+    def saved_names(self) -> set[str]:
+        return _saved_by(self.requests())
+
+    @property
+    def credential_names(self) -> set[str]:
+        """The saved values that belong to one user."""
+        return _saved_by(self.login) | (self.saved_names & placeholders_in(self.headers))
+
+    @property
+    def secret_names(self) -> set[str]:
+        """The saved values that must not reach a stored file."""
+        requests = list(self.requests())
+        headers = [text for step in requests for name, text in step.headers.items() if _CREDENTIAL_HEADER.search(name)]
+        cookies = {name for step in requests for name, source in step.save.items() if source.cookie}
+        named = {name for name in self.saved_names if is_secret_name(name) or _CREDENTIAL_HEADER.search(name)}
+        return self.credential_names | cookies | named | (self.saved_names & placeholders_in(headers))
+
+    def uses_request_id(self, request: HttpRequest) -> bool:
+        return "request_id" in request.placeholders | placeholders_in(self.headers)
+
+    def for_client(self) -> dict[str, Any]:
+        """Return the options of `executables/http_operations.py`, except for those of the system."""
+        login = [{**self.request_for_client(step), "is_login": True} for step in self.login]
+        return {
+            **self.model_dump(include={"port", "headers", "not_done"}),
+            "login": {user: [step for step in login if step["user"] == user] for user in self.users_with_login},
+            "operations": {name: self._operation_for_client(name) for name in self.operations},
+            "secret_names": sorted(self.secret_names),
+        }
+
+    def request_for_client(self, request: HttpRequest) -> dict[str, Any]:
+        """Return a request as `executables/http_requests.py` takes it."""
+        has_type = "content-type" in map(str.lower, request.headers)
+        type_header = next((name for name in self.headers if name.lower() == "content-type"), "Content-Type")
+        form_type = {} if request.form is None or has_type else {type_header: "application/x-www-form-urlencoded"}
+        return {
+            **request.model_dump(mode="json", include={"request", "body", "form", "user"}),
+            "method": request.method,
+            "path": request.request.partition(" ")[2],
+            "headers": {**request.headers, **form_type},
+            "save": {name: source.model_dump(exclude_none=True) for name, source in request.save.items()},
+            "needs": sorted(self.saved_names & (request.placeholders | placeholders_in(request.body))),
+            "in_strings": None,
+            "arguments": [],
+            "final": self.not_done,  # the statuses after which nothing more is sent
+            "needs_body": True,
+            "is_login": False,
+            "logs_in_first": True,
+            "sends_cookies": True,
+        }
+
+    def _operation_for_client(self, name: str) -> dict[str, Any]:
+        operation = self.operations[name]
+        # `role` is also the health check, and a standby must not report the role of the leader to which it redirects.
+        is_role = name == "role"
+        return {
+            **self.request_for_client(operation),
+            **operation.model_dump(mode="json", include={"result", "results"}),
+            "in_strings": sorted(self.saved_names & placeholders_in(operation.body)),
+            "final": [*self.not_done, *operation.results, *(range(300, 309) if is_role else ())],
+            "needs_body": operation.result is not None and not operation.results,
+            "logs_in_first": not is_role,
+            "sends_cookies": bool(self.login),
+        }
+
+    def check(self, options: Collection[str]) -> None:
+        """Reject requests that use an unknown placeholder, or lack what their workload needs. `options` names the system's."""
+        if not any(request not in self.login for request in self.requests()):
+            raise validation_error("`http` has no requests to test: add `operations`", "http")
+        if wrong := sorted(placeholders_in(self.headers) - {*options, *_GENERATED, *self.saved_names}):
+            sentence = (
+                f"{{{wrong[0]}}} is not an option, and nothing saves it: add a `save` to `login`, or move the header to an "
+                "operation"
+            )
             raise validation_error(sentence, "http", "headers")
+        for number, step in enumerate(self.login):
+            earlier = _saved_by(other for other in self.login[:number] if other.user == step.user)
+            _check_names(step, options, sorted(earlier), ("login", number), HTTP_ARGUMENTS)
         for name, operation in self.operations.items():
-            if unknown := sorted(operation.placeholders - {*known}):
-                available = ", ".join(f"{{{placeholder}}}" for placeholder in known)
-                sentence = f"unknown placeholder {{{unknown[0]}}}: use one of {available}"
-                raise validation_error(sentence, "http", "operations", name)
+            place = ("operations", name)
+            if operation.user and operation.user not in self.users_with_login:
+                raise validation_error(
+                    f"`login` has no step with `as: {operation.user}`: add one", "http", *place, "as"
+                )
+            saved = _saved_by(step for step in (*self.login, *self.operations.values()) if step.user == operation.user)
+            _check_names(operation, options, [*HTTP_ARGUMENTS, *sorted(saved)], place, HTTP_ARGUMENTS)
             unmet = [operation.unmet_need(needs) for needs in _needs_of(name, self.operations)]
             if unmet and all(unmet):
-                raise validation_error(f"{name!r} has no {unmet[0]}", "http", "operations", name)
+                raise validation_error(f"{name!r} has no {unmet[0]}", "http", *place)
+
+    def check_request(
+        self, request: HttpRequest, options: Collection[str], known: Iterable[str], place: Sequence[str | int]
+    ) -> None:
+        """Reject a step at a place below `http` if it uses a value that neither `login` nor an earlier step (`known`) saves."""
+        from_login = _saved_by(step for step in self.login if step.user == request.user)
+        _check_names(request, options, sorted({*known, *from_login}), place)
+
+
+def _saved_by(requests: Iterable[HttpRequest]) -> set[str]:
+    return {name for request in requests for name in request.save}
+
+
+def _check_names(
+    request: HttpRequest,
+    options: Collection[str],
+    available: Iterable[str],
+    place: Sequence[str | int],
+    reserved: Collection[str] = (),
+) -> None:
+    """Reject a request that saves under a name that is taken, or uses a placeholder that has no value."""
+    for name in request.save:
+        if name in (*options, *_GENERATED, *reserved):
+            kind = "an option" if name in options else "a built-in placeholder"
+            raise validation_error(f"{name!r} is {kind}: save the value under another name", "http", *place, "save")
+    known = list(dict.fromkeys([*available, *_GENERATED, *options]))
+    for name in sorted(request.placeholders.difference(known)):
+        # Within a longer string, braces may be ordinary text, as in GraphQL. They are rejected only as a likely typo.
+        if name in request.certain_placeholders or difflib.get_close_matches(name, known, cutoff=0.8):
+            choices = ", ".join(f"{{{placeholder}}}" for placeholder in known)
+            sentence = f"unknown placeholder {{{name}}}: use one of {choices}, or `save` it in an earlier request"
+            raise validation_error(sentence, "http", *place)
 
 
 def _needs_of(function: str, described: Collection[str]) -> list[OperationNeeds]:

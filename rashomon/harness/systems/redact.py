@@ -1,4 +1,4 @@
-"""Keeps passwords and tokens from the user's environment out of reports and run directories.
+"""Keeps passwords and tokens from the user's environment and from logins out of reports and run directories.
 
 Programs under test and their clients inherit the whole environment, and may print a secret in a log or an error
 message.
@@ -6,18 +6,24 @@ message.
 
 from __future__ import annotations
 
+import json
 import os
 import re
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
+from typing import Any
+from urllib.parse import quote, quote_plus
 
 _SECRET_NAME = re.compile(r"passw|passphrase|secret|token|credential|(key|_pwd)$", re.IGNORECASE)
 _PASSWORD_IN_URL = re.compile(r"://[^/\s:@]*:([^/\s@]+)@")
 _MIN_SECRET_LENGTH = 6
 """Shorter secrets are not redacted, because they are often ordinary words or numbers that a log contains anyway."""
 _added_variables: set[tuple[str, str]] = set()
+_learned_by_start: dict[str, list[str]] = {}
+"""The secrets from responses, by their first characters. There can be thousands, too many for a regular expression."""
+_SECRET_FIELD = re.compile(r"passw|secret|token", re.IGNORECASE)
 
 
 def also_redact(variables: Iterable[tuple[str, str]]) -> None:
@@ -26,9 +32,35 @@ def also_redact(variables: Iterable[tuple[str, str]]) -> None:
     _secrets.cache_clear()
 
 
+def learn_secrets(secrets: Iterable[str]) -> None:
+    """From now on, also redact these tokens and cookies, which a system has issued."""
+    for secret in _spellings(secrets):
+        if secret not in (known := _learned_by_start.setdefault(secret[:_MIN_SECRET_LENGTH], [])):
+            known.append(secret)
+
+
+def is_secret_name(name: str) -> bool:
+    return _SECRET_NAME.search(name) is not None
+
+
 def redact(text: str) -> str:
-    """Replace each password and token from this process's environment with `***`."""
+    """Replace each password and token from this process's environment, and each learned secret, with `***`."""
+    starts = (text[index : index + _MIN_SECRET_LENGTH] for index in range(len(text) if _learned_by_start else 0))
+    learned = [secret for start in {*filter(_learned_by_start.get, starts)} for secret in _learned_by_start[start]]
+    for secret in sorted(learned, key=lambda secret: (-len(secret), secret)):
+        text = text.replace(secret, "***")
     return _secrets().sub("***", text)
+
+
+def redact_json(value: Any, name: str = "") -> Any:
+    """Redact the strings of a JSON value. A string in a field such as `refresh_token` is a secret even if it is unknown."""
+    if isinstance(value, dict):
+        return {redact(key): redact_json(part, key) for key, part in value.items()}
+    if isinstance(value, list):
+        return [redact_json(part) for part in value]
+    if not isinstance(value, str):
+        return value
+    return "***" if _SECRET_FIELD.search(name) and len(value) >= _MIN_SECRET_LENGTH else redact(value)
 
 
 def redact_for_processes(processes: Iterable[int], text: str) -> str:
@@ -52,6 +84,14 @@ def copy_redacted(source: Path, target: Path) -> None:
         copy.writelines(map(redact, lines))
 
 
+def redact_file(path: Path) -> None:
+    """Replace the secrets in a log that have been learned since it was written."""
+    if _learned_by_start:
+        with suppress(OSError):
+            copy_redacted(path, copy := path.with_suffix(".redacted"))
+            copy.replace(path)
+
+
 @cache
 def _secrets() -> re.Pattern[str]:
     return _secrets_in([*os.environ.items(), *_added_variables])
@@ -60,5 +100,16 @@ def _secrets() -> re.Pattern[str]:
 def _secrets_in(variables: Sequence[tuple[str, str]]) -> re.Pattern[str]:
     secrets = {value for name, value in variables if _SECRET_NAME.search(name)}
     secrets.update(password for _, value in variables for password in _PASSWORD_IN_URL.findall(value))
-    long_enough = [re.escape(secret) for secret in secrets if len(secret) >= _MIN_SECRET_LENGTH]
-    return re.compile("|".join(sorted(long_enough, key=len, reverse=True)) or "(?!)")  # (?!) never matches
+    patterns = map(re.escape, sorted(_spellings(secrets), key=len, reverse=True))
+    return re.compile("|".join(patterns) or "(?!)")  # (?!) never matches
+
+
+def _spellings(secrets: Iterable[str]) -> set[str]:
+    """Return the secrets that are long enough, also as a URL, a form and JSON would encode them."""
+    return {
+        spelling
+        for secret in secrets
+        if len(secret) >= _MIN_SECRET_LENGTH
+        for data in [secret.encode("utf-8", "replace")]
+        for spelling in (secret, quote(data, ""), quote_plus(data), json.dumps(secret)[1:-1])
+    }

@@ -22,7 +22,7 @@ from rashomon.harness.simulator.servers.machine import MachineProgram, ServerMac
 from rashomon.harness.simulator.simulation import OutputObserver
 from rashomon.harness.systems.death import last_output_of
 from rashomon.harness.systems.place import Place, Programs
-from rashomon.harness.systems.redact import redact
+from rashomon.harness.systems.redact import redact, redact_file
 from rashomon.harness.systems.system import System
 from rashomon.harness.virtual_time.server.process import ServerProcess
 
@@ -75,6 +75,8 @@ class ServerHost(Host):
             self.replicas[name] = ServerReplica(
                 site.machines[name], NodeLog(world, name, logs and logs / f"{name}.log")
             )
+            if logs is not None:
+                cleanup.callback(redact_file, logs / f"{name}.log")  # a server logs a token before a client learns it
             cleanup.callback(self.replicas[name].log.close)
             cleanup.callback(self.replicas[name].output_file.close)
         self._clocks = ServerClocks(site, lambda name: self.replicas[name].processes())

@@ -32,6 +32,7 @@ from rashomon.harness.simulator.world import BaseWorld
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.death import error_signature, first_error_of
+from rashomon.harness.systems.redact import redact
 from rashomon.harness.systems.system import HARNESS
 from rashomon.harness.virtual_time.affinity import on_one_cpu
 from rashomon.harness.virtual_time.audit import Audit
@@ -196,7 +197,7 @@ class _ServerSimulation(Simulation):
         return next((error_signature(self.cluster.all_deaths(name)[0].reason) for name in crashed), "")
 
     def logs(self) -> dict[str, list[str]]:
-        return {name: list(replica.log.lines()) for name, replica in self._host.replicas.items()}
+        return {name: list(map(redact, replica.log.lines())) for name, replica in self._host.replicas.items()}
 
     def replica_counts(self) -> Counter[str]:
         deaths = [death for name in self.cluster.replicas for death in self.cluster.all_deaths(name)]

@@ -9,11 +9,11 @@ from __future__ import annotations
 import json
 import os
 import re
-from collections.abc import Container, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from typing import Any
 from urllib.parse import quote
 
-_WORD = re.compile(r"\$\{(\w+)\}|\$(\w+)|\{(\w+)\}")
+_WORD = re.compile(r"\$\{(\w+)\}|\$((?!\d)\w+)|\{(\w+)\}")
 _IN_BRACES = re.compile(r"\{([^{}]+)\}")
 
 
@@ -21,53 +21,80 @@ def as_text(value: Any) -> str:
     return value if isinstance(value, str) else json.dumps(value)
 
 
-def fill_path(path: str, values: Mapping[str, Any], options: Container[str]) -> str:
+def fill_text(
+    text: str,
+    values: Mapping[str, Any],
+    has_variables: bool = True,
+    encode: Callable[[str, str], str] = lambda name, value: value,
+) -> str:
+    """Fill in the placeholders of a text, and perhaps its environment variables. Unknown text in braces stays as it is."""
+
+    def replace(word: re.Match[str]) -> str:
+        name = word[word.lastindex or 0]
+        if word[0].startswith("$"):
+            return encode("", os.environ[name])
+        return encode(name, as_text(values[name])) if name in values else word[0]
+
+    return (_WORD if has_variables else _IN_BRACES).sub(replace, text)
+
+
+def fill_path(path: str, values: Mapping[str, Any], options: Container[str], has_variables: bool) -> str:
     """Fill in a path, with percent-encoding. An option may be a part of the path or of the query, such as `stale&wait=5s`."""
-
-    def replace(word: re.Match[str]) -> str:
-        name = word[1]
-        return quote(as_text(values[name]), safe="/?&=:,;+%" if name in options else "") if name in values else word[0]
-
-    return _IN_BRACES.sub(replace, path)
+    return fill_text(path, values, has_variables, lambda name, text: quote(text, "/?&=:,;+%" * (name in options)))
 
 
-def fill_text(text: str, values: Mapping[str, Any]) -> str:
-    """Fill in the placeholders and environment variables of a text. Unknown text in braces stays as it is."""
+def fill_form(form: Mapping[str, Any], values: Mapping[str, Any]) -> list[tuple[str, str]]:
+    """Return the fields of a form. A list repeats its field."""
+    return [
+        (name, fill_text(as_text(item), values))
+        for name, field in form.items()
+        for item in (field if isinstance(field, list) else [field])
+    ]
 
-    def replace(word: re.Match[str]) -> str:
-        variable, name = word[1] or word[2], word[3]
-        return os.environ[variable] if variable else as_text(values[name]) if name in values else word[0]
 
-    return _WORD.sub(replace, text)
+def fill_body(body: Any, values: Mapping[str, Any], in_strings: Iterable[str] | None, has_variables: bool) -> Any:
+    """Fill in a JSON body. A string that is exactly a placeholder is replaced by the value, which keeps its type.
 
-
-def fill_body(body: Any, values: Mapping[str, Any]) -> Any:
-    """Return a copy of a JSON body in which each string that is exactly a placeholder is replaced by its value."""
+    `in_strings` names the values that are also filled in within longer strings. None stands for all.
+    """
     if isinstance(body, dict):
-        return {name: fill_body(part, values) for name, part in body.items()}
+        return {name: fill_body(part, values, in_strings, has_variables) for name, part in body.items()}
     if isinstance(body, list):
-        return [fill_body(part, values) for part in body]
-    if isinstance(body, str) and (word := _IN_BRACES.fullmatch(body)) and word[1] in values:
+        return [fill_body(part, values, in_strings, has_variables) for part in body]
+    if not isinstance(body, str):
+        return body
+    if (word := _IN_BRACES.fullmatch(body)) and word[1] in values:
         return values[word[1]]
-    return body
+    return fill_text(body, values if in_strings is None else {name: values[name] for name in in_strings}, has_variables)
 
 
-def strings_in(template: Any) -> Iterator[str]:
-    """Yield the strings of a template that may be filled in. The keys of a mapping never are."""
-    if isinstance(template, (dict, list)):
-        for part in template.values() if isinstance(template, dict) else template:
-            yield from strings_in(part)
+def strings_in(template: Any, field: str = "") -> Iterator[tuple[str, str]]:
+    """Yield each string of a template that may be filled in, after the name of its field. Names are never filled in."""
+    if isinstance(template, dict):
+        for name, part in template.items():
+            yield from strings_in(part, name)
+    elif isinstance(template, list):
+        for part in template:
+            yield from strings_in(part, field)
     elif isinstance(template, str):
-        yield template
+        yield field, template
 
 
 def placeholders_in(template: Any, only_whole_strings: bool = False) -> set[str]:
-    words = (word for text in strings_in(template) for word in _WORD.finditer(text))
+    words = (word for _, text in strings_in(template) for word in _WORD.finditer(text))
     return {word[3] for word in words if word[3] and (word[0] == word.string or not only_whole_strings)}
 
 
-def variables_in(template: Any) -> list[str]:
-    return [word[1] or word[2] for text in strings_in(template) for word in _WORD.finditer(text) if not word[3]]
+def variables_in(text: str) -> list[str]:
+    return [word[1] or word[2] for word in _WORD.finditer(text) if not word[3]]
+
+
+def select_or_none(body: bytes, path: str) -> Any:
+    """Return the part of a body at a dotted path, or None if the body lacks that part or is not JSON."""
+    try:
+        return select(json.loads(body), path.split("."))
+    except (ValueError, LookupError):
+        return None
 
 
 def select(result: Any, path: list[str]) -> Any:

@@ -1,0 +1,303 @@
+"""Sends one request of an `http` description as a user: fills it in, logs in, follows redirects, and keeps cookies and saved
+values.
+
+A request is a mapping from `HttpDescription.for_client`. This file imports only the standard library and its neighbors.
+"""
+
+from __future__ import annotations
+
+import html
+import itertools
+import json
+import os
+import re
+import runpy
+import threading
+import time
+import uuid
+from collections.abc import Mapping
+from contextlib import suppress
+from email.utils import mktime_tz, parsedate_tz
+from http.client import HTTPException
+from pathlib import Path
+from string import punctuation
+from types import SimpleNamespace
+from typing import TYPE_CHECKING, Any, NamedTuple
+from urllib.parse import SplitResult, quote, unquote, urlencode, urljoin, urlsplit
+
+if TYPE_CHECKING or __package__:
+    from rashomon.harness.history import operation_errors
+    from rashomon.harness.systems.executables import templates
+    from rashomon.harness.systems.executables.http_connection import (
+        DeadlineConnection,
+        ServiceResponse,
+        UnusableResponse,
+    )
+else:  # this Python may not have Rashomon installed
+    import templates
+    from http_connection import DeadlineConnection, ServiceResponse, UnusableResponse
+
+    operation_errors = SimpleNamespace(
+        **runpy.run_path(str(Path(__file__).resolve().parents[2] / "history/operation_errors.py"))
+    )
+
+Template = Mapping[str, Any]
+
+_MAX_REDIRECTS = 10
+_SECRET_COOKIE = re.compile(r"\d|.{12}")
+"""Matches the value of a cookie unless it is a short word such as `default`, which a log may contain anyway."""
+_login_by_user: dict[tuple[str, str], HttpUser] = {}
+"""The result of the latest login, by replica and user. Clients share it, because logins are slow and often rate-limited."""
+_login_locks: dict[tuple[str, str], threading.Lock] = {}
+_logins = itertools.count()
+
+
+class NotDone(Exception):
+    """The operation certainly had no effect, either because the response status is in `not_done` or because nothing was
+    sent.
+    """
+
+
+class HttpUser(NamedTuple):
+    """What one user has received. The harness passes it as JSON, so that a step can continue on any connection."""
+
+    cookies: dict[str, str]
+    """A deleted cookie has an empty value. Domains, paths and `Secure` are ignored: they describe the public address."""
+    values: dict[str, Any]
+    """The saved values. The key `_LOGIN` identifies the login that the user has."""
+
+
+_LOGIN = "login ID"
+
+
+class UserRequests:
+    """Sends requests to one replica. Set `deadline` first: it covers logins and redirects too."""
+
+    def __init__(self, options: Mapping[str, Any], host: str) -> None:
+        self.deadline = 0.0
+        self.secrets: set[str] = set()
+        """The tokens and cookies that have arrived, which the harness must keep out of its files."""
+        self._options, self._host = options, host
+        self.connection = DeadlineConnection(host, options["port"])
+        self._connection_by_host = {host: self.connection}
+
+    def close(self) -> None:
+        for connection in self._connection_by_host.values():
+            connection.close()
+
+    def send_logged_in(
+        self, request: Template, user: HttpUser, values: Mapping[str, Any], path: str = ""
+    ) -> ServiceResponse:
+        """Like `send`, but log in first, and again if the service has forgotten the user.
+
+        The request is then repeated, if the response shows that it had no effect.
+        """
+        is_fresh = request["logs_in_first"] and self.log_in(request["user"], user, values)
+        for _ in range(3):  # with the user's login, with a newer one of another client, and with a fresh one
+            response = self.send(request, user, values, path)
+            if response.status in (403, 419):  # some frameworks say so if they have lost a session
+                self.distrust_login(request["user"], user)
+            if not self.asks_for_login(request, response):
+                break
+            self.distrust_login(request["user"], user)
+            user.values[_LOGIN] = ""
+            has_no_effect = response.status == 401 or request["method"] == "GET"
+            if is_fresh or response.status in request["final"] or not has_no_effect:
+                break
+            is_fresh = self.log_in(request["user"], user, values)
+        return response
+
+    def distrust_login(self, name: str, user: HttpUser) -> None:
+        """Stop passing on a user's login to other clients, so that the next one logs in again."""
+        shared = _login_by_user.get((self._host, name))
+        if shared is not None and shared.values[_LOGIN] == user.values.get(_LOGIN):
+            _login_by_user.pop((self._host, name), None)
+
+    def asks_for_login(self, request: Template, response: ServiceResponse) -> bool:
+        """Return whether a response has the status 401, or redirects to a page to which the user's `login` posts."""
+        steps = self._options["login"].get(request["user"], ())
+        pages = {step["path"].partition("?")[0] for step in steps if step["method"] != "GET"} - {"/"}
+        target = _redirect_target("/", response)
+        return bool(steps) and (response.status == 401 or (target is not None and target.path in pages))
+
+    def log_in(self, name: str, user: HttpUser, values: Mapping[str, Any]) -> bool:
+        """Give a user the cookies and tokens of `login`, unless the user has valid ones. Returns whether requests were sent."""
+        if name not in self._options["login"] or user.values.get(_LOGIN):
+            return False
+        key = (self._host, name)
+        lock = _login_locks.setdefault(key, threading.Lock())
+        if not lock.acquire(timeout=max(0.0, self.deadline - time.monotonic())):
+            raise NotDone("the login failed: timed out")
+        try:
+            shared = _login_by_user.get(key)
+            login = shared or self._send_login(name, f"{values['request_id']} {next(_logins)}")
+            _login_by_user[key] = login
+        finally:
+            lock.release()
+        user.cookies.update(login.cookies)
+        user.values.update(login.values)
+        return shared is None
+
+    def _send_login(self, name: str, seed: str) -> HttpUser:
+        user = HttpUser({}, {_LOGIN: str(uuid.uuid5(uuid.NAMESPACE_OID, seed))})
+        for number, step in enumerate(self._options["login"][name]):
+            request_id = str(uuid.uuid5(uuid.NAMESPACE_OID, f"{seed} {number}"))
+            try:
+                response = self.send(step, user, {"request_id": request_id, "unique": unique_text(seed)})
+                if response.status >= 400:
+                    start = operation_errors.unexpected_status(response.status, request=step["request"])
+                    raise NotDone(f"{start}: the login failed: {quote_body(response)}")
+                self.save(step, user, response)
+            except (OSError, HTTPException, UnusableResponse) as error:
+                raise NotDone(f"the login failed at {step['request']}: {error}") from None
+        return user
+
+    def path_of(self, request: Template, user: HttpUser, values: Mapping[str, Any]) -> str:
+        options = self._options["options"].keys() - request["arguments"]
+        return templates.fill_path(
+            request["path"], self._all_values(request, user, values), options, request["is_login"]
+        )
+
+    def _all_values(self, request: Template, user: HttpUser, values: Mapping[str, Any]) -> dict[str, Any]:
+        arguments = {name: values[name] for name in request["arguments"] if name in values}
+        return {**values, **user.values, **self._options["options"], **arguments}
+
+    def send(self, request: Template, user: HttpUser, values: Mapping[str, Any], path: str = "") -> ServiceResponse:
+        """Send a request, and follow its redirects. `values` has what the user has not saved. `path` replaces the request's."""
+        path, values = path or self.path_of(request, user, values), self._all_values(request, user, values)
+        if missing := [name for name in request["needs"] if name not in values]:
+            raise NotDone(f"{request['request']} was not sent, because its user has not saved {{{missing[0]}}}")
+        headers, body = self.headers(request["headers"], values), None
+        if request["form"] is not None:
+            body = urlencode(templates.fill_form(request["form"], values))
+        elif request["body"] is not None:
+            body = json.dumps(templates.fill_body(request["body"], values, request["in_strings"], request["is_login"]))
+        host, port = self._host, self._options["port"]
+        for _ in range(_MAX_REDIRECTS + 1):
+            connection = self._connection_by_host.setdefault(host, DeadlineConnection(host, port))
+            try:
+                connection.open(self.deadline)
+            except OSError as error:
+                raise NotDone(operation_errors.connect_failure(f"{type(error).__name__}: {error}")) from error
+            sent = _with_cookies(headers, user) if request["sends_cookies"] else headers
+            response = connection.exchange(request["method"], path, body, sent)
+            self._keep_cookies(user, response)
+            target = _redirect_target(f"http://{host}:{port}{path}", response)
+            if target is None or not _may_follow(request, path, response.status, target):
+                break
+            if not request["is_login"] and self.asks_for_login(request, response):
+                break
+            if not (host := self._replica_of(target, host, headers)):
+                break
+            path = path_and_query(target)
+        return response
+
+    def _replica_of(self, target: SplitResult, host: str, headers: Mapping[str, bytes]) -> str:
+        """Return the replica to which `host` redirects, or "" if the target is somewhere else."""
+        replicas = {f"{name}:{self._options['port']}": name for name in [host, *os.environ.get("REPLICAS", "").split()]}
+        replicas.update({value.decode(): host for name, value in headers.items() if name.lower() == "host"})
+        return replicas.get(target.netloc) or replicas.get(f"{target.netloc}:80", "")
+
+    def headers(self, own: Mapping[str, str], values: Mapping[str, Any]) -> dict[str, bytes]:
+        """Return the headers of a request. A common header is left out while one of its values has not been saved."""
+        common = self._options["headers"].items()
+        stated = {**{name: text for name, text in common if templates.placeholders_in(text) <= values.keys()}, **own}
+        if "content-type" not in map(str.lower, stated):
+            stated["Content-Type"] = "application/json"
+        return {name: templates.fill_text(text, values).encode() for name, text in stated.items()}
+
+    def _keep_cookies(self, user: HttpUser, response: ServiceResponse) -> None:
+        for header in response.headers.get_all("Set-Cookie", ()):
+            (name, _, value), *others = (part.partition("=") for part in header.split(";"))
+            attributes = {key.strip().lower(): text.strip() for key, _, text in others}
+            user.cookies[name.strip()] = "" if _has_expired(attributes) else value.strip()
+            if _SECRET_COOKIE.search(value):
+                self.secrets.update((value.strip('" '), unquote(value.strip('" '))))
+
+    def save(self, request: Template, user: HttpUser, response: ServiceResponse) -> dict[str, Any]:
+        """Keep and return the values of a request's `save`. Raises `UnusableResponse` if one is missing."""
+        saved = {name: _find(source, user, response) for name, source in request["save"].items()}
+        for name, value in saved.items():
+            if value is not None and name in self._options["secret_names"]:
+                self.secrets.add(templates.as_text(value))
+        for name in (name for name, value in saved.items() if value is None):
+            wanted = " with ".join(f"{kind} `{text}`" for kind, text in request["save"][name].items())
+            raise UnusableResponse(
+                f"cannot save `{name}`: the response ({response.status}) has no {wanted}{_list_keys(response)}"
+            )
+        user.values.update(saved)
+        return saved
+
+
+def unique_text(seed: str) -> str:
+    """Return a value for `{unique}` that is also a valid name of a user or a file."""
+    return "u" + uuid.uuid5(uuid.NAMESPACE_OID, seed).hex[:11]
+
+
+def quote_body(response: ServiceResponse) -> str:
+    # The harness later redacts passwords and then shortens the message. The limit here is large, because a password
+    # that is cut in half would not be redacted.
+    return response.body[:2000].decode("utf-8", "replace")
+
+
+def path_and_query(url: SplitResult) -> str:
+    return quote(url._replace(scheme="", netloc="", fragment="").geturl(), punctuation, "latin-1", "replace")
+
+
+def _redirect_target(url: str, response: ServiceResponse) -> SplitResult | None:
+    if response.status in (301, 302, 303, 307, 308) and "Location" in response.headers:
+        with suppress(ValueError):
+            return urlsplit(urljoin(url, response.headers["Location"]))
+    return None
+
+
+def _may_follow(request: Template, path: str, status: int, target: SplitResult) -> bool:
+    """Return whether the response from the target of a redirect is the response to the original request.
+
+    That needs the same method. If the status alone can decide the outcome, it also needs the same last part of the path.
+    Otherwise a redirect to a login page would pass for an acknowledgment.
+    """
+    if status in request["final"] or target.scheme != "http":
+        return False
+    is_same = Path(target.path).name == Path(path.partition("?")[0]).name
+    if request["method"] in ("GET", "HEAD"):
+        return is_same or bool(request["needs_body"])
+    return status in (307, 308) and is_same
+
+
+def _with_cookies(headers: Mapping[str, bytes], user: HttpUser) -> dict[str, bytes]:
+    name = next((name for name in headers if name.lower() == "cookie"), "Cookie")
+    pairs = [f"{cookie}={value}".encode("latin-1") for cookie, value in user.cookies.items() if value]
+    return {**headers, name: b"; ".join(filter(None, [headers.get(name), *pairs]))} if pairs else dict(headers)
+
+
+def _has_expired(attributes: Mapping[str, str]) -> bool:
+    with suppress(KeyError, ValueError):
+        return int(attributes["max-age"]) <= 0
+    date = parsedate_tz(attributes.get("expires", ""))
+    return date is not None and date[0] <= time.gmtime().tm_year and mktime_tz(date) < time.time()
+
+
+def _find(source: Mapping[str, str], user: HttpUser, response: ServiceResponse) -> Any:
+    """Return the value that an entry of `save` names, or None."""
+    if "path" in source:
+        return templates.select_or_none(response.body, source["path"])
+    if "header" in source:
+        text = response.headers.get(source["header"], "")
+    elif "cookie" in source:
+        text = unquote(user.cookies.get(source["cookie"], "").strip('"'))
+    else:
+        text = response.body.decode("utf-8", "replace")
+    if "regex" not in source:
+        return text or None
+    match = re.search(source["regex"], text)
+    found = match and match[min(1, match.re.groups)]
+    return (
+        html.unescape(found) if found and len(source) == 1 and "html" in response.headers.get_content_type() else found
+    )
+
+
+def _list_keys(response: ServiceResponse) -> str:
+    """Name the keys of a JSON response. Its values are not quoted, because a token among them would not be recognized."""
+    body = templates.select_or_none(response.body, "")
+    return f"; its keys are {', '.join(body)}" if isinstance(body, dict) and body else ""

@@ -1,0 +1,77 @@
+"""Sends single requests of an `http` description, with the values and cookies that earlier requests have received.
+
+    saved = SavedValues(http, {"unique": "u1"})
+    outcome = yield Send(replica, client, number, saved.operation(step))
+    response = saved.record(step, outcome)
+
+The state travels with each operation, so any thread can send any step to any replica.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections import defaultdict
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+from rashomon.harness.systems.executables.http_operations import STEP
+from rashomon.harness.systems.executables.http_requests import HttpUser
+from rashomon.harness.systems.executables.templates import as_text
+from rashomon.harness.systems.http_description import HttpDescription, HttpRequest
+from rashomon.harness.systems.redact import learn_secrets, redact, redact_json
+from rashomon.node.machine import Operation
+from rashomon.node.protocol import Outcome
+
+
+class StepResponse(NamedTuple):
+    status: int | None
+    """None if there was no response."""
+    body: Any
+    """The parsed JSON, or else the text, with secrets redacted."""
+    saved: dict[str, Any]
+    """The values that the step has saved. They are not redacted."""
+    error: str = ""
+    """Why there was no response, or why a value could not be saved."""
+    was_sent: bool = True
+    """False if the step certainly had no effect, because connecting or logging in failed, or a value was missing."""
+
+
+class SavedValues:
+    """The values and cookies of one sequence of steps. Its methods are thread-safe.
+
+    A step sees the values that its user has saved, and those of other users except for their credentials.
+    """
+
+    def __init__(self, http: HttpDescription, values: Mapping[str, Any]) -> None:
+        self.values = dict(values)
+        """The latest value of each name. The caller may add values."""
+        self._http = http
+        self._users: dict[str, HttpUser] = defaultdict(lambda: HttpUser({}, {}))
+        self._lock = threading.Lock()
+
+    def operation(self, step: HttpRequest | None, user: str = "") -> Operation:
+        """Return the operation that sends a step, or that only logs `user` in. It holds secrets, so never record it."""
+        name = user if step is None else step.user
+        with self._lock:
+            values, state = dict(self.values), [dict(part) for part in self._users[name]]
+            learn_secrets(as_text(values[secret]) for secret in self._http.secret_names & values.keys())
+            for credential in self._http.credential_names & values.keys():
+                if any(other.values.get(credential) == values[credential] for other in self._users.values()):
+                    del values[credential]
+        request = step and self._http.request_for_client(step)
+        return {"f": STEP, "key": "", "value": {"request": request, "name": name, "user": state, "values": values}}
+
+    def record(self, step: HttpRequest | None, outcome: Outcome, user: str = "") -> StepResponse:
+        """Keep what the outcome of `operation(step, user)` has brought, and return its response."""
+        if outcome.type != "ok":
+            return StepResponse(None, None, {}, outcome.error or "", outcome.type != "fail")
+        result = outcome.result
+        cookies, values = result["changes"]
+        with self._lock:
+            state = self._users[user if step is None else step.user]
+            state.cookies.update(cookies)
+            state.values.update(values)
+            self.values.update(
+                {name: values[name] for name in self._http.saved_names & values.keys()}, **result["saved"]
+            )
+        return StepResponse(result["status"], redact_json(result["body"]), result["saved"], redact(result["error"]))
