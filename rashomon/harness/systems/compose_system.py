@@ -40,8 +40,15 @@ class ComposeSystem(ExternalSystem):
         return (self.path.parent / self.description.compose).resolve()
 
     def preview(self) -> ComposeFile:
-        """Return the services of the compose file, without validating it."""
-        return preview_compose_file(self.compose_path, self.description.replicas, self.option_variables)
+        """Return the services of the compose file, without validating it.
+
+        Every command calls this method before a start, so it also warns of services that a test cannot isolate.
+        """
+        file = preview_compose_file(self.compose_path, self.description.replicas, self.option_variables)
+        for name, keys in file.services.items():
+            if warning := ComposeService(name, keys).socket_warning:
+                _warn_once(file.path, warning)
+        return file
 
     def read_compose_file(self, shared: Path) -> ComposeFile:
         """Return the resolved compose file. `shared` is the directory of `setup`. Raises `ClusterError`."""
@@ -51,12 +58,7 @@ class ComposeSystem(ExternalSystem):
         return file
 
     def services(self, replicas: int) -> ServiceMap:
-        """Return the containers, and warn of those that a test cannot isolate. Every command calls this before a start."""
-        file = self.preview()
-        for name, keys in file.services.items():
-            if warning := ComposeService(name, keys).socket_warning:
-                _warn_once(file.path, warning)
-        return file.service_map(replicas, self.leader_role)
+        return self.preview().service_map(replicas, self.leader_role)
 
     @property
     def option_variables(self) -> dict[str, str]:
