@@ -64,7 +64,7 @@ def outcome_of(trial, anomalies, suspect=None):
         )
         for name in anomalies
     }
-    return RunOutcome("violation" if found else "valid", "", "", anomalies, {}, None, EXCHANGES, found)
+    return RunOutcome("violation" if found else "valid", "", trial.purpose, anomalies, {}, None, EXCHANGES, found)
 
 
 def play(search, system, suspect=None, runs=30):
@@ -93,6 +93,7 @@ def test_a_step_is_confirmed_by_a_run_without_faults_and_a_run_with_only_that_st
     assert play(search, duplicates_at_commit, COMMIT) == [("control", 0), ("isolation", 1)]
     (finding,) = search.state.findings
     assert finding.reproduction == snapshot("reproduced in 1 of 1 run; a run without faults did not show it")
+    assert search.state.tally(0).reason.startswith("run 4")
     case = saved_case(search, tmp_path)
     assert (case.expected_anomalies, case.absent_without_faults) == ((TWICE,), [TWICE])
 
@@ -176,8 +177,10 @@ def test_the_guess_of_an_earlier_version_is_withdrawn(tmp_path):
     (finding,) = stored["findings"]
     finding |= {"step_run": "each message of a request is lost", "sentence": "It was created twice: a guess.\nFact."}
     finding["best"]["entry"]["faults"] = {"a guess": [SELECT]}
+    stored["runs"][1]["reason"] = finding["sentence"]
     search = Search([search.plans[0].subject], SearchState.model_validate(stored))
     assert search.state.findings[0].sentence == "It was created twice.\nFact."
+    assert search.state.tally(0).reason == "run 2: It was created twice."
     play(search, duplicates_at_commit)
     assert faults_of(search.state.findings[0].best.entry) == [COMMIT]
 

@@ -173,7 +173,12 @@ class SearchState(BaseModel):
     def tally(self, subject: int, name: str = "") -> Tally:
         """Return the tally of the runs of one system."""
         expectation = dict(enumerate(self.expectations)).get(subject, Expectation())
-        runs = (run.as_executed(number) for number, run in enumerate(self.runs, 1) if run.subject == subject)
+        # The first violation is the tally's reason, so runs that name a confirmed cause come first.
+        confirmed = {
+            finding.folder for finding in self.findings if finding.isolation and finding.isolation.is_confirmed
+        }
+        numbered = sorted(enumerate(self.runs, 1), key=lambda item: item[1].folder not in confirmed)
+        runs = (run.as_executed(number) for number, run in numbered if run.subject == subject)
         found = (name for finding in self.findings if finding.subject == subject for name in finding.anomalies)
         tally = Tally(name, expectation, anomalies=list(dict.fromkeys(found)))
         for run in runs:

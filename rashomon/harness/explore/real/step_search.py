@@ -92,9 +92,15 @@ class StepSearch:
         """Prepare a finding of an earlier version for isolation. That version named a step without confirming it."""
         if entry := self._step_runs(finding.subject).get(finding.step_run):
             finding.best = Version(entry=entry)
-        headline, _, facts = finding.sentence.partition("\n")
-        finding.sentence = f"{headline.partition(': ')[0].rstrip('.')}.\n{facts}".strip()
-        finding.isolation, finding.step_run = StepIsolation(), ""
+        for run in self._state.runs:
+            if (run.purpose, run.verdict) == ("step", "violation"):
+                run.reason = _without_cause(run.reason)
+        finding.sentence, finding.isolation, finding.step_run = _without_cause(finding.sentence), StepIsolation(), ""
+
+
+def _without_cause(sentence: str) -> str:
+    headline, _, facts = sentence.partition("\n")
+    return f"{headline.partition(': ')[0].rstrip('.')}.\n{facts}".strip()
 
 
 def _next_version(best: Version, isolation: StepIsolation) -> Version | None:
