@@ -6,9 +6,11 @@ import difflib
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Annotated, Any
+from urllib.parse import unquote
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, field_validator, model_validator
 
+from rashomon.harness.systems.executables.http_pages import MAX_PAGES
 from rashomon.harness.systems.executables.templates import placeholders_in
 from rashomon.harness.systems.redact import is_secret_name
 from rashomon.harness.workloads import workloads_with_operation
@@ -18,7 +20,7 @@ from rashomon.harness.yaml_document import validation_error
 HTTP_ARGUMENTS = ("key", "value", "old", "new", "request_id")
 _GENERATED = ("request_id", "unique")
 """The placeholders that have a value in every request."""
-_CREDENTIAL_HEADER = re.compile(r"auth|cookie|token|api-?key|[cx]srf|session", re.IGNORECASE)
+_CREDENTIAL_HEADER = re.compile(r"auth(?!or(?!iz))|cookie|token|api-?key|[cx]srf|session", re.IGNORECASE)
 
 
 def _check_headers(headers: dict[str, str]) -> dict[str, str]:
@@ -134,6 +136,32 @@ class HttpRequest(BaseModel):
         return self
 
 
+class NextPage(BaseModel):
+    """How to find the next page of a list. `executables/http_pages.py` follows it."""
+
+    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
+
+    link: str = ""
+    header: str = ""
+    cursor: str = ""
+    parameter: str = ""
+    page: str = ""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _is_mapping(cls, value: Any) -> Any:
+        return value if isinstance(value, dict) else {}  # the message of `_has_one_way` lists the choices
+
+    @model_validator(mode="after")
+    def _has_one_way(self) -> NextPage:
+        keys = self.model_dump(exclude_defaults=True).keys()
+        if keys not in ({"link"}, {"header"}, {"page"}, {"cursor", "parameter"}, {"header", "parameter"}):
+            raise validation_error(
+                "write `next` as {link: PATH}, {header: Link}, {cursor: PATH, parameter: NAME} or {page: NAME}"
+            )
+        return self
+
+
 class HttpOperation(HttpRequest):
     """Describes how to send one operation as an HTTP request.
 
@@ -159,6 +187,22 @@ class HttpOperation(HttpRequest):
         "`{200: true, 412: false}`, the status says whether a `cas` succeeded. A response with a listed status counts as "
         "a successful operation, and its body is ignored.",
     )
+    next: NextPage | None = Field(
+        default=None,
+        description="Follows the pages of a list. `{link: links.next}` takes a URL from the response, and `{header: Link}` "
+        "from a header. `{cursor: meta.next, parameter: after}` sets a query parameter, also with `header` instead of "
+        "`cursor`. `{page: page}` counts up the parameter in `GET /orders?page=1` until a page is empty. Up to "
+        f"{MAX_PAGES:,} pages are read, all within `clients.timeout_seconds`.",
+    )
+
+    @model_validator(mode="after")
+    def _has_first_page(self) -> HttpOperation:
+        if self.next is not None and self.result is None:
+            raise validation_error("`next` needs `result`, which selects the array of each page", "next")
+        page = self.next.page if self.next else ""
+        if page and not re.search(rf"[?&]{re.escape(page)}=[0-9]+(&|$)", unquote(self.request)):
+            raise validation_error(f"add the number of the first page to `request`, as in `?{page}=1`", "request")
+        return self
 
     @property
     def placeholders(self) -> set[str]:
@@ -294,6 +338,7 @@ class HttpDescription(BaseModel):
         return {
             **self.request_for_client(operation),
             **operation.model_dump(mode="json", include={"result", "results"}),
+            "next": operation.next and operation.next.model_dump(exclude_defaults=True),
             "in_strings": sorted(self.saved_names & placeholders_in(operation.body)),
             "final": [*self.not_done, *operation.results, *(range(300, 309) if is_role else ())],
             "needs_body": operation.result is not None and not operation.results,

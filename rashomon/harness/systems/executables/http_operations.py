@@ -13,9 +13,10 @@ from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING or __package__:
     from rashomon.harness.history import operation_errors
-    from rashomon.harness.systems.executables import http_requests, templates
+    from rashomon.harness.systems.executables import http_pages, http_requests, templates
     from rashomon.harness.systems.executables.http_connection import ServiceResponse, UnusableResponse
 else:  # this Python may not have Rashomon installed
+    import http_pages
     import http_requests
     import templates
     from http_connection import ServiceResponse, UnusableResponse
@@ -86,7 +87,36 @@ class HttpOperations:
             self.sender.save(operation, user, response)
         if has_fixed_result:
             return operation["results"][str(response.status)]
+        if operation["next"] is not None:
+            return self._read_pages(function, operation, user, values, response)
         return None if operation["result"] is None else _result(response, operation["result"])
+
+    def _read_pages(
+        self,
+        function: str,
+        operation: dict[str, Any],
+        user: http_requests.HttpUser,
+        values: dict[str, Any],
+        response: ServiceResponse,
+    ) -> list[Any]:
+        """Return the results of all pages, of which `response` is the first."""
+        pages = http_pages.ListPages(operation, self.sender.path_of(operation, user, values))
+        while not pages.is_past_end(response):
+            self._check_status(function, response)
+            pages.add(response, _result(response, operation["result"]))
+            if not pages.path:
+                break
+            began = time.monotonic()
+            try:
+                response = self.sender.send_logged_in(operation, user, values, pages.path)
+            except (OSError, http_requests.NotDone):
+                if began < self.sender.deadline - self._timeout / 2 or time.monotonic() < self.sender.deadline:
+                    raise  # this page failed or was slow, whereas otherwise the earlier pages used up the time
+                raise UnusableResponse(
+                    f"the pages had not ended after {pages.count:,} of them and {self._timeout:g} s: check `next`, ask for "
+                    "larger pages, or raise `clients.timeout_seconds`"
+                ) from None
+        return pages.values
 
     def _check_status(self, function: str, response: ServiceResponse) -> None:
         """Raise an exception if the status of a response indicates an error."""
