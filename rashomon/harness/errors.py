@@ -2,6 +2,11 @@
 
 from __future__ import annotations
 
+import logging
+
+NOTICES = logging.getLogger("rashomon.harness.notices")
+"""Takes warnings that a user should see while a command is still running. The `rashomon` command prints them at once."""
+
 EXIT_AS_EXPECTED = 0
 EXIT_VIOLATION = 1
 EXIT_UNKNOWN = 2

@@ -32,6 +32,8 @@ class CodeSource:
     """Whether the code is outside Rashomon, so that a run must record its path and checksum."""
     is_python_class = True
     """Whether the code is found on Python's import path."""
+    requests_may_be_wrong = False
+    """Whether a description or a URL says how clients reach the system, so that an error may be a mistake in that."""
     only_cluster: str | None = None
     """The kind of cluster that a campaign gets by default, if a system from this source supports no other."""
 
@@ -156,6 +158,7 @@ class DescriptionSource(CodeSource):
 
     is_external = True
     is_python_class = False
+    requests_may_be_wrong = True
 
     @property
     def short_name(self) -> str:
@@ -187,6 +190,7 @@ class DatabaseSource(CodeSource):
 
     is_external = True
     is_python_class = False
+    requests_may_be_wrong = True
 
     @property
     def short_name(self) -> str:

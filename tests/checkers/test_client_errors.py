@@ -595,6 +595,15 @@ def test_errors_are_counted_by_kind() -> None:
 READS = {"ok": 30, "fail": 0, "info": 0}
 
 
+DOUBT = {
+    "checker": "client",
+    "verdict": "unknown",
+    "sentence": "client.py:9: KeyError",
+    "findings": [],
+    "statistics": {},
+}
+
+
 def checked(text: str = "", is_client_bug: bool = False, **changes: Any) -> dict[str, Any]:
     """The results of a check in which no write succeeded if there is a text of its error."""
     writes = {"ok": 0, "fail": 0, "info": 30} if text else {"ok": 30, "fail": 0, "info": 0}
@@ -607,6 +616,8 @@ def checked(text: str = "", is_client_bug: bool = False, **changes: Any) -> dict
         "is_mistake": is_client_bug,
         "count": 30,
     }
+    sentence = f"`write` has never succeeded: {text}"
+    unusable = {**DOUBT, "sentence": sentence, "statistics": {"unusable": "write", "doubt": sentence}}
     return {
         "verdict": "unknown" if text else "valid",
         "as_expected": not text,
@@ -615,7 +626,7 @@ def checked(text: str = "", is_client_bug: bool = False, **changes: Any) -> dict
         "headline": None,
         "interrupted": False,
         "system": {"name": "mine.yaml"},
-        "checks": [],
+        "checks": [unusable] if text else [],
         "findings_total": 0,
         "notes": [],
         "operations": {**writes, "ok": writes["ok"] + 30, "by_function": {"write": writes, "read": READS}},
@@ -646,13 +657,6 @@ def stuck(text: str, outcome: str = "info") -> dict[str, Any]:
 
 
 OPERATIONS = 'read: {request: "GET /{key}", result: ""}, write: {request: "PUT /{key}/{value}"}'
-DOUBT = {
-    "checker": "client",
-    "verdict": "unknown",
-    "sentence": "client.py:9: KeyError",
-    "findings": [],
-    "statistics": {},
-}
 
 
 @pytest.mark.slow
@@ -664,9 +668,9 @@ DOUBT = {
             checked("KeyError (client.py:9): 'balanse'", True),
             3,
             [],
-            snapshot("`write` never succeeds: KeyError (client.py:9): 'ba"),
+            snapshot("`write` has never succeeded: KeyError (client.py:9): 'ba"),
         ),
-        (checked("RuntimeError: status 405"), 3, [], snapshot("`write` never succeeds: RuntimeError: status 405")),
+        (checked("RuntimeError: status 405"), 3, [], snapshot("`write` has never succeeded: RuntimeError: status 405")),
         (checked("RuntimeError: status 503"), 0, [], snapshot("unknown (expected: valid): its reason")),
         (checked("TimeoutError: timed out"), 0, [], snapshot("unknown (expected: valid): its reason")),
         (checked(checks=[DOUBT]), 0, ["mine"], snapshot("the client failed its check: client.py:9: KeyError")),
@@ -824,7 +828,7 @@ def without_success(text: str, while_connecting: bool = False) -> dict[str, Any]
     """The results of a check in which every operation ended with this error."""
     result, writes = checked(text), {"ok": 0, "fail": 5, "info": 0}
     result["client_errors"][0]["while_connecting"] = while_connecting
-    return {**result, "operations": {**writes, "by_function": {"write": writes}}}
+    return {**result, "checks": [], "operations": {**writes, "by_function": {"write": writes}}}
 
 
 @pytest.mark.parametrize(

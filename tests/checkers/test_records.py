@@ -10,6 +10,7 @@ from inline_snapshot import snapshot
 from rashomon import check
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import CheckOptions
+from rashomon.harness.checkers.models.records import Records, find_missing_records, unsettled_keys
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.conditions import CAUGHT_UP, condition_event
 from rashomon.harness.history.events import Event
@@ -95,11 +96,70 @@ def test_a_refused_record_must_not_exist() -> None:
     )
 
 
-@pytest.mark.parametrize(("size", "verdict"), [(20, "unknown"), (21, "violation")])
-def test_a_list_that_stays_at_a_round_size_may_be_a_page(size: int, verdict: str) -> None:
-    values = list(range(30))
-    steps = [*map(create, values[:25]), listed(values[:size]), *map(create, values[25:])]
-    assert check_events(events_of(steps, [listed(values[:size])])).verdict == verdict
+@pytest.mark.parametrize("size", [1, 7, 24])
+@pytest.mark.parametrize("is_newest_first", [False, True])
+def test_a_list_that_stops_growing_may_be_a_page(size: int, is_newest_first: bool) -> None:
+    def page(count: int) -> Step:
+        return listed(sorted(range(count), reverse=is_newest_first)[:size])
+
+    events = events_of([create(0), page(1), *map(create, range(1, 25)), page(25), create(25)], [page(26)])
+    result = check_events(events)
+    assert (result.verdict, "may return only a page" in result.sentence) == ("unknown", True)
+    assert not list(find_missing_records(events, Records()))
+    assert unsettled_keys(events), "workers that have fallen behind look the same, so a run has to wait"
+
+
+@pytest.mark.parametrize(
+    ("before", "finals"),
+    [
+        pytest.param("ab", ["abd"], id="the list has grown"),
+        pytest.param("abc", ["ab"], id="the list has shrunk"),
+        pytest.param("", [""], id="the list is empty"),
+        pytest.param("ab", ["ab", "abcd"], id="another replica lists more"),
+        pytest.param("ab", ["ab", "a"], id="one replica lists less than the page"),
+        pytest.param("ab", ["aa"], id="the page has a duplicate"),
+    ],
+)
+def test_what_a_page_cannot_explain(before: str, finals: list[str]) -> None:
+    lists = [listed([*values], replica) for replica, values in enumerate(finals, 1)]
+    events = events_of([*map(create, "abc"), listed([*before]), create("d")], lists)
+    assert check_events(events).verdict == "violation"
+
+
+def test_a_page_needs_a_later_create_that_was_acknowledged() -> None:
+    events = events_of([*map(create, "abc"), listed([*"ab"]), create("d", TIMEOUT)], [listed([*"ab"])])
+    assert check_events(events).verdict == "violation"
+
+
+def test_a_record_that_was_listed_must_stay() -> None:
+    events = events_of([create("a"), create("b", TIMEOUT), listed([*"ab"])], [listed(["a"])])
+    (finding,) = check_events(events).findings
+    assert finding.sentence.splitlines() == snapshot(
+        [
+            'The listed record "b" was lost.',
+            "A list of n1 contained it at 5.000 s.",
+            "The final list of n1 began at 7.000 s, and did not contain it.",
+        ]
+    )
+    assert [gap.write.value for gap in find_missing_records(events, Records())] == ["b"]
+
+
+@pytest.mark.parametrize(
+    ("outcome", "error", "has_listed", "verdict"),
+    [
+        ("fail", "NotDone: status 307 for GET /orders", False, "valid"),
+        ("info", "RuntimeError: status 503 for GET /orders: standby", False, "valid"),
+        ("fail", "NotPrimary (client.py:9): ask n1", False, "valid"),
+        ("fail", "NotDone: status 503 for GET /orders", True, "unknown"),
+        ("info", "RuntimeError: status 500 for GET /orders", False, "unknown"),
+        ("info", "TimeoutError: timed out", False, "unknown"),
+        ("fail", "cannot connect: ConnectionRefusedError: nothing listens at port 80", False, "unknown"),
+    ],
+)
+def test_only_a_standby_needs_no_final_list(outcome: str, error: str, has_listed: bool, verdict: str) -> None:
+    events = events_of([create("a"), *[listed(["a"], 2)] * has_listed], [listed(["a"]), listed(None, 2)])
+    events[-1] |= {"type": outcome, "error": error}
+    assert check_events(events).verdict == verdict
 
 
 def test_a_list_of_the_wrong_field_is_not_blamed_on_the_system() -> None:
@@ -112,8 +172,8 @@ def test_a_list_of_the_wrong_field_is_not_blamed_on_the_system() -> None:
     )
 
 
-def test_losing_every_record_is_a_violation_although_older_ones_remain() -> None:
-    assert check_events(events_of([listed([1, 2]), *map(create, "abc")], [listed([1, 2])])).verdict == "violation"
+def test_older_records_may_fill_the_page() -> None:
+    assert check_events(events_of([listed([1, 2]), *map(create, "abc")], [listed([1, 2])])).verdict == "unknown"
 
 
 @pytest.mark.parametrize("condition", [[], [condition_event(CAUGHT_UP, "its cache may keep a value")]])

@@ -89,6 +89,7 @@ def check_options(spec: RunSpec, limits: Limits | None = None) -> CheckOptions:
         clients_reach_all_replicas=spec.replicas == 1 or spec.clients.reach_all_replicas(spec.replicas),
         liveness_test_at_seconds=spec.duration_seconds if tests_liveness else None,
         is_maelstrom_program=spec.cluster_kind.runs_programs,
+        requests_may_be_wrong=spec.requests_may_be_wrong,
         minimum_operations=spec.minimum_operations,
         every_function_must_succeed=workload.every_function_must_succeed,
         verifies_recovery=spec.verifies_recovery and spec.patient_final_reads,

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import sys
 import traceback
 from collections.abc import Mapping
+from contextlib import suppress
 from importlib import import_module
 from typing import Any, NoReturn
 
@@ -14,7 +16,7 @@ import click
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.cli.options import signals_interrupt
 from rashomon.harness.database_url import hide_passwords
-from rashomon.harness.errors import EXIT_BAD_INPUT, EXIT_INTERRUPTED, EXIT_RUN_FAILED, RashomonError
+from rashomon.harness.errors import EXIT_BAD_INPUT, EXIT_INTERRUPTED, EXIT_RUN_FAILED, NOTICES, RashomonError
 from rashomon.harness.history.gc_pause import garbage_collection_paused
 from rashomon.harness.history.values import visible
 from rashomon.node.registry import renamed, unknown_name
@@ -122,6 +124,14 @@ class _Group(click.Group):
         return super().resolve_command(context, args)
 
 
+class _NoticePrinter(logging.Handler):
+    """Prints each notice to the current standard output, which a live display or `--json` may have replaced."""
+
+    def emit(self, record: logging.LogRecord) -> None:
+        with suppress(OSError):  # a closed terminal must not end a run
+            print(f"  {visible(hide_passwords(' '.join(record.getMessage().split())))}", flush=True)
+
+
 def _fail(sentence: str, code: int) -> NoReturn:
     # The message may quote an untrusted file, whose control characters must not reach the terminal.
     click.echo(f"rashomon: {visible(hide_passwords(' '.join(sentence.splitlines())))}", err=True)
@@ -171,6 +181,8 @@ def main(context: click.Context) -> None:
     if context.invoked_subcommand is None:
         click.echo(context.get_help())
         return
+    NOTICES.addHandler(printer := _NoticePrinter())
+    context.call_on_close(lambda: NOTICES.removeHandler(printer))
     for sentence in clean_up():
         click.echo(f"rashomon: {sentence}", err=True)
 

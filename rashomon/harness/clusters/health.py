@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from functools import partial
+from typing import Any
+
 from rashomon.faults import timing
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.replicas import ReplicaSet
-from rashomon.harness.clusters.waiting import POLL_SECONDS
+from rashomon.harness.clusters.waiting import POLL_SECONDS, WaitNotices
 from rashomon.harness.history.operation_errors import OperationError
-from rashomon.harness.systems.death import last_lines
 
 _MIN_CLIENT_ERROR_SECONDS = 5.0
 _MANY_REPLICAS = 5
@@ -18,7 +20,7 @@ def assemble(replicas: ReplicaSet, deadline: float) -> None:
     exits or the deadline passes.
     """
     place, command = replicas.places[replicas.names[0]], replicas.system.assemble_command
-    variables = replicas.system.environment(place)
+    variables, notices = replicas.system.environment(place), WaitNotices()
     while command and (
         reason := replicas.host.execute(place, command, variables, max(0.0, deadline - timing.monotonic()))
     ):
@@ -26,6 +28,7 @@ def assemble(replicas: ReplicaSet, deadline: float) -> None:
             raise ClusterError(deaths[0].sentence, replica=deaths[0].replica)
         if timing.monotonic() > deadline:
             raise ClusterError(f"`assemble` did not succeed within {replicas.ready_seconds:g} s: {reason}")
+        notices.report(lambda: f"`assemble` fails: {reason}")
         timing.sleep(0.2)
 
 
@@ -38,6 +41,7 @@ def wait_until_healthy(replicas: ReplicaSet, deadline: float) -> None:
     timeout, whichever is longer.
     """
     unreadable_since: float | None = None
+    notices = WaitNotices()
     tolerance_seconds = max(_MIN_CLIENT_ERROR_SECONDS, replicas.ready_seconds / 6)
     while True:
         preparing = list(filter(replicas.host.is_preparing, replicas.names))
@@ -65,15 +69,22 @@ def wait_until_healthy(replicas: ReplicaSet, deadline: float) -> None:
         if timing.monotonic() > deadline:
             if preparing and not missing:
                 raise replicas.slow_preparation(preparing[0])
-            problem = f"no replica became {replicas.leader_role}, only {', '.join(sorted(set(map(str, roles))))}"
-            if missing:
-                has_responded = OperationError.parse(errors[missing[0]]).http_status is not None
-                symptom = "gave no usable response" if has_responded else "did not respond"
-                problem = f"{', '.join(missing)} {symptom}{_why_silent(replicas, missing[0])}"
+            problem = _describe_problem(replicas, errors, roles, preparing)
             if (count := len(replicas.names)) > _MANY_REPLICAS:
                 problem += f"; this machine may be too slow for {count} replicas: use fewer, or raise their timeouts"
             raise ClusterError(f"the cluster was not healthy within {replicas.ready_seconds:.0f} s: {problem}")
+        notices.report(partial(_describe_problem, replicas, errors, roles, preparing))
         timing.sleep(POLL_SECONDS)
+
+
+def _describe_problem(replicas: ReplicaSet, errors: dict[str, str], roles: list[Any], preparing: list[str]) -> str:
+    """Return why the cluster is not healthy. `errors` has the last error of each replica that is not ready."""
+    for replica, error in errors.items():
+        symptom = "did not respond" if OperationError.parse(error).http_status is None else "gave no usable response"
+        return f"{', '.join(errors)} {symptom}{replicas.why_silent(replica)}"
+    if preparing:
+        return f"`prepare` of {preparing[0]} has not ended"
+    return f"no replica became {replicas.leader_role}, only {', '.join(sorted(set(map(str, roles))))}"
 
 
 def _is_permanent(error: OperationError) -> bool:
@@ -81,10 +92,3 @@ def _is_permanent(error: OperationError) -> bool:
     from 300 to 499. A status of 500 or more may come from a replica that is still starting.
     """
     return error.is_mistake or 300 <= (error.role_status or 0) < 500
-
-
-def _why_silent(replicas: ReplicaSet, replica: str) -> str:
-    """Return details that may explain why a replica does not respond, to append to an error message. May be empty."""
-    error, log = replicas.system.last_error, last_lines(replicas.host.end_of_log(replica), replicas.system.quoted_lines)
-    details = (f" ({error})" if error else "") + (f"; the log of {replica} ends with: {log}" if log else "")
-    return details + replicas.system.hint_for_silence(replica, replicas.host.listening_ports(replica))

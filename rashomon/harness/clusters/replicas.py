@@ -13,7 +13,7 @@ from rashomon.faults.cluster import ClockReading, ClusterError, DiskState, Repli
 from rashomon.faults.restarts import Shutdown
 from rashomon.faults.targets import AUXILIARY
 from rashomon.harness.clusters.hosts.host import Host
-from rashomon.harness.clusters.waiting import POLL_SECONDS, wait_until
+from rashomon.harness.clusters.waiting import POLL_SECONDS, WaitNotices, wait_until
 from rashomon.harness.systems.death import Death, describe_death, last_lines
 from rashomon.harness.systems.system import Place, System
 
@@ -316,10 +316,13 @@ class ReplicaSet:
         replica that responds while `prepare` is running, as an embedded database does, is ready when that script ends.
         """
 
+        notices = WaitNotices()
+
         def wait(condition: Callable[[], bool], seconds: float, poll_seconds: float = POLL_SECONDS) -> bool:
             def is_met() -> bool:
                 if death := self._death_of(replica):
                     raise ClusterError(death.sentence, replica=replica)
+                notices.report(lambda: f"{replica} is not ready{self.why_silent(replica)}")
                 return condition()
 
             return wait_until(is_met, seconds, poll_seconds)
@@ -336,6 +339,12 @@ class ReplicaSet:
                 raise ClusterError(f"{replica} did not respond within {seconds:.0f} s: see its log", replica=replica)
         elif not is_prepared() and not wait(is_prepared, self.ready_seconds):
             raise self.slow_preparation(replica)
+
+    def why_silent(self, replica: str) -> str:
+        """Return details that may explain why a replica does not respond, to append to a message. May be empty."""
+        error, log = self.system.last_error, last_lines(self.host.end_of_log(replica), self.system.quoted_lines)
+        details = (f" ({error})" if error else "") + (f"; the log of {replica} ends with: {log}" if log else "")
+        return details + self.system.hint_for_silence(replica, self.host.listening_ports(replica))
 
     def slow_preparation(self, replica: str) -> ClusterError:
         """Return the error for a replica whose script `prepare` is still running after `ready_seconds`."""

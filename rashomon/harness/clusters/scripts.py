@@ -7,12 +7,13 @@ import threading
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import replace
+from functools import partial
 
 from rashomon.faults import timing
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.scripts import ScriptResult
 from rashomon.harness.clusters.replicas import ReplicaSet
-from rashomon.harness.clusters.waiting import run_steps
+from rashomon.harness.clusters.waiting import WaitNotices, run_steps
 from rashomon.harness.systems.place import Place, Programs
 
 _POLL_SECONDS = 0.02
@@ -62,6 +63,7 @@ class ClusterScripts:
         place, deadline = replicas.places[replicas.names[0]], timing.monotonic() + replicas.ready_seconds
         programs = replace(self._programs(place, system.cluster_scripts[name]), folder=place.folder.parent, user="")
         reported: ScriptResult | None = None
+        notices = WaitNotices()
         while reported is None or timing.monotonic() < deadline:
             result = yield from self._run(name, place, programs, deadline - timing.monotonic())
             if result.exit_code == 0:
@@ -72,6 +74,7 @@ class ClusterScripts:
                 return f"`{name}` was interrupted"
             if reported is None or result.exit_code is not None:  # the deadline often cuts the last attempt short
                 reported = result
+            notices.report(partial("`{}` {}".format, name, reported))
             yield _RETRY_SECONDS
         return (
             f"`{name}` of {system.title_for_people} did not succeed within {replicas.ready_seconds:g} s: it {reported}; "

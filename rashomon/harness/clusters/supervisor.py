@@ -19,6 +19,7 @@ from rashomon.faults.cluster import ClusterError, Link, NetworkError
 from rashomon.faults.parallel import in_parallel
 from rashomon.harness.clusters import health
 from rashomon.harness.clusters.replicas import ReplicaSet
+from rashomon.harness.clusters.waiting import WaitNotices
 from rashomon.harness.systems.compose_file import Instance
 from rashomon.harness.systems.compose_format import COMPLETED, HEALTHY
 from rashomon.harness.systems.death import Death, last_output_of
@@ -62,6 +63,7 @@ class Supervisor:
         self._early_exits: dict[str, Death] = {}
         """The last exit of each container that was restarted before the run began."""
         self._is_running = False
+        self._notices = WaitNotices()
         replicas.policy = self
 
     @property
@@ -79,7 +81,7 @@ class Supervisor:
     def start(self, places: Mapping[str, Place], interrupt: threading.Event) -> None:
         """Start each container as soon as its dependencies allow. Raises `ClusterError`, and returns early on `interrupt`."""
         self.stop()
-        self._interrupt, self._is_running = interrupt, False
+        self._interrupt, self._is_running, self._notices = interrupt, False, WaitNotices()
         for state in (self._faults, self._started_at, self._restarts, self._delays, self._due, self._early_exits):
             state.clear()
         self._replicas.prepare_start(places)
@@ -159,18 +161,21 @@ class Supervisor:
         seconds = self._host.start_seconds + container.first_check_seconds
         is_unhealthy = container.running and container.health == "unhealthy" and container.health_failure is not None
         may_recover = bool(self._replicas.system.assemble_command)  # the check may need the assembled cluster
+        goal = "become healthy" if condition == HEALTHY else "finish"
         if (may_recover or not is_unhealthy) and time.monotonic() < self._started_at[name] + seconds:
+            self._notices.report(lambda: f"{self._title(name)} did not {goal} yet ({self._last_problem(name)})")
             return False
-        problem = f"did not {'become healthy' if condition == HEALTHY else 'finish'} within {seconds:.0f} s"
-        advice = "fix the service, or raise `ready_seconds`"
+        problem, advice = f"did not {goal} within {seconds:.0f} s", "fix the service, or raise `ready_seconds`"
+        if is_unhealthy and name not in self._early_exits:
+            problem, advice = "is unhealthy", "fix the service or its `healthcheck`, or raise `start_period`"
+        raise ClusterError(f"{self._title(name)} {problem} ({self._last_problem(name)}): {advice}", replica=name)
+
+    def _last_problem(self, name: str) -> str:
         if death := self._early_exits.get(name):
-            detail = f"it exited {self._restarts[name]} times, the last time with {death.reason}"
-        elif is_unhealthy:
-            problem, detail = "is unhealthy", f"its health check says: {container.health_failure}"
-            advice = "fix the service or its `healthcheck`, or raise `start_period`"
-        else:
-            detail = f"its log ends with: {last_output_of(self._host.end_of_log(name), 1) or 'nothing'}"
-        raise ClusterError(f"{self._title(name)} {problem} ({detail}): {advice}", replica=name)
+            return f"it exited {self._restarts[name]} times, the last time with {death.reason}"
+        if (failure := self._host.container(name).health_failure) is not None:
+            return f"its health check says: {failure}"
+        return f"its log ends with: {last_output_of(self._host.end_of_log(name), 1) or 'nothing'}"
 
     def _title(self, name: str) -> str:
         return f"{name} ({self._host.instances[name].service})" if name in self._replicas.names else name

@@ -2,15 +2,32 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Generator
 from contextlib import closing
 from typing import TypeVar
 
 from rashomon.faults import timing
+from rashomon.harness.errors import NOTICES
 
 POLL_SECONDS = 0.02
+_NOTICE_SECONDS = 15.0
 
 _Result = TypeVar("_Result")
+
+
+class WaitNotices:
+    """Tells the user every 15 seconds of real time why a wait has not ended."""
+
+    def __init__(self) -> None:
+        self._began = time.monotonic()
+        self._due = self._began + _NOTICE_SECONDS
+
+    def report(self, describe: Callable[[], str]) -> None:
+        """Print the latest problem if a notice is due. Call this after every failed attempt."""
+        if (now := time.monotonic()) >= self._due:
+            self._due = now + _NOTICE_SECONDS
+            NOTICES.warning("still waiting after %.0f s: %s", now - self._began, describe())
 
 
 def wait_until(condition: Callable[[], bool], timeout_seconds: float, poll_seconds: float = POLL_SECONDS) -> bool:

@@ -92,6 +92,10 @@ class PatientFinalReads:
     def _add_success(self, final: FinalOperation) -> None:
         """Take note of an operation that succeeded in step 2."""
 
+    def _send_changes(self) -> list[Event]:
+        """Send the changes that precede a round of step 3, and return their events."""
+        return []
+
     def _after_last_round(self, events: Sequence[Event], since: int) -> None:
         """Examine the last round of step 3, which begins at the position `since`."""
 
@@ -152,6 +156,7 @@ class PatientFinalReads:
         self._show_phase("repeating final reads")
         pause_seconds, previous_state = _FIRST_PAUSE_SECONDS, self._settled_state()
         while keys:
+            events += self._send_changes()
             if not self._pause(pause_seconds):
                 return
             state = self._settled_state()

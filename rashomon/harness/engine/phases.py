@@ -16,6 +16,7 @@ keeps the later phases that its finding depends on: the recovery, or the quiet p
 from __future__ import annotations
 
 import logging
+import math
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
 from functools import partial
@@ -31,6 +32,7 @@ from rashomon.harness.checkers.run.conditions import (
     condition_event,
 )
 from rashomon.harness.checkers.run.liveness import PROGRESS, SILENT, STALLED, observation
+from rashomon.harness.checkers.run.unusable_operations import UnusableOperation, find_unusable_operation
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.final_reads import PatientFinalReads
 from rashomon.harness.engine.machine_watch import watch_machine
@@ -42,9 +44,9 @@ from rashomon.harness.engine.replica_recovery import ReplicaRecovery
 from rashomon.harness.engine.runtime import History, TaskRuntime
 from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.engine.script_steps import ScriptSteps
-from rashomon.harness.errors import BadInput, RunFailed
+from rashomon.harness.engine.stall_doubts import doubt_about_clients
+from rashomon.harness.errors import NOTICES, BadInput, RunFailed
 from rashomon.harness.history.events import FINAL_READS, WORK_OVER
-from rashomon.harness.history.operation_errors import ENDED, OperationError
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads.client_process import (
     OperationKind,
@@ -56,6 +58,7 @@ _log = logging.getLogger(__name__)
 
 HEALING_SECONDS = 30.0
 _FAILOVER_MARGIN_SECONDS = 1.0
+_OPERATIONS_CHECK_SECONDS = 8.0
 _POWER_SECONDS = 90.0
 """Extra time for healing when an external system loses power, because the trace of its replicas' writes has to be
 replayed first.
@@ -133,6 +136,10 @@ class Phases:
         self._healing_seconds = HEALING_SECONDS + _POWER_SECONDS * is_traced
         self._cluster = cluster
         self.serving_replicas: Sequence[str] = getattr(cluster, "serving_replicas", cluster.replicas)
+        self._operations_check_at = math.inf
+        """When to look for an operation that never succeeds, on the runtime's clock."""
+        self._unusable: UnusableOperation | None = None
+        """That operation. It ends the run, unless its error may be temporary."""
         self._unhealed: list[str] = []
         """An error message for each fault that could not be healed."""
         self._stall: tuple[int, LinkPings] | None = None
@@ -189,6 +196,8 @@ class Phases:
         self._monitoring_tasks.start("statuses", self._monitoring)
         if self._spec.require and not self._spec.cluster_kind.has_virtual_time:
             self._monitoring_tasks.start("machine watch", watch_machine(self._history))
+        if self._spec.requests_may_be_wrong and not self._spec.interactive:
+            self._operations_check_at = self._runtime.now() + _OPERATIONS_CHECK_SECONDS
         self.clients.start()
         self.nemesis.start(triggered)
         self._scripts.start()
@@ -210,6 +219,8 @@ class Phases:
         for name in self.clients.stop():
             self._history.note(f"the thread {name} did not end in time")
         self._history.note(WORK_OVER)
+        if self._operations_check_at < math.inf:  # the run is short, and the probe could take long
+            self._unusable = find_unusable_operation(self._history.recorded())
         if self._stall is not None:
             self._record_stall(*self._stall)
         recovered = recovered and not self._must_end() and self._scripts.wait_until_ready(self._tick)
@@ -349,29 +360,12 @@ class Phases:
 
     def _doubt_about_stall(self, half_time: int, pings: LinkPings) -> str | None:
         """Return a reason why a stall may not be the fault of the system under test, or None if there is no such reason."""
-        clients = self._spec.clients
         if self._unhealed:
             return f"not everything was healed: {self._unhealed[0]}"
         if down := self._not_running():
             return f"{', '.join(down)} {'was' if len(down) == 1 else 'were'} not running"
-        if doubt := pings.doubt():
-            return doubt
-        error = OperationError.parse(self.clients.outcomes.most_common_error() or "")
-        if error.process_ended:
-            return f"{ENDED}: the client class or its library crashed that process"
-        if error.was_abandoned:
-            # Abandoned calls keep running in the client process, and can starve all other calls.
-            return "the clients may be overloaded: lower `clients.concurrency`, or make every client call respect `timeout`"
-        if self.clients.outcomes.recovered_at is not None:
-            return "an operation succeeded a little later: raise `recovery_seconds`"
-        if self.clients.outcomes.last_failure_at < half_time:
-            return "no client request completed in the second half of the recovery period: raise `recovery_seconds`"
-        if self._leaders is not None and (replica := self._leaders.possible_hidden_leader()):
-            return f"clients use only the leader, which may be {replica}, but its role is unknown: try `mode: pinned`"
-        if not clients.reach_all_replicas(len(self.serving_replicas)):
-            advice = "raise `clients.concurrency`" if clients.replica is None else "choose another `clients.mode`"
-            return f"no client sent requests to the other replicas: {advice}"
-        return None
+        replica_count = len(self.serving_replicas)
+        return pings.doubt() or doubt_about_clients(self._spec, self.clients, self._leaders, replica_count, half_time)
 
     @property
     def _verifies_recovery(self) -> bool:
@@ -466,9 +460,11 @@ class Phases:
         self._monitoring_tasks.join(10.0)
 
     def _must_end(self) -> bool:
-        """Return whether the run has to end early, because it was interrupted, an error occurred, or `is_enough`
-        returned True.
+        """Return whether the run has to end early, because it was interrupted, an error occurred, an operation cannot
+        succeed, or `is_enough` returned True.
         """
+        if self._unusable is not None and not self._unusable.may_be_temporary:
+            return True
         return bool(self._runtime.interrupted or self._history.error or self._runtime.error or self._is_enough())
 
     def _active_faults(self) -> list[str]:
@@ -477,6 +473,10 @@ class Phases:
     def _tick(self, seconds_left: float) -> bool:
         if faults := self._active_faults():
             self.clients.activity.faults_began(self._history.now())
+        if self._runtime.now() >= self._operations_check_at:
+            self._operations_check_at, self._unusable = math.inf, find_unusable_operation(self._history.recorded())
+            if self._unusable is not None and not self._spec.cluster_kind.has_virtual_time:
+                NOTICES.warning("%s", self._unusable.symptom)
         if self._progress is not None:
             try:
                 self._progress.tick(self.clients.outcomes.counts(), faults, seconds_left)

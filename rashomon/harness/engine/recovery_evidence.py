@@ -67,6 +67,7 @@ class VerifiedFinalReads(PatientFinalReads):
         """The keys that are being read again, once that has begun. Only their writes are among the examined events."""
         self._missing: list[ReplicaGap] = []
         self._has_lagged = False
+        self._round_number = 0
         self._round_began = 0
         """The history index at which the latest round of reads began."""
 
@@ -273,6 +274,13 @@ class VerifiedFinalReads(PatientFinalReads):
         keys |= {update.key for update in self._missing}
         self._awaited = keys if self._awaited is None else keys.intersection(self._awaited)
         return self._awaited
+
+    def _send_changes(self) -> list[Event]:
+        self._round_number += 1
+        changes = self._workload.changes_while_waiting(self._round_number, self._clients.present_replicas)
+        if not changes or (self._round_number > 1 and not self._has_spare_time()):  # they need time to become visible
+            return []
+        return self._clients.send_final_operations(changes, self._spec.recovery_seconds, only_once=True).events
 
     def _after_last_round(self, events: Sequence[Event], since: int) -> None:
         if self._missing:

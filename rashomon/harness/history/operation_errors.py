@@ -174,6 +174,21 @@ class OperationError(NamedTuple):
         return _NEEDS_OTHER_REPLICAS.search(str(self)) is not None
 
     @property
+    def is_refusal(self) -> bool:
+        """Whether a running replica seems to have declined the operation on purpose, as a standby does."""
+        if self.http_status is not None:
+            return self.http_status < 500 or self.http_status == 503
+        return not (self.is_network_error or self.is_timeout or self.was_abandoned or self.may_be_client_bug)
+
+    @property
+    def may_be_temporary(self) -> bool:
+        """Whether a correct request can get this error from a system that is still starting, or that has no leader."""
+        if self.http_status is not None:
+            return self.http_status in (502, 503, 504)
+        is_silent = self.is_network_error or self.is_timeout or self.was_abandoned
+        return not self.is_mistake and (is_silent or self.suggests_missing_replicas)
+
+    @property
     def may_be_client_bug(self) -> bool:
         """Whether the error comes from the client's own code, and so says nothing about the system.
 

@@ -6,6 +6,7 @@ stopped, so a violation usually points to a bug in the client. An embedded datab
 
 from __future__ import annotations
 
+import math
 import re
 import sys
 import threading
@@ -16,8 +17,8 @@ from typing import Literal
 
 from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.checkers.run.client_errors import ClientErrors
+from rashomon.harness.checkers.run.error_counts import ErrorCount
 from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS, Liveness
-from rashomon.harness.checkers.run.operation_evidence import MANY
 from rashomon.harness.checkers.text.client_advice import points_at_system, question_of_client
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
@@ -36,6 +37,7 @@ from rashomon.harness.runs.checked_clients import known_failure, mark_failed, ma
 from rashomon.harness.runs.run import run_quietly
 from rashomon.harness.spec.run import Named, RunSpec
 from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.workloads import WORKLOADS
 
 _CAMPAIGN = Path(__file__).with_name("client_check.yaml")
 _EMBEDDED_CAMPAIGN = _CAMPAIGN.with_name("client_check_embedded.yaml")
@@ -46,10 +48,7 @@ _SINGLE_REPLICA_HINT = (
     "This check starts a single replica, with $COUNT = 1 and $REPLICAS = n1. If your replica waits for peers, make its scripts "
     "handle this case: `if [ $COUNT = 1 ]; then exec my-server --single; fi`"
 )
-_REJECTED_HINT = (
-    "The replica is running, but the operation ends with this error every time. Compare the request with the system's API, "
-    "and read logs/n1.log. Keys contain dots, as in `k5.0`: if the system does not allow that, encode them in a client class."
-)
+_REJECTED_HINT = "Keys contain dots, as in `k5.0`: if the system does not allow that, encode them in a client class."
 
 
 @dataclass(frozen=True)
@@ -111,7 +110,8 @@ class ClientCheck:
                 self.show_earlier_failure(name, problem)
                 checked.bug_by_system[name] = problem
                 continue
-            verdict = self.check(name, case.workload, case.clients.timeout_seconds, _lacks_real_time(case))
+            of_system = [other for other in cases if other.system.name == name]
+            verdict = self.check(name, case.workload, case.clients.timeout_seconds, _lacks_real_time(case), of_system)
             if self.interrupt.is_set() or verdict.exit_code in (EXIT_BAD_INPUT, EXIT_RUN_FAILED):
                 checked.blocking = verdict
                 break
@@ -120,19 +120,25 @@ class ClientCheck:
         return checked
 
     def check(
-        self, system: str, workload: Named | None = None, timeout_seconds: float = 0.0, in_virtual_time: bool = False
+        self,
+        system: str,
+        workload: Named | None = None,
+        timeout_seconds: float = 0.0,
+        in_virtual_time: bool = False,
+        cases: Sequence[RunSpec] = (),
     ) -> ClientVerdict:
         """Check the client of one system, and remember whether it passed.
 
         `workload` defines the meaning of the client's operations. By default, the workload that fits them best is used.
         If every operation times out, and `timeout_seconds` is longer than the check's own timeout, the check is
-        repeated with `timeout_seconds`.
+        repeated with `timeout_seconds`. The check puts no more load on the system than any of the campaign's `cases`.
         """
         stated = None if workload is None else {name: workload.options[name] for name in workload.stated}
         workloads = None if workload is None else [{workload.name: stated}]
         cluster: Literal["simulated"] | None = "simulated" if in_virtual_time else None
         campaign = _EMBEDDED_CAMPAIGN if make_system(system).is_embedded else _CAMPAIGN
         (case,) = load_campaign(campaign, Overrides(systems=[system], workloads=workloads, cluster=cluster))
+        case = _with_lowest_load(case, cases)
         outcome, directory = self.run_case("checking the client", case)
         is_slow = isinstance(outcome, RunResult) and not outcome.operations.ok and _has_timed_out(outcome)
         if is_slow and timeout_seconds > case.clients.timeout_seconds and not self.interrupt.is_set():
@@ -167,6 +173,15 @@ class ClientCheck:
         return ClientVerdict(EXIT_UNKNOWN, "", hint, directory)
 
 
+def _with_lowest_load(check: RunSpec, cases: Sequence[RunSpec]) -> RunSpec:
+    """Return the check with the fewest clients and the lowest rate among itself and the cases."""
+    clients = [case.clients for case in (check, *cases)]
+    rate = min((spec.rate_per_second for spec in clients if spec.rate_per_second), default=0.0)
+    load = {"concurrency": min(spec.concurrency for spec in clients), "rate_per_second": rate}
+    minimum = min(check.minimum_operations, math.ceil(rate * check.duration_seconds / 10) or check.minimum_operations)
+    return check.model_copy(update={"clients": check.clients.model_copy(update=load), "minimum_operations": minimum})
+
+
 def _lacks_real_time(case: RunSpec) -> bool:
     """Return whether a case runs servers in virtual time, on a machine that could not run them in real time."""
     if not case.cluster_kind.runs_servers or sys.platform != "linux":
@@ -192,17 +207,21 @@ def describe_unusable_operation(result: RunResult) -> str | None:
     """
     if any(error.typical.lacks_rollback for error in result.client_errors):
         return NO_ROLLBACK
-    for f, counts in result.operations.by_function.items():
-        error = next((error for error in result.client_errors if error.f == f), None)
-        if counts.ok or counts.unsuccessful < MANY or error is None:
-            continue
-        if error.is_mistake or not (error.typical.is_network_error or error.typical.suggests_missing_replicas):
-            return f"`{f}` never succeeds: {error.text}"
+    if error := _error_of_unusable_operation(result):
+        may_need_peers = error.typical.is_network_error or error.typical.suggests_missing_replicas
+        if error.is_mistake or not (may_need_peers and result.operations.ok):
+            return str(result.statistics(ClientErrors.name)["doubt"])
     if result.operations.ok:
         return None
     errors = result.client_errors
     total = result.operations.unsuccessful
     return f"none of its {total:,} operations succeeded" + (f": {errors[0].text}" if errors else "")
+
+
+def _error_of_unusable_operation(result: RunResult) -> ErrorCount | None:
+    """Return the most frequent error of the operation that the `client` checker found never to succeed, or None."""
+    f = result.statistics(ClientErrors.name).get("unusable")
+    return next((error for error in result.client_errors if error.f == f), None)
 
 
 def _has_timed_out(result: RunResult) -> bool:
@@ -216,17 +235,17 @@ def _hint(result: RunResult, case: RunSpec) -> str | None:
     Returns None if there is no such operation, or if the client's own code raised the error or ended the client's
     process.
     """
-    if not _has_failing_function(result):
-        return None
-    functions = result.operations.by_function
-    error = next((error for error in result.client_errors if not functions[error.f].ok), None)
-    if error is None or error.typical.process_ended:
+    errors = [] if result.operations.ok else result.client_errors
+    error = _error_of_unusable_operation(result) or next(iter(errors), None)
+    if error is None or error.is_mistake or error.typical.process_ended:
         return None
     if error.typical.suggests_missing_replicas:
         return _SINGLE_REPLICA_HINT
     if not error.while_connecting:
         is_silent = error.typical.is_network_error or error.typical.is_timeout
-        return _SINGLE_REPLICA_HINT if is_silent and error.typical.http_status is None else _REJECTED_HINT
+        if is_silent and error.typical.http_status is None:
+            return _SINGLE_REPLICA_HINT
+        return None if WORKLOADS[case.workload.name].is_eventual else _REJECTED_HINT
     if error.typical.is_timeout:
         return (
             f"`connect` did not finish within {case.clients.timeout_seconds:g} s while {case.clients.concurrency} clients "
@@ -236,23 +255,10 @@ def _hint(result: RunResult, case: RunSpec) -> str | None:
     return "The client could not connect: check the port and the credentials in `connect`, and read logs/n1.log."
 
 
-def _has_failing_function(result: RunResult) -> bool:
-    """Return whether some type of operation never succeeded, for a reason other than an exception in the client's own
-    code.
-
-    If other types of operation did succeed, a type counts only after `MANY` attempts.
-    """
-    functions_with_bugs = {error.f for error in result.client_errors if error.is_mistake}
-    functions = result.operations.by_function
-    min_attempts = MANY if any(counts.ok for counts in functions.values()) else 1
-    return any(
-        not counts.ok and counts.unsuccessful >= min_attempts and f not in functions_with_bugs
-        for f, counts in functions.items()
-    )
-
-
 def describe_client_bug(result: RunResult) -> str | None:
     """Return a description of the client bug that the check found, or None if it found none."""
+    if _error_of_unusable_operation(result):  # the single replica may lack its peers
+        return None
     for check in result.checks:
         if check.checker == ClientErrors.name and check.verdict != "valid" and "traceback" not in check.statistics:
             return check.sentence

@@ -57,9 +57,11 @@ class SimulatedRuntime(TaskRuntime):
                 return False
             if tick is not None and loop.now >= next_tick:
                 next_tick += _TICK_MS * MILLISECOND
-                tick((end - loop.now) / SECOND)
+                continues = tick((end - loop.now) / SECOND)
                 if self._interrupt is not None and self._interrupt.is_set():
                     raise EventLoopStopped
+                if not continues:
+                    return False
             loop.run(min(end, loop.now + every_ms * MILLISECOND))
             if loop.stopped:
                 raise EventLoopStopped

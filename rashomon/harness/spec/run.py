@@ -405,6 +405,10 @@ class RunSpec(ExtensibleSpec):
         return self.system.cluster_kind(self.cluster)
 
     @property
+    def requests_may_be_wrong(self) -> bool:
+        return source_of(self.system.name).requests_may_be_wrong
+
+    @property
     def replica_names(self) -> tuple[str, ...]:
         if not self.names:
             return tuple(f"n{number}" for number in range(1, self.replicas + 1))

@@ -18,6 +18,7 @@ class OutcomeCounts:
         self._counts: Counter[str] = Counter()
         self.first_ok_at: int | None = None
         self.last_ok_at = 0
+        self.slowest_ok_seconds = 0.0
         self.last_return_at: int | None = None
         self.recovered_at: int | None = None
         """The completion time of the first successful operation that was invoked after the time passed to
@@ -38,6 +39,7 @@ class OutcomeCounts:
             if outcome.type == "ok":
                 self.first_ok_at = returned if self.first_ok_at is None else self.first_ok_at
                 self.last_ok_at = returned
+                self.slowest_ok_seconds = max(self.slowest_ok_seconds, (returned - called) / 1e9)
             if self._healed_at is not None and called > self._healed_at:
                 if outcome.type != "ok":
                     self.last_failure_at = returned

@@ -16,6 +16,8 @@ from rashomon.harness.workloads.workload import FinalOperation, OperationNeeds
 from rashomon.node.machine import Operation
 
 _VALUE = re.compile(r"r\d+-\d+")
+_UNUSED_PROCESS = 10**9
+_FURTHER_CREATES = 3
 _FIRST_LIST_SHARE = 0.2
 _FIRST_OPERATIONS = 25
 """After this many operations of a client, its lists become rarer, because each is longer than the one before."""
@@ -35,7 +37,8 @@ class RecordsWorkload(EventualWorkload):
     """Clients create records with unique values, and sometimes list all records.
 
     In the end, an acknowledged record must exist exactly once, a refused record never, and a record with an unknown outcome
-    at most once. The final lists are repeated for up to `recovery_seconds` while a record is missing. This workload finds
+    at most once. The final lists are repeated for up to `recovery_seconds` while a record is missing, with a few more
+    creates that show whether the list is [only a page](checkers.md#records). This workload finds
     lost and duplicated records, especially with the fault `lose-response` and `clients: {resend: true}`.
 
     A description needs the `http` operations `create` and `list`, which need no `{key}`, or a client class with the methods
@@ -70,6 +73,13 @@ class RecordsWorkload(EventualWorkload):
 
     def final_operations(self, keys: Sequence[str], replicas: Sequence[str]) -> list[FinalOperation]:
         return [FinalOperation(self.final_operation(), replica) for replica in replicas]
+
+    def changes_while_waiting(self, round_number: int, replicas: Sequence[str]) -> list[FinalOperation]:
+        """Return further creates, which lengthen a list that has lost records, but not a list that is a full page."""
+        return [
+            FinalOperation({"f": CREATE, "key": self.key, "value": f"r{_UNUSED_PROCESS + round_number}-{n}"}, replica)
+            for n, replica in enumerate([*replicas] * _FURTHER_CREATES)
+        ]
 
     def asks_any_replica(self, operation: Operation) -> bool:
         return operation["f"] == LIST

@@ -314,6 +314,10 @@ class Workload(ABC):
         """Return the operations that together show all data of a key, if its final operation shows only a part."""
         return [final_operation]
 
+    def changes_while_waiting(self, round_number: int, replicas: Sequence[str]) -> list[FinalOperation]:
+        """Return changes to send once before the final reads are repeated, to find out why a write is missing."""
+        return []
+
     def has_more(self, final_operation: Operation, result: Any) -> bool:
         """Return whether a final operation showed only a part of its key's data, and has to be sent again."""
         return False

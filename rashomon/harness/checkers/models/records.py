@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from typing import Any
 
 from rashomon.harness.checkers.checker import CheckOptions, Limits
 from rashomon.harness.checkers.limits import Budget
-from rashomon.harness.checkers.models.eventual_set.elements import Element, elements_of, follow_elements
+from rashomon.harness.checkers.models.eventual_set.elements import Element, Elements, elements_of, follow_elements
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.rule_model import MAX_FINDINGS
 from rashomon.harness.checkers.models.shared.convergence import (
@@ -28,21 +27,20 @@ from rashomon.harness.checkers.run.conditions import CAUGHT_UP, recorded_conditi
 from rashomon.harness.checkers.run.missing_updates import ReplicaGap
 from rashomon.harness.checkers.text.describe import called, returned, what
 from rashomon.harness.history.events import RESENT_WITHOUT_ID, Event
-from rashomon.harness.history.operations import HistoryOperation, PairedOperations, pair_events, precedes
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations, end_of, pair_events, precedes
 from rashomon.harness.history.values import canonical, describe_unexpected_value, show
 from rashomon.harness.text import counted, join_names, list_names
 
 CREATE, LIST = "create", "list"
 _LOST, _TWICE = "lost element", "created twice"
-_MIN_PAGE_SIZE = 10
 _SEVERAL = 3
 
 
 class Records(EventualModel):
     """A collection of records with unique values, such as the orders of a shop.
 
-    Only the final lists are checked. Each must contain an acknowledged record exactly once, a record whose `create` failed
-    never, and a record with an unknown outcome at most once. Values that no client tried to create are ignored, so the
+    Each final list must contain a record exactly once if it was acknowledged or has been listed before, and at most once
+    otherwise. No list may contain a record whose `create` failed. Values that no client tried to create are ignored, so the
     collection need not be empty at the start.
     """
 
@@ -71,22 +69,20 @@ class Records(EventualModel):
 
     def _assess(self, operations: KeyOperations, budget: Budget) -> KeyAssessment:
         finals = operations.final.reads
-        elements = follow_elements(replace(operations, reads=finals), budget)
+        elements = follow_elements(operations, budget)
         created = Counter(canonical(create.value) for create in operations.updates)
         create_by_value = {canonical(create.value): create for create in operations.failed_updates}
         create_by_value |= {value: element.add for value, element in elements.added.items()}
         unexpected = [(value, read) for value, read in elements.unexpected.items() if value in create_by_value]
-        missing = [element for element in elements.added.values() if element.lacking_reads]
+        missing, doubt = _proven_losses(operations, elements)
         repeated = {
             value: (read, count)
             for read in finals
             for value, count in Counter(map(canonical, read.result or ())).items()
             if count > created.get(value, count)
         }
-        doubt = _doubt_about_lists(operations, create_by_value, missing) if missing else ""
-        if doubt:
-            missing = []
-        elif reused := next((value for value, count in created.items() if count > 1), None):
+        agree = bool(doubt) or _lists_agree(operations)
+        if not doubt and (reused := next((value for value, count in created.items() if count > 1), None)):
             doubt = f"{show(create_by_value[reused].value)} was created more than once: give each record its own value"
         lost = [self._explain_missing(element, finals) for element in missing[:MAX_FINDINGS]]
         surplus = [
@@ -100,10 +96,10 @@ class Records(EventualModel):
             acknowledged=sum(element.add.type == "ok" for element in elements.added.values()),
             repeated=len(repeated),
             missing=len(missing) if operations.final.can_prove_violation else 0,
-            missing_everywhere=sum(len(element.lacking_reads) == len(finals) for element in missing),
+            missing_everywhere=sum(_holder(element, finals) is None for element in missing),
             unexpected=len(unexpected),
         )
-        return KeyAssessment(lost, surplus, counts, _lists_agree(operations), bool(surplus), doubt)
+        return KeyAssessment(lost, surplus, counts, agree, bool(surplus), doubt)
 
     def summarize(self, counts: Counter[str], is_violated: bool) -> str:
         if not is_violated:
@@ -131,17 +127,20 @@ class Records(EventualModel):
         create, read = element.add, element.lacking_reads[0]
         lacking = list(dict.fromkeys(map(node_of, element.lacking_reads)))
         holder = _holder(element, finals)
-        record = f"The acknowledged record {show(create.value)}"
+        proof = element.proof_before(read) or create
+        record = f"The {'acknowledged' if proof is create else 'listed'} record {show(create.value)}"
         lines = [
             f"{record} was lost." if holder is None else f"{record} is still missing on {list_names(lacking)}.",
-            acknowledged(create),
+            acknowledged(create)
+            if proof is create
+            else f"A list of {node_of(proof)} contained it at {returned(proof)}.",
             f"The final list of {node_of(read)} began at {called(read)}, and did not contain it.",
             "" if holder is None else f"The final list of {node_of(holder)} contained it.",
         ]
-        return self.finding(_LOST, lines, [create, read])
+        return self.finding(_LOST, lines, [*dict.fromkeys([create, proof, read])])
 
     def _explain_unexpected(self, create: HistoryOperation, read: HistoryOperation) -> Finding:
-        value, seen = show(create.value), f"The final list of {node_of(read)} contained it at {returned(read)}."
+        value, seen = show(create.value), f"A list of {node_of(read)} contained it at {returned(read)}."
         if create.type == "fail":
             sentence = failed_write_seen(f"The record {value} exists, although creating it failed.", create, seen)
             return self.finding("failed write seen", [sentence], [create, read])
@@ -150,22 +149,51 @@ class Records(EventualModel):
 
 
 def _lists_agree(operations: KeyOperations) -> bool:
-    created = {canonical(create.value) for create in operations.updates}
+    created = {canonical(create.value) for create in operations.updates if not create.is_final}
     return len({frozenset(created & elements_of(read)) for read in operations.final.reads}) <= 1
 
 
-def _doubt_about_lists(operations: KeyOperations, created: dict[Hashable, Any], missing: Sequence[Element]) -> str:
-    """Return why records may be missing only because `list` does not do what the model expects, or ""."""
+def _missing(elements: Elements) -> list[Element]:
+    """Return the records that a final list lacks. Those created among the final lists only test whether the list grows."""
+    return [element for element in elements.added.values() if element.lacking_reads and not element.add.is_final]
+
+
+def _proven_losses(operations: KeyOperations, elements: Elements) -> tuple[list[Element], str]:
+    """Return the missing records that no page explains, and why there may be none although records are missing."""
+    if not (missing := _missing(elements)):
+        return [], ""
+    if doubt := _doubt_about_values(operations, missing):
+        return [], doubt
+    pages = _possible_pages(operations)
+    lost = [
+        replace(element, lacking_reads=lists)
+        for element in missing
+        if (lists := [read for read in element.lacking_reads if read not in pages])
+    ]
+    if lost:
+        return lost, ""
+    return [], (
+        f"`list` stayed at {counted(len(pages[0].result), 'record')} while more were acknowledged, so it may return only "
+        "a page: make it return all records, for example with a larger limit. If it already does, the later records were lost"
+    )
+
+
+def _possible_pages(operations: KeyOperations) -> list[HistoryOperation]:
+    """Return the final lists that may be a full page: no list was ever longer, and a later create did not lengthen them."""
+    size = max(len(read.result or ()) for read in operations.reads)
+    full = min((read for read in operations.reads if len(read.result or ()) == size), key=end_of)
+    later = [create for create in operations.updates if create.type == "ok" and precedes(full, create)]
+    finals = (read for read in operations.final.reads if size and len(read.result or ()) == size)
+    return [read for read in finals if any(precedes(create, read) for create in later)]
+
+
+def _doubt_about_values(operations: KeyOperations, missing: Sequence[Element]) -> str:
+    """Return a hint if `list` seems to return something other than the values of the records, or else ""."""
     first, last = operations.reads[0], operations.final.reads[-1]
-    size = len(last.result or ())
-    full = next(read for read in operations.reads if len(read.result or ()) >= size)
-    has_stayed = all(len(read.result or ()) == size for read in operations.reads if read.began >= full.began)
-    beyond = sum(precedes(full, element.add) for element in missing)
-    if size >= _MIN_PAGE_SIZE and size % 5 == 0 and has_stayed and beyond >= _SEVERAL:
-        return f"`list` stayed at {size:,} records while more were created, so it may return only a page: make it return all"
+    created = {canonical(create.value) for create in (*operations.updates, *operations.failed_updates)}
     new_values = elements_of(last) - (set() if first.is_final else elements_of(first))
     has_grown = len(missing) >= _SEVERAL and 2 * len(new_values) >= len(missing)
-    if has_grown and all(created.keys().isdisjoint(elements_of(read)) for read in operations.reads):
+    if has_grown and all(created.isdisjoint(elements_of(read)) for read in operations.reads):
         example = next(value for value in last.result if canonical(value) in new_values)
         return (
             f"`list` returned values such as {show(example)}, but never a value that was created, such as "
@@ -175,36 +203,31 @@ def _doubt_about_lists(operations: KeyOperations, created: dict[Hashable, Any], 
 
 
 def find_missing_records(history: Sequence[Event], model: Model) -> Iterator[ReplicaGap]:
-    """Yield an acknowledged record for each replica whose latest final list lacks some."""
+    """Yield a record for each replica whose latest final list lacks some, unless that list may be a page."""
     for operations in split_operations(pair_events(history), LIST):
-        yield from _gaps(operations)
+        lost, _ = _proven_losses(operations, follow_elements(operations, Budget(Limits())))
+        element_by_list = {read: element for element in lost for read in element.lacking_reads}
+        for read, element in element_by_list.items():
+            yield ReplicaGap(operations.key, element.add, read, _holder(element, operations.final.reads))
 
 
 def unsettled_keys(history: Sequence[Event]) -> set[str]:
-    """Return the keys whose latest final lists lack an acknowledged record, or differ from each other."""
+    """Return the keys whose latest final lists lack a record, or differ. A list that looks like a page may still grow."""
     keys = split_operations(pair_events(history), LIST)
-    return {operations.key for operations in keys if not _lists_agree(operations) or _gaps(operations)}
-
-
-def _gaps(operations: KeyOperations) -> list[ReplicaGap]:
-    finals = operations.final.reads
-    elements = follow_elements(replace(operations, reads=finals), Budget(Limits()))
-    lacking = {read: element for element in elements.added.values() for read in element.lacking_reads}
-    return [
-        ReplicaGap(operations.key, element.add, read, _holder(element, finals)) for read, element in lacking.items()
-    ]
+    return {key.key for key in keys if not _lists_agree(key) or _missing(follow_elements(key, Budget(Limits())))}
 
 
 def _holder(element: Element, finals: Sequence[HistoryOperation]) -> HistoryOperation | None:
     """Return a final list that contains the record, or None."""
-    return next((read for read in finals if read not in element.lacking_reads), None)
+    return next((read for read in finals if canonical(element.add.value) in elements_of(read)), None)
 
 
 class RecordsChecker(RuleChecker):
     """Checks the final lists of an application against the model [`records`](models.md#records).
 
-    A missing record is a violation only if it is still missing when `recovery_seconds` end. If the lists seem to be limited
-    to one page, or to contain something other than the created values, the verdict is `unknown`.
+    A missing record is a violation only if it is still missing when `recovery_seconds` end. The verdict is `unknown` if
+    the lists seem to contain something other than the created values, or may be limited to one page: a list is not empty, none
+    was ever longer, and it did not grow although later creates were acknowledged.
     """
 
     name = Records.name

@@ -56,8 +56,10 @@ from rashomon.harness.checkers.run.client_observations import (
     REQUESTS,
     SHARED_STATE,
 )
+from rashomon.harness.checkers.run.conditions import OPERATIONS_WORKED
 from rashomon.harness.checkers.run.error_counts import ErrorCount, count_errors, scan_errors
 from rashomon.harness.checkers.run.liveness import PROGRESS, STALLED
+from rashomon.harness.checkers.run.unusable_operations import find_unusable_operation
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import HARNESS, NEMESIS, RESOURCE, WORK_OVER, Event
 from rashomon.harness.history.faults import find_injections
@@ -76,6 +78,7 @@ class ClientErrors(Checker):
 
     This checker never reports a violation. Its verdict is `unknown` in these cases:
 
+    - An operation has never succeeded, and no fault explains that. Only a crash is then still a violation.
     - The client raises an exception that indicates a bug while no fault is active.
     - The client cannot read a key that has not been written yet.
     - The client returns results while no replica is reachable.
@@ -88,6 +91,9 @@ class ClientErrors(Checker):
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         errors, found_nothing = scan_errors(history)
+        if errors and options.requests_may_be_wrong and (unusable := find_unusable_operation(history)):
+            statistics = {"unusable": unusable.f, "doubt": unusable.sentence, "stall_doubt": unusable.sentence}
+            return CheckResult(self.name, "unknown", unusable.sentence, statistics=statistics, unmet=OPERATIONS_WORKED)
         result = self._check_responses(history, options, errors, found_nothing)
         has_bugs = any(error.typical.may_be_client_bug for error in errors)
         doubt = _doubt_about_stall(history, options.recovery_seconds) if has_bugs else None

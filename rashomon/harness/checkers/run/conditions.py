@@ -23,6 +23,7 @@ from rashomon.harness.checkers.checker import Checker, CheckerTraits, CheckOptio
 from rashomon.harness.checkers.result import CheckResult, Finding, Verdict, worst
 from rashomon.harness.checkers.run.assertions import Assertions
 from rashomon.harness.checkers.run.error_counts import count_errors
+from rashomon.harness.checkers.run.liveness import Liveness
 from rashomon.harness.checkers.run.operation_evidence import (
     MANY,
     Attempts,
@@ -91,7 +92,9 @@ def _describe_failures(attempts: Attempts, consequence: str) -> str:
 def _problem_of_operations_in_run(history: Sequence[Event], options: CheckOptions) -> str | None:
     operations, minimum = count_operations(history), options.minimum_operations
     if operations.ok < minimum:
-        return f"only {operations.ok} operations succeeded, but a verdict needs at least {minimum}"
+        frequent = [error for error in count_errors(history) if error.count > operations.ok]
+        why = next((f"; {error.count:,} ended with {error.text}" for error in frequent), "")
+        return f"only {operations.ok} operations succeeded, but a verdict needs at least {minimum}{why}"
     for f, counts in operations.by_function.items():
         if not counts.ok and counts.unsuccessful >= (1 if options.every_function_must_succeed else MANY):
             why = next((f" ({error.text})" for error in count_errors(history) if error.f == f), "")
@@ -198,8 +201,9 @@ def decide(checks: Sequence[CheckResult], circumstances: Circumstances) -> RunVe
     if verdict == "valid" and circumstances.client_bug:
         reason = f"the client failed its check, so the run proves nothing: {circumstances.client_bug}"
         return RunVerdict("unknown", reason, TEST_SOUND)
-    # If the operations did not work, that is the cause of the other doubts.
-    first = min(decisive, key=lambda check: check.unmet != OPERATIONS_WORKED)
+    # If the operations did not work, or the cluster did not recover, that is the cause of the other doubts.
+    doubts_liveness = Liveness.name if verdict == "unknown" else None
+    first = min(decisive, key=lambda check: (check.unmet != OPERATIONS_WORKED, check.checker != doubts_liveness))
     held = [
         check for check in decisive if verdict == "valid" and check.checker == Assertions.name and check is not first
     ]

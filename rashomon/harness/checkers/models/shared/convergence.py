@@ -1,7 +1,7 @@
 """What the models of eventually consistent services share: which reads are final, and how their verdict is reached.
 
 A *node* is a replica, or a client process if the history names no replicas. Each node is checked by its final reads, except for
-those that a later final read of the same node has superseded.
+those that a later final read of the same node has superseded. A standby, which has refused every read, needs none.
 
 Runs and most of Maelstrom's histories mark their final reads. In any other history, the final reads are
 
@@ -23,6 +23,7 @@ from rashomon.harness.checkers.models.rule_model import MAX_FINDINGS, RuleModel,
 from rashomon.harness.checkers.result import NEEDS_WHOLE_HISTORY, CheckResult, Finding
 from rashomon.harness.checkers.text.describe import who
 from rashomon.harness.history.formats.text import SECOND
+from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.history.operations import FINAL, HistoryOperation, PairedOperations
 from rashomon.harness.history.values import single_line
 from rashomon.harness.text import list_names
@@ -103,7 +104,9 @@ def _find_final_reads(
     successes = [read for read in attempts if read.type == "ok"]
     last_began = {node_of(read): read.began for read in successes}
     nodes = [*map(node_of, attempts), *_expected_nodes(operations, f, record, all_processes=are_marked)]
-    silent_nodes = [node for node in dict.fromkeys(nodes) if node not in last_began]
+    silent_nodes = [
+        node for node in dict.fromkeys(nodes) if node not in last_began and not _is_standby(node, operations, f)
+    ]
     reads = [read for read in successes if read.ended is not None and read.ended > last_began[node_of(read)]]
     if are_marked or record.has_times:
         return FinalReads(reads, silent_nodes, are_marked, were_quiet)
@@ -113,6 +116,14 @@ def _find_final_reads(
         completed
     ) == len(attempts)
     return FinalReads(reads, silent_nodes, False, has_final_phase)
+
+
+def _is_standby(replica: str, operations: Sequence[HistoryOperation], f: str) -> bool:
+    """Return whether a replica responds, but only to refuse. Over HTTP, it may also pass updates on to the primary."""
+    own = [operation for operation in operations if operation.replica == replica]
+    served = {operation.f for operation in own if operation.type == "ok"}
+    errors = map(OperationError.parse, {operation.error for operation in own if operation.error})
+    return f not in served and any(error.is_refusal and (error.http_status or not served) for error in errors)
 
 
 def _unmarked_final_reads(

@@ -1,0 +1,91 @@
+"""Finds an operation that has never succeeded although no fault explains it, which suggests a wrong description."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterator, Sequence
+from typing import Any, NamedTuple
+
+from rashomon.harness.checkers.run.error_counts import count_errors
+from rashomon.harness.checkers.run.liveness import DIED
+from rashomon.harness.checkers.run.operation_evidence import MANY
+from rashomon.harness.history.events import HARNESS, NEMESIS, Event
+from rashomon.harness.history.operation_errors import OperationError
+from rashomon.harness.history.operations import count_operations
+
+_MIN_ERRORS = 3
+_WRONG_REQUEST_STATUSES = frozenset({400, 401, 403, 404, 405, 415, 422})
+"""The HTTP statuses that object to the request itself, so that a fault does not explain them."""
+
+
+class UnusableOperation(NamedTuple):
+    f: str
+    symptom: str
+    may_be_temporary: bool
+    """Whether the system may only be slow to start."""
+
+    @property
+    def sentence(self) -> str:
+        """The symptom, and what to do about it."""
+        slow = ". If the system is only slow, add a `ready` script, use fewer clients, or raise their timeout"
+        return (
+            f"{self.symptom}. No fault explains that, so the description or its client is probably wrong: compare the "
+            f"request with the system's API, and read the replicas' logs{slow * self.may_be_temporary}"
+        )
+
+
+def find_unusable_operation(history: Sequence[Event]) -> UnusableOperation | None:
+    """Return the function that failed most often without a fault and never succeeded, or None.
+
+    A rare function may have reached only standbys, so it counts once it has failed on every replica that has worked.
+    """
+    functions = {f for f, counts in count_operations(history).by_function.items() if not counts.ok}
+    if not functions:
+        return None
+    working_replicas = {event.get("replica") for event in history if event.get("type") == "ok" and "key" in event}
+    unexplained = list(_unexplained_failures(history, functions))
+    for f, count in Counter(event["f"] for event in unexplained).most_common():
+        failures = [event for event in unexplained if event["f"] == f]
+        if count >= MANY or (count >= _MIN_ERRORS and working_replicas <= {event.get("replica") for event in failures}):
+            return _describe(f, failures)
+    return None
+
+
+def _unexplained_failures(history: Sequence[Event], functions: Collection[str]) -> Iterator[Event]:
+    """Yield the failures of these functions, except those that a fault or a crash may have caused.
+
+    A fault that is healed still explains temporary errors, and any error while a system that had worked serves nothing.
+    """
+    active: set[Any] = set()
+    has_fault = has_worked = is_recovering = False
+    for event in history:
+        process, kind, f = event.get("process"), event.get("type"), event.get("f")
+        if (process, f) == (HARNESS, DIED):
+            return
+        if process == NEMESIS:
+            has_fault, is_recovering = True, has_worked
+            if kind == "invoke":
+                active.add(event.get("number"))
+            elif f == "heal" or kind == "fail":
+                active.discard(event.get("number"))
+        elif kind == "ok":
+            has_worked, is_recovering = True, False
+        elif process != HARNESS and kind != "invoke" and f in functions:
+            error = _error_of(event)
+            is_explained = has_fault and (active or is_recovering or error.may_be_temporary)
+            if not is_explained or error.http_status in _WRONG_REQUEST_STATUSES:
+                yield event
+
+
+def _error_of(event: Event) -> OperationError:
+    return OperationError.parse(str(event.get("error")))
+
+
+def _describe(f: str, failures: Sequence[Event]) -> UnusableOperation:
+    error = count_errors(failures)[0]
+    request = next(filter(None, (_error_of(event).request for event in failures)), "")
+    symptom = (
+        f"`{f}`{request and f' ({request})'} has never succeeded: {error.count:,} of {len(failures):,} attempts ended "
+        f"with {error.text.rstrip('.')}"
+    )
+    return UnusableOperation(f, symptom, error.typical.may_be_temporary)
