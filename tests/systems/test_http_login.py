@@ -38,7 +38,7 @@ operations:
 @pytest.fixture(autouse=True)
 def _fresh_process(monkeypatch):
     monkeypatch.setenv("ADMIN_PASSWORD", PASSWORD)
-    monkeypatch.setattr(http_requests, "_login_by_user", {})
+    monkeypatch.setattr(http_requests, "_shared_logins", {})
     monkeypatch.setattr(redact, "_learned_by_start", {})
     redact._secrets.cache_clear()
     yield

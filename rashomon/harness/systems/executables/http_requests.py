@@ -46,9 +46,7 @@ Template = Mapping[str, Any]
 _MAX_REDIRECTS = 10
 _SECRET_COOKIE = re.compile(r"\d|.{12}")
 """Matches the value of a cookie unless it is a short word such as `default`, which a log may contain anyway."""
-_login_by_user: dict[tuple[str, str], HttpUser] = {}
-"""The result of the latest login, by replica and user. Clients share it, because logins are slow and often rate-limited."""
-_login_locks: dict[tuple[str, str], threading.Lock] = {}
+_LOGIN = "login ID"
 _logins = itertools.count()
 
 
@@ -67,7 +65,17 @@ class HttpUser(NamedTuple):
     """The saved values. The key `_LOGIN` identifies the login that the user has."""
 
 
-_LOGIN = "login ID"
+class _SharedLogin:
+    """The login of one user at one replica. Clients share it, because logins are slow and often rate-limited."""
+
+    def __init__(self) -> None:
+        self.lock = threading.Lock()
+        self.user: HttpUser | None = None
+        self.failure: NotDone | None = None
+        """The error of the latest login that failed."""
+
+
+_shared_logins: dict[tuple[str, str], _SharedLogin] = {}
 
 
 class UserRequests:
@@ -109,9 +117,9 @@ class UserRequests:
 
     def distrust_login(self, name: str, user: HttpUser) -> None:
         """Stop passing on a user's login to other clients, so that the next one logs in again."""
-        shared = _login_by_user.get((self._host, name))
-        if shared is not None and shared.values[_LOGIN] == user.values.get(_LOGIN):
-            _login_by_user.pop((self._host, name), None)
+        shared = _shared_logins.get((self._host, name))
+        if shared and (login := shared.user) and login.values[_LOGIN] == user.values.get(_LOGIN):
+            shared.user = None
 
     def asks_for_login(self, request: Template, response: ServiceResponse) -> bool:
         """Return whether a response has the status 401, or redirects to a page to which the user's `login` posts."""
@@ -124,19 +132,23 @@ class UserRequests:
         """Give a user the cookies and tokens of `login`, unless the user has valid ones. Returns whether requests were sent."""
         if name not in self._options["login"] or user.values.get(_LOGIN):
             return False
-        key = (self._host, name)
-        lock = _login_locks.setdefault(key, threading.Lock())
-        if not lock.acquire(timeout=max(0.0, self.deadline - time.monotonic())):
+        shared = _shared_logins.setdefault((self._host, name), _SharedLogin())
+        earlier_failure = shared.failure
+        if not shared.lock.acquire(timeout=max(0.0, self.deadline - time.monotonic())):
             raise NotDone("the login failed: timed out")
         try:
-            shared = _login_by_user.get(key)
-            login = shared or self._send_login(name, f"{values['request_id']} {next(_logins)}")
-            _login_by_user[key] = login
+            known = shared.user
+            if known is None and shared.failure and shared.failure is not earlier_failure:
+                raise shared.failure  # it failed while this client waited, and a repetition might only time out
+            login = shared.user = known or self._send_login(name, f"{values['request_id']} {next(_logins)}")
+        except NotDone as error:
+            shared.failure = error
+            raise
         finally:
-            lock.release()
+            shared.lock.release()
         user.cookies.update(login.cookies)
         user.values.update(login.values)
-        return shared is None
+        return known is None
 
     def _send_login(self, name: str, seed: str) -> HttpUser:
         user = HttpUser({}, {_LOGIN: str(uuid.uuid5(uuid.NAMESPACE_OID, seed))})
