@@ -90,6 +90,8 @@ class Corrupt(Fault):
     def unsupported_reason(self, run: RunContext) -> str | None:
         if problem := why_no_local_files(run, "`wipe`"):
             return f"{self.name}: {problem}"
+        if run.has_containers and (problem := run.why_no_disk_errors()):
+            return f"{self.name}: the files of containers can't be damaged, because {problem}, or use the fault `wipe`"
         if self.options.on_exit == "wipe" and run.erases_own_data:
             return (
                 f"{self.name}: a replica of {run.system} can be wiped only while it is able to start: "

@@ -55,7 +55,8 @@ class DiskFault(Fault):
         if self._disk().sync_fails and not run.records_syncs:
             return f"the syncs of {run.system} can't be recorded: use `disk-full`, or a system description with `run`"
         if problem := run.why_no_disk_errors():
-            other = "`cluster: simulated`" if run.can_be_simulated else "the fault `corrupt` or `kill`"
+            others = "the fault `kill`" if run.has_containers else "the fault `corrupt` or `kill`"
+            other = "`cluster: simulated`" if run.can_be_simulated else others
             return f"writes can't be intercepted, because {problem}, or use {other}"
         return None
 

@@ -123,6 +123,8 @@ class Kill(ProcessFault):
                 f"{self.name}: the syncs of {run.system} can't be recorded in a {run.cluster} cluster: leave out `power`, "
                 "or use `cluster: local` with a built-in protocol or a system description that has `run` or `compose`"
             )
+        if self.options.power and run.has_containers and (problem := run.why_no_disk_errors()):
+            return f"{self.name}: containers can't lose power, because {problem}, or leave out `power`"
         if self.options.power and run.lacks_sync_tracing:
             return (
                 f"{self.name}: the replicas of {run.system} were started without tracing their syncs: leave out `power`, "

@@ -1,4 +1,4 @@
-"""Helpers that write files atomically, lock directories, and reject run directories containing symbolic links."""
+"""Helpers that write files atomically, lock directories, shorten socket paths, and reject links in run directories."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import errno
 import os
 import secrets
 import sys
+import tempfile
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
@@ -16,6 +17,7 @@ from rashomon.harness.errors import BadInput
 
 PACKAGE_DIRECTORY = Path(__file__).parents[1]
 """The directory of the package `rashomon`, in a checkout or wherever it is installed."""
+_MAX_SOCKET_PATH_BYTES = 100
 
 
 @contextmanager
@@ -112,3 +114,20 @@ def python_path() -> str:
     """Return a PYTHONPATH that lets replicas import the same modules as the harness, including a user-defined protocol."""
     paths = (*sys.path, str(PACKAGE_DIRECTORY.resolve().parent))
     return os.pathsep.join(dict.fromkeys(path or str(Path.cwd()) for path in paths))
+
+
+@contextmanager
+def short_socket_path(path: Path) -> Iterator[str]:
+    """Yield a name for `path` that is short enough for a Unix socket, even in a deeply nested directory."""
+    if len(os.fsencode(path)) <= _MAX_SOCKET_PATH_BYTES:
+        yield str(path)
+    elif sys.platform == "linux":
+        directory = os.open(path.parent, os.O_RDONLY)
+        try:
+            yield f"/proc/self/fd/{directory}/{path.name}"
+        finally:
+            os.close(directory)
+    else:
+        with tempfile.TemporaryDirectory(dir="/tmp") as short:  # the TMPDIR of macOS is long
+            Path(short, "link").symlink_to(path.parent.absolute())
+            yield f"{short}/link/{path.name}"

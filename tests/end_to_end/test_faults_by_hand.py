@@ -32,6 +32,7 @@ from rashomon.harness.clusters.networks.network import ping
 from rashomon.harness.clusters.networks.wire_process import why_no_namespaces
 from rashomon.harness.clusters.process_ids import find_marked, is_alive
 from rashomon.harness.clusters.records import ClusterRecord, records
+from rashomon.harness.files import short_socket_path
 from rashomon.harness.systems.builtin_replicas import BuiltinReplicas
 from tests.support import ROOT
 from tests.support.manual import example, without_docker
@@ -127,7 +128,7 @@ def test_the_walk_on_a_local_cluster_and_further_faults(local: None, tmp_path: P
     # A command that is interrupted after it has sent its request.
     (record,) = records()
     with socket.socket(socket.AF_UNIX) as connection:
-        with controller_client.short_socket_path(record.data / controller_client.SOCKET) as path:
+        with short_socket_path(record.data / controller_client.SOCKET) as path:
             connection.connect(path)
         controller_client.read_message(connection)
         controller_client.write_message(connection, {"heal": None})

@@ -31,6 +31,7 @@ BODY_BY_SYSTEM = dict(re.findall(r"^need_([\w-]+)\(\) \{\n(.*?)^\}", SCRIPT, re.
 def bare_machine(monkeypatch):
     monkeypatch.setattr(Software, "is_installed", False)
     monkeypatch.setattr(sys, "executable", "/my env/python")
+    monkeypatch.setattr("rashomon.harness.clusters.networks.wire_process.why_no_namespaces", lambda: None)
 
 
 @pytest.mark.slow

@@ -26,7 +26,6 @@ from rashomon.harness.clusters.cleanup import clean_up
 from rashomon.harness.clusters.hosts.docker.context import engine_address
 from rashomon.harness.clusters.records import waiting_lock
 from rashomon.harness.errors import MissingAbility, RunFailed
-from rashomon.harness.sources import short_name
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.system import System
@@ -94,13 +93,8 @@ def _require_namespaces(case: RunSpec, system: System) -> None:
 
     if system.network_namespaces == "unused" or system.needs_docker:
         return
-    if (reason := wire_process.why_no_namespaces()) is None:
+    if wire_process.why_no_namespaces() is None:
         return
-    if system.network_namespaces == "required" and not system.is_attached:
-        raise MissingAbility(
-            f"{short_name(case.system.name)} needs network namespaces, which this machine does not allow ({reason}): "
-            "see `rashomon doctor`"
-        )
     try:  # the case was validated under the assumption that the machine allows namespaces
         check_fit(case, system, 0, 0)
         if case.scenario is not None:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator, Sequence
 
+from rashomon.harness.clusters.capabilities import require_namespaces
 from rashomon.harness.errors import MissingAbility
 from rashomon.harness.fault_catalog import make_fault
+from rashomon.harness.simulator.programs.clock_choice import why_no_virtual_time
 from rashomon.harness.sources import short_name
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
@@ -16,12 +19,17 @@ _STRACE = debian_program("strace", "strace")
 
 
 def check_requirements(cases: Sequence[RunSpec]) -> None:
-    """Raise `MissingAbility` with a single message that lists all missing programs and drivers.
+    """Raise `MissingAbility` if this machine cannot run a case. A single message lists all missing programs and drivers.
 
     If nothing is missing, log in to each database that the cases name by URL. That raises `BadInput` or `RunFailed` if
     the database cannot be used.
     """
+    if any(case.cluster_kind.runs_servers for case in cases) and (reason := why_no_virtual_time()):
+        where = "" if sys.platform == "linux" else " on a Linux machine"
+        raise MissingAbility(f"virtual time can't be used, because {reason}: use `--cluster local`{where}")
     systems = _systems_of(cases)
+    for case, system in systems:
+        require_namespaces(system, short_name(case.system.name))
     require_software(_needs(systems))
     for case in cases:
         check_upgrades(case)

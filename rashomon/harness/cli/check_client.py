@@ -20,6 +20,7 @@ from rashomon.harness.cli.case import print_failure, print_title, run_with_progr
 from rashomon.harness.cli.options import interruptible, is_verbose, results_option, verbose_option
 from rashomon.harness.cli.terminal import console, print_finding, print_indented, print_plain
 from rashomon.harness.cli.verdict import print_advice, print_verdict
+from rashomon.harness.clusters.capabilities import require_namespaces
 from rashomon.harness.database_url import is_database_url
 from rashomon.harness.errors import (
     BadInput,
@@ -35,6 +36,7 @@ from rashomon.harness.runs.client_check import (
 )
 from rashomon.harness.sources import is_description_path, short_name
 from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.text import counted
 
 
@@ -66,6 +68,7 @@ def check_client_command(system: str, results: Path) -> None:
             f"{system} requires several replicas, so a violation could be caused by replication rather than by the client: "
             "check the client with a description of a single replica"
         )
+    require_namespaces(make_system(name), system)
     with interruptible() as interrupt:
         sys.exit(check_client(console(), name, results, interrupt))
 

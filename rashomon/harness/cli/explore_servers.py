@@ -15,7 +15,7 @@ from rashomon.harness.cli.ci_output import campaign_name, publish_blocked
 from rashomon.harness.cli.json_output import JsonFields
 from rashomon.harness.cli.options import select_cases
 from rashomon.harness.cli.terminal import console, print_plain
-from rashomon.harness.errors import BadInput, MissingAbility, RashomonError
+from rashomon.harness.errors import BadInput, RashomonError
 from rashomon.harness.explore.generate.servers import ExploredServers, explored_cases, server_entries
 from rashomon.harness.explore.real.subject import Entry, load_entry
 from rashomon.harness.runs.directories import campaign_directory
@@ -51,8 +51,6 @@ def check_servers(
     """Check this machine and the systems' clients before an exploration. Returns an exit code, which is 0 if the
     exploration can start, and the bugs of the clients by system.
     """
-    if reason := why_no_virtual_time():
-        raise MissingAbility(f"virtual time can't be used, because {reason}: explore without `--cluster simulated`")
     check_requirements(cases)
     code, client_bugs = check_new_clients(console(), cases, results, interrupt)
     if code:

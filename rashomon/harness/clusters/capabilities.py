@@ -6,19 +6,31 @@ still work.
 
 from __future__ import annotations
 
+import os
+import sys
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
+from pathlib import Path
+from typing import Any
 
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.faults.fault import RunContext
 from rashomon.harness.clusters.call_connection import why_no_call_server
 from rashomon.harness.clusters.disks.support import why_no_disk_errors
 from rashomon.harness.clusters.shifted_clocks import why_no_clock_shifts
+from rashomon.harness.errors import MissingAbility
 from rashomon.harness.systems.external import ExternalSystem
+from rashomon.harness.systems.interception import Interception, interception_for
 from rashomon.harness.systems.system import System
 
 _assumes_namespaces = ContextVar("assumes_namespaces", default=False)
+_NAMESPACE_SETTINGS = (
+    ("kernel.apparmor_restrict_unprivileged_userns", "1", "0"),
+    ("kernel.unprivileged_userns_clone", "0", "1"),
+    ("user.max_user_namespaces", "0", "10000"),
+)
+"""Each kernel setting that can forbid user namespaces, with the value that does so and a value that allows them."""
 
 
 @contextmanager
@@ -48,6 +60,53 @@ def uses_network_namespaces(kind: str, system: System) -> bool:
     return wire_process.why_no_namespaces() is None
 
 
+def how_to_allow_namespaces() -> str:
+    """Return the command or the advice for a machine that cannot create network namespaces."""
+    if sys.platform != "linux":
+        return "use a Linux virtual machine"
+    for setting, forbidding, allowing in _NAMESPACE_SETTINGS:
+        with suppress(OSError):
+            if Path("/proc/sys", *setting.split(".")).read_text().strip() == forbidding:
+                return f"run `sudo sysctl -w {setting}={allowing}`"
+    if Path("/dev/net/tun").exists() and not os.access("/dev/net/tun", os.R_OK | os.W_OK):
+        return "run `sudo chmod 666 /dev/net/tun`"
+    return (
+        "if this is a container, start it with `--cap-add SYS_ADMIN --cap-add NET_ADMIN --device /dev/net/tun "
+        "--security-opt apparmor=unconfined`"
+    )
+
+
+def require_namespaces(system: System, name: str) -> None:
+    """Raise `MissingAbility` if the system's replicas are local processes that need network namespaces, and this machine
+    has none. `name` names the system in the message.
+    """
+    if system.network_namespaces != "required" or system.is_attached or system.needs_docker:
+        return
+    from rashomon.harness.clusters.networks import wire_process  # unavailable on Windows
+
+    if reason := wire_process.why_no_namespaces():
+        raise MissingAbility(
+            f"{name} needs network namespaces to start its replicas with `run`, and this machine has none ({reason}): "
+            f"{how_to_allow_namespaces()}, or test a Compose project or a running cluster instead"
+        )
+
+
+def why_no_container_interception() -> str | None:
+    """Return why faults cannot reach the clocks and files of containers, or None. On another system than Linux, the
+    containers run in a virtual machine, and the runner repeats this check there.
+    """
+    return why_no_call_server() if sys.platform == "linux" else None
+
+
+def why_not_on_this_processor(system: System, faults: Mapping[str, Mapping[str, Any]]) -> str | None:
+    """Return why this processor or kernel rules out one of the faults, which map names to options, or None."""
+    needs = [interception_for(fault, options) for fault, options in faults.items()]
+    if system.needs_docker:
+        return why_no_container_interception() if any(needs) else None
+    is_intercepted = any(need & (Interception.CLOCKS | Interception.DISK_CALLS) for need in needs)
+    return why_no_call_server() if is_intercepted and system.has_program_clocks else None
+
+
 def run_context(
     kind: str, replicas: tuple[str, ...], system: System, name: str, parts: Mapping[str, str], hits_packets: bool
 ) -> RunContext:
@@ -72,8 +131,8 @@ def run_context(
         problem_of_upgrade=system.problem_of_upgrade,
         membership_requirements=system.membership_requirements,
         has_program_clocks=system.has_program_clocks,
-        why_no_clock_shifts=why_no_call_server if system.needs_docker else why_no_clock_shifts,
-        why_no_disk_errors=why_no_call_server if system.needs_docker else why_no_disk_errors,
+        why_no_clock_shifts=why_no_container_interception if system.needs_docker else why_no_clock_shifts,
+        why_no_disk_errors=why_no_container_interception if system.needs_docker else why_no_disk_errors,
         erases_own_data=system.begin_run_erases,
         services=system.services(len(replicas)),
     )

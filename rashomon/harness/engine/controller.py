@@ -25,6 +25,7 @@ from contextlib import AbstractContextManager, ExitStack, closing, suppress
 from typing import Any
 
 from rashomon.faults.cluster import ClusterError, NetworkError
+from rashomon.harness.clusters.capabilities import require_namespaces
 from rashomon.harness.clusters.detached.controlled import ControlledCluster, start_controlled
 from rashomon.harness.clusters.detached.controller_client import (
     SOCKET,
@@ -32,14 +33,14 @@ from rashomon.harness.clusters.detached.controller_client import (
     FaultState,
     FaultSummary,
     read_message,
-    short_socket_path,
     write_message,
 )
 from rashomon.harness.engine.live_cluster import InjectedFault, LiveCluster
 from rashomon.harness.errors import EXIT_RUN_FAILED, RashomonError
 from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.files import write_atomically
+from rashomon.harness.files import short_socket_path, write_atomically
 from rashomon.harness.history.events import HistoryWriter
+from rashomon.harness.sources import short_name
 from rashomon.harness.systems.by_name import make_system
 
 _WATCH_SECONDS = 1.0
@@ -142,7 +143,9 @@ def _error_response(error: BaseException) -> dict[str, Any]:
 def _open_cluster(request: Mapping[str, Any]) -> AbstractContextManager[ControlledCluster]:
     """Return the cluster that a start request describes. Without a system, that is the containers that are running."""
     if "system" in request:
-        return start_controlled(request["kind"], request["replicas"], make_system(request["system"]))
+        system = make_system(request["system"])
+        require_namespaces(system, short_name(request["system"]))
+        return start_controlled(request["kind"], request["replicas"], system)
     from rashomon.harness.clusters.detached.controlled_containers import (
         control_containers,  # the Docker SDK is slow to import
     )

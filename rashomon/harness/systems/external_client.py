@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import socket
 import uuid
 import zlib
@@ -11,6 +10,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Literal
 
+from rashomon.harness.files import short_socket_path
 from rashomon.harness.history.operation_errors import ENDED, OVERRUN
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.systems.client import Client, RequestId
@@ -93,14 +93,11 @@ class ExternalClient(Client):
 
     def _connect_to_process(self, timeout_seconds: float) -> None:
         self._socket.settimeout(timeout_seconds)
-        # The path of a Unix socket is limited to 107 characters. Going through /proc keeps it short for any directory.
-        directory = os.open(self._path.parent, os.O_RDONLY)
         try:
-            self._socket.connect(f"/proc/self/fd/{directory}/{self._path.name}")
+            with short_socket_path(self._path) as path:
+                self._socket.connect(path)
         except ConnectionRefusedError as error:
             raise ConnectionError(ENDED) from error
-        finally:
-            os.close(directory)
         self._stream = self._socket.makefile("rwb")
 
     def invoke(self, operation: Operation, request: RequestId) -> Outcome:

@@ -39,7 +39,7 @@ def interceptions_of(spec: RunSpec, services: ServiceMap) -> dict[str, Intercept
         ]
     needs: dict[str, Interception] = {}
     for fault, options, hits_any in faults:
-        if need := _interception_for(fault, options):
+        if need := interception_for(fault, options):
             target = str(options.get("target", ""))
             named = (target,) if target in everything else services.resolve(target.rpartition(" of ")[2])
             for name in everything if hits_any or not target else named or spec.replica_names:
@@ -49,7 +49,8 @@ def interceptions_of(spec: RunSpec, services: ServiceMap) -> dict[str, Intercept
     return needs
 
 
-def _interception_for(fault: str, options: Mapping[str, Any]) -> Interception:
+def interception_for(fault: str, options: Mapping[str, Any]) -> Interception:
+    """Return the interception that a fault needs in its targets."""
     traits, need = fault_traits(fault), Interception(0)
     for flag, is_needed in (
         (Interception.CLOCKS, traits.skews_clocks),

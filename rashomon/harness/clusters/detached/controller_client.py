@@ -19,9 +19,8 @@ import signal
 import socket
 import subprocess
 import sys
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
-from pathlib import Path
+from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any, TypedDict
 
 from rashomon.faults.cluster import ClusterError
@@ -29,12 +28,11 @@ from rashomon.harness.clusters.process_ids import is_alive
 from rashomon.harness.clusters.records import ClusterRecord, records
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.errors import EXIT_BAD_INPUT, BadInput
-from rashomon.harness.files import python_path
+from rashomon.harness.files import python_path, short_socket_path
 
 SOCKET, STATE = "controller.sock", "faults.json"
 """The names of the controller's files in the cluster's directory."""
 _MODULE = "rashomon.harness.engine.controller"
-_MAX_SOCKET_PATH_BYTES = 100
 _STOP_SECONDS = 90.0
 
 
@@ -156,16 +154,3 @@ def read_message(connection: socket.socket) -> dict[str, Any] | None:
         message: dict[str, Any] = json.loads(stream.readline())
         return message
     return None
-
-
-@contextmanager
-def short_socket_path(path: Path) -> Iterator[str]:
-    """Yield a name for `path` that is short enough for a Unix socket, even in a deeply nested directory."""
-    if len(os.fsencode(path)) <= _MAX_SOCKET_PATH_BYTES:
-        yield str(path)
-        return
-    directory = os.open(path.parent, os.O_RDONLY)
-    try:
-        yield f"/proc/self/fd/{directory}/{path.name}"
-    finally:
-        os.close(directory)

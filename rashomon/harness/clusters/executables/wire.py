@@ -147,9 +147,9 @@ class PacketForwarder:
         self.create_namespace(name, packed)
         return self.namespaces[name]
 
-    def watch(self, descriptor: int, handler: Callable[[], None], events: int = select.EPOLLIN) -> None:
+    def watch(self, descriptor: int, handler: Callable[[], None], events: int = 0) -> None:
         self.handlers[descriptor] = handler
-        self.epoll.register(descriptor, events)
+        self.epoll.register(descriptor, events or select.EPOLLIN)  # not a default value, since macOS lacks the name
 
     def unwatch(self, descriptor: int) -> None:
         del self.handlers[descriptor]

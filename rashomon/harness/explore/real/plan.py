@@ -17,6 +17,7 @@ from typing import Any, Literal, NamedTuple
 
 from rashomon.faults.cluster import CLIENT
 from rashomon.faults.randomness import rng_for
+from rashomon.harness.clusters.capabilities import why_not_on_this_processor
 from rashomon.harness.explore.real.playbook import (
     CLUSTER_SHAPES,
     FAULTS_BETWEEN_REPLICAS,
@@ -94,7 +95,9 @@ class Plan:
                 if entry is not None and not (reason := why_impossible(entry)):
                     self.shapes.append(shape)
                     break
-            if reason and not (may_be_application and shape in CLUSTER_SHAPES):
+            if reason and (common := why_not_on_this_processor(subject.system, self._patterns[shape].faults)):
+                self.reason_by_skipped_shape[shape] = common  # the same words for all patterns, so they appear once
+            elif reason and not (may_be_application and shape in CLUSTER_SHAPES):
                 self.reason_by_skipped_shape[shape] = reason
         self.shapes += [name for name in subject.campaign_faults if name not in self.shapes]
         self.shapes = self.shapes or ["none"]
