@@ -49,7 +49,7 @@ class Service:
             causes += [f"status {habits.get('redirect')}"] * ("redirect" in habits)
         causes += ["may return only a page"] * ("page" in habits)
         if habits.get("slow", 0) >= 0.1:  # a short `lose-response` can be over before the first response
-            causes += ["overloaded", "timed out", r"only \d+ operations succeeded", "no fault took effect"]
+            causes += ["overloaded", "timed out", "no fault took effect"]
         return causes
 
 
