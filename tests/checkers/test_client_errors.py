@@ -237,7 +237,9 @@ def test_a_result_missing_from_the_response_is_a_description_bug_that_shows_the_
             session.close()
             server.shutdown()
     assert response == {
-        "info": snapshot('UnusableResponse (mistake in the description): the response has no `balanse`: {"balance": 5}')
+        "info": snapshot(
+            'UnusableResponse (mistake in the description): status 200 for GET /{key}: the response has no `balanse`: {"balance": 5}'
+        )
     }
 
 

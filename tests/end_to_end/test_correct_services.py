@@ -17,7 +17,9 @@ from rashomon.harness.cli.main import main
 from rashomon.harness.clusters import waiting
 from rashomon.harness.engine import phases
 from rashomon.harness.errors import RunFailed
+from rashomon.harness.explore.simulate_and_check import check_run
 from rashomon.harness.runs.client_check import ClientCheck
+from rashomon.harness.simulator.run import simulate
 from tests.support.correct_services import HABITS, Service, generate_service, run_service, write_campaign
 
 pytestmark = pytest.mark.slow
@@ -63,6 +65,13 @@ def test_a_wrong_request_ends_a_run_in_virtual_time(tmp_path):
     assert (result.verdict, result.findings) == ("unknown", [])
     assert result.seconds.work < 10, "in virtual time"
     assert re.match(r"`create` \(POST /tickets\) has never succeeded: .* status 401: .*log in first", result.reason)
+
+
+def test_a_search_in_virtual_time_names_the_wrong_request(tmp_path):
+    (spec,) = load_campaign(write_campaign(NEEDS_LOGIN, tmp_path, cluster="simulated"))
+    findings, undecided = check_run(spec, simulate(spec))
+    assert not findings
+    assert "status 401" in undecided[0]
 
 
 def test_a_wrong_request_is_printed_at_once_and_ends_the_client_check(tmp_path, monkeypatch):

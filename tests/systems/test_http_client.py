@@ -61,9 +61,17 @@ def test_a_response_is_decompressed(send, encoding, body):
 @pytest.mark.parametrize(
     ("body", "encoding", "message"),
     [
-        (b'{"rows": null}', "identity", snapshot('the response has no `rows.0.*.text`: {"rows": null}')),
-        (b'{"rows": ["text"]}', "identity", snapshot('the response has no `rows.0.*.text`: {"rows": ["text"]}')),
-        (b"<html>", "identity", snapshot("the response is not JSON: <html>")),
+        (
+            b'{"rows": null}',
+            "identity",
+            snapshot('status 200 for GET /notes: the response has no `rows.0.*.text`: {"rows": null}'),
+        ),
+        (
+            b'{"rows": ["text"]}',
+            "identity",
+            snapshot('status 200 for GET /notes: the response has no `rows.0.*.text`: {"rows": ["text"]}'),
+        ),
+        (b"<html>", "identity", snapshot("status 200 for GET /notes: the response is not JSON: <html>")),
         (b"x", "br", snapshot("the response has `Content-Encoding: br`: accept only gzip and deflate")),
         (b" " * (2**20 + 1), "identity", snapshot("the response is larger than the limit of 1 MiB")),
         (gzip.compress(b" " * 2**21), "gzip", snapshot("the response is larger than the limit of 1 MiB")),

@@ -12,6 +12,7 @@ from rashomon.harness.campaign.expectation import anomalies_of
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import CheckerTraits, Limits
 from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.checkers.run.conditions import causes_first
 from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.coverage import Coverage, count_configuration, count_events
@@ -219,6 +220,7 @@ def _summarize(
                     simulated.first_success_ns,
                     frozenset(str(operation.get("key")) for operation in finding.operations),
                 )
+    for result in sorted(results, key=causes_first):
         if result.verdict == "unknown" and not check_set_aside(result):
             undecided.append(f"{result.checker}: {result.sentence}")
     return tuple(findings.values()), tuple(undecided)

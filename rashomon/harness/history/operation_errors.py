@@ -177,7 +177,7 @@ class OperationError(NamedTuple):
     def is_refusal(self) -> bool:
         """Whether a running replica seems to have declined the operation on purpose, as a standby does."""
         if self.http_status is not None:
-            return self.http_status < 500 or self.http_status == 503
+            return 300 <= self.http_status < 500 or self.http_status == 503
         return not (self.is_network_error or self.is_timeout or self.was_abandoned or self.may_be_client_bug)
 
     @property

@@ -174,7 +174,7 @@ def _proven_losses(operations: KeyOperations, elements: Elements) -> tuple[list[
         return lost, ""
     return [], (
         f"`list` stayed at {counted(len(pages[0].result), 'record')} while more were acknowledged, so it may return only "
-        "a page: make it return all records, for example with a larger limit. If it already does, the later records were lost"
+        "a page: make it return all records, with `next` or a larger limit. If it already does, the later records were lost"
     )
 
 

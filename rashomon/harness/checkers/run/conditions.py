@@ -184,6 +184,11 @@ class RunVerdict(NamedTuple):
     """The condition that is not met, or None if the checkers alone decide the verdict."""
 
 
+def causes_first(check: CheckResult) -> tuple[bool, bool]:
+    """The sort key for `unknown` results. If the operations did not work, or did not resume, that causes the other doubts."""
+    return check.unmet != OPERATIONS_WORKED, check.checker != Liveness.name
+
+
 def decide(checks: Sequence[CheckResult], circumstances: Circumstances) -> RunVerdict:
     """Return the verdict of a run. `checks` comes from `run_checkers`, so it includes the result of `Conditions`."""
     if circumstances.distrust:
@@ -201,9 +206,7 @@ def decide(checks: Sequence[CheckResult], circumstances: Circumstances) -> RunVe
     if verdict == "valid" and circumstances.client_bug:
         reason = f"the client failed its check, so the run proves nothing: {circumstances.client_bug}"
         return RunVerdict("unknown", reason, TEST_SOUND)
-    # If the operations did not work, or the cluster did not recover, that is the cause of the other doubts.
-    doubts_liveness = Liveness.name if verdict == "unknown" else None
-    first = min(decisive, key=lambda check: (check.unmet != OPERATIONS_WORKED, check.checker != doubts_liveness))
+    first = min(decisive, key=causes_first) if verdict == "unknown" else decisive[0]
     held = [
         check for check in decisive if verdict == "valid" and check.checker == Assertions.name and check is not first
     ]

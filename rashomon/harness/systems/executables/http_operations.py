@@ -89,7 +89,7 @@ class HttpOperations:
             return operation["results"][str(response.status)]
         if operation["next"] is not None:
             return self._read_pages(function, operation, user, values, response)
-        return None if operation["result"] is None else _result(response, operation["result"])
+        return None if operation["result"] is None else _result(response, operation)
 
     def _read_pages(
         self,
@@ -103,7 +103,7 @@ class HttpOperations:
         pages = http_pages.ListPages(operation, self.sender.path_of(operation, user, values))
         while not pages.is_past_end(response):
             self._check_status(function, response)
-            pages.add(response, _result(response, operation["result"]))
+            pages.add(response, _result(response, operation))
             if not pages.path:
                 break
             began = time.monotonic()
@@ -164,11 +164,12 @@ class HttpOperations:
         return result
 
 
-def _result(response: ServiceResponse, path: str) -> Any:
+def _result(response: ServiceResponse, operation: dict[str, Any]) -> Any:
+    path = operation["result"]
     try:
         return templates.select(json.loads(response.body), path.split("."))
     except (ValueError, LookupError) as error:
         problem = f"has no `{path}`" if isinstance(error, LookupError) else "is not JSON"
-        raise UnusableResponse(
-            f"the response {problem}: {http_requests.quote_body(response) or 'it is empty'}"
-        ) from None
+        start = operation_errors.unexpected_status(response.status, request=operation["request"])
+        body = http_requests.quote_body(response) or "it is empty"
+        raise UnusableResponse(f"{start}: the response {problem}: {body}") from None
