@@ -19,7 +19,6 @@ from typing import Any
 import pytest
 
 from rashomon.faults.cluster import CLEAR, Condition, Link, Mode
-from rashomon.harness.clusters.executables.exchanges import quote
 from rashomon.harness.clusters.executables.wire import ECHO_PORT
 from rashomon.harness.clusters.networks.exchange_watch import Hold
 from rashomon.harness.clusters.networks.wire_process import EXECUTABLES_DIRECTORY, WireNetwork
@@ -27,9 +26,11 @@ from tests.support.waiting import wait_for
 from tests.support.wired import require_networks
 
 WIRE = EXECUTABLES_DIRECTORY / "wire.py"
-# An ordinary user may have no access to the directory of the two files, so the program contains their text.
+# An ordinary user may have no access to the directory of these files, so the program contains their text.
 WIRE_PROGRAM = f"""
 import sys, types
+statements = sys.modules["statements"] = types.ModuleType("statements")
+exec({WIRE.with_name("statements.py").read_text("utf-8")!r}, vars(statements))
 exchanges = sys.modules["exchanges"] = types.ModuleType("exchanges")
 exec({WIRE.with_name("exchanges.py").read_text("utf-8")!r}, vars(exchanges))
 exec({WIRE.read_text("utf-8")!r}, {{"__name__": "__main__", "__package__": None, "__file__": "wire.py"}})
@@ -180,26 +181,6 @@ def test_several_messages_are_held_and_released_by_name(wire: WireNetwork) -> No
         assert select.select([first[1]], [], [], 0)[0] == []
         watch.restart()
         assert first[1].recv(100) == get
-
-
-@pytest.mark.parametrize(
-    ("data", "text"),
-    [
-        (b"Q\0\0\0\x0bCOMMIT\0", "COMMIT"),
-        (b"Q\0\0\0\x30insert  into orders (item) VALUES ('secret')\0", "INSERT INTO orders"),
-        (b'P\0\0\0\x30s1\0UPDATE "users" SET password = $1\0', "UPDATE users"),
-        (b"\x20\0\0\0\x03SELECT 'secret'", "SELECT"),
-        (b"Q\0\0\0\x30ALTER ROLE shop PASSWORD 'update secret'\0", ""),
-        (b"p\0\0\0\x12update secret\0", ""),
-        (b"*2\r\n$4\r\nauth\r\n$6\r\nsecret\r\n", "AUTH"),
-        (b"POST /v1/orders/17/pay?token=secret HTTP/1.1\r\nAuthorization: secret", "POST /v1/orders/*/pay"),
-        (b"GET /hooks/Xy7secret;key=secret HTTP/1.1\r\n", "GET /hooks/*"),
-        (b"GET http://user:secret@host/ HTTP/1.1\r\n", ""),
-        (b"\x17\x03\x03\0\x20COMMIT\x1b[2J", ""),
-    ],
-)
-def test_a_message_is_quoted_without_its_values(data: bytes, text: str) -> None:
-    assert quote(data) == text
 
 
 def test_a_share_of_the_responses_is_lost(wire: WireNetwork) -> None:

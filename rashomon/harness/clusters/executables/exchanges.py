@@ -3,20 +3,24 @@
 No knowledge of the protocol is needed. A request begins when the side that opened the connection sends new data, first
 or after data from the other side. The other side's next data is the response. Together, they are an exchange.
 
-This file imports only the standard library.
+This file imports only the standard library and `statements.py`.
 """
 
 from __future__ import annotations
 
 import itertools
 import random
-import re
 import struct
 import time
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Any, Literal
+from typing import TYPE_CHECKING, Any, Literal
+
+if TYPE_CHECKING or __package__:
+    from rashomon.harness.clusters.executables import statements
+else:
+    import statements
 
 _FIN, _SYN, _RST = 0x01, 0x02, 0x04
 _FROM_HARNESS = "harness->"
@@ -26,18 +30,7 @@ request early, could otherwise cancel the request.
 """
 _MAX_WAIT_SECONDS = 0.5
 _MAX_CONNECTIONS = 100_000
-_MAX_EXCHANGES = 200
-_MAX_SEARCHED = 300
-_HTTP_REQUEST = re.compile(r"([A-Z]{3,7}) (/[^ ?#;]*)\S* HTTP/1")
-_PATH_WORD = re.compile(r"|v\d|[a-z]{1,14}(?:[-_][a-z]{1,14})?")
-_REDIS_COMMAND = re.compile(r"\*\d+\r\n\$\d+\r\n([A-Za-z]{2,20})\r\n")
-# A statement counts only at the start of a query of PostgreSQL (simple or parsed) or MySQL, never within a value.
-_STATEMENT = re.compile(
-    r"(?:Q.{4}|P.{4}[^\0]*\0|.{3}\0[\x03\x16](?:\0\x01)?)\s*"
-    r"(?i:(BEGIN|START\s+TRANSACTION|COMMIT|ROLLBACK|SAVEPOINT|SELECT|INSERT\s+INTO|UPDATE|DELETE\s+FROM))\b(.*)",
-    re.DOTALL | re.ASCII,
-)
-_TABLE = re.compile(r"\s+[\"`]?([A-Za-z_][\w.]{0,39})", re.ASCII)
+_MAX_EXCHANGES = 3_000
 
 Part = Literal["request", "response"]
 
@@ -48,8 +41,12 @@ class RecordedExchange:
 
     link: str
     connection: int
-    text: str
+    statement: statements.Statement
+    seconds: float
+    """When the request began, counted from the start of the recording."""
     has_response: bool = False
+    is_abandoned: bool = False
+    """Whether either side closed the connection while data was withheld."""
     hold: str | None = None
     """The name of the hold that has caught the request or the response."""
 
@@ -70,6 +67,7 @@ class TrackedConnection:
     """The packets with new data that were not delivered."""
     withheld_at: float = 0.0
     hangs: bool = False
+    reader: statements.StatementReader = field(default_factory=statements.StatementReader)
     exchange: RecordedExchange | None = None
     """The newest request that an `ExchangeRecorder` has seen."""
 
@@ -119,6 +117,8 @@ class ExchangeTracker:
             connection.hangs = loss["mode"] == "drop-response"
             if not connection.hangs:
                 self.reset_when_quiet(connection)
+        if connection.withheld_part and connection.exchange and _flags(packet) & (_FIN | _RST):
+            connection.exchange.is_abandoned = True
         # Bare acknowledgments always pass.
         return connection.withheld_part == part and bool(payload(packet) or _flags(packet) & (_FIN | _RST))
 
@@ -157,6 +157,8 @@ class ExchangeTracker:
         connection.next_sequence[part] = end
         if connection.withheld_part == part:
             self.withhold(connection, part, packet)
+        if part == "request" and statements.gets_no_response(payload(packet)):
+            return connection, False
         begins, connection.turn = connection.turn != part, part
         return connection, begins and connection.withheld_part is None
 
@@ -226,11 +228,18 @@ class ArmedHold:
 
 
 class ExchangeRecorder:
-    """Lists the exchanges that begin on any link, and holds back the requests or responses that `holds` select."""
+    """Lists the exchanges that begin on any link, and holds back the requests or responses that `holds` select.
 
-    def __init__(self, holds: dict[str, dict[str, Any]]) -> None:
+    `background` has the link and the shape of each statement that is also sent while the system is idle. Such a statement
+    counts only on a connection that has carried another one. Unless `background` is None, routine messages never count.
+    """
+
+    def __init__(self, holds: dict[str, dict[str, Any]], background: list[list[Any]] | None) -> None:
         self.exchanges: list[RecordedExchange] = []
         self.holds = {name: ArmedHold(**fields) for name, fields in holds.items()}
+        self._background = None if background is None else {(link, shape) for link, shape in background}
+        self._used_connections: set[int] = set()
+        self._began = time.monotonic()
 
     def disarm(self) -> None:
         """Hold no message that has not arrived yet."""
@@ -240,10 +249,12 @@ class ExchangeRecorder:
     def should_hold(self, connection: TrackedConnection, part: Part, data: bytes) -> bool:
         """Record that a request or a response begins with `data`, and return whether it is to be held back."""
         if part == "request":
-            connection.exchange = RecordedExchange(connection.link, connection.number, quote(data))
-            if len(self.exchanges) < _MAX_EXCHANGES:
+            statement, seconds = connection.reader.read_request(data), time.monotonic() - self._began
+            connection.exchange = RecordedExchange(connection.link, connection.number, statement, seconds)
+            if len(self.exchanges) < _MAX_EXCHANGES and self._counts(connection, statement):
                 self._add(connection.exchange)
         elif connection.exchange:
+            connection.reader.read_response(data)
             connection.exchange.has_response = True
         for name, hold in self.holds.items():
             if hold.part == part and hold.chosen is not None and hold.chosen is connection.exchange:
@@ -251,30 +262,16 @@ class ExchangeRecorder:
                 return True
         return False
 
+    def _counts(self, connection: TrackedConnection, statement: statements.Statement) -> bool:
+        if self._background is None:
+            return True
+        is_background = (connection.link, statement.shape) in self._background
+        return not statement.is_routine and (not is_background or connection.number in self._used_connections)
+
     def _add(self, exchange: RecordedExchange) -> None:
+        self._used_connections.add(exchange.connection)
         self.exchanges.append(exchange)
         for hold in self.holds.values():
-            if exchange.link in hold.links and exchange.text == hold.text:
+            if exchange.link in hold.links and exchange.statement.text == hold.text:
                 hold.occurrence -= 1
                 hold.chosen = hold.chosen if hold.occurrence else exchange
-
-
-def quote(data: bytes) -> str:
-    """Return the beginning of an HTTP request line, an SQL statement or a Redis command, or "" for any other message.
-
-    Only keywords, the name of a table, and the words of a path are kept, so the result contains no value or credential.
-    """
-    text = data[:_MAX_SEARCHED].decode("latin-1")
-    if request := _HTTP_REQUEST.match(text):
-        words = [word if _PATH_WORD.fullmatch(word) else "*" for word in request[2].split("/")[1:5]]
-        return f"{request[1]} /{'/'.join(words)}"
-    if command := _REDIS_COMMAND.match(text):
-        return command[1].upper()
-    if statement := _STATEMENT.match(text):
-        return " ".join(filter(None, (" ".join(statement[1].upper().split()), _table(statement[1], statement[2]))))
-    return ""
-
-
-def _table(keywords: str, rest: str) -> str:
-    has_table = keywords.upper().startswith(("INSERT", "UPDATE", "DELETE"))
-    return name[1] if has_table and (name := _TABLE.match(rest)) else ""

@@ -11,7 +11,7 @@ neither netem nor nftables. An unprivileged user can run it, in which case the n
 Each rule applies to a directed link, which covers all TCP connections that the link's source has opened to its target.
 UDP packets belong to the link from their sender to their receiver.
 
-This file runs as a script, imports only the standard library and `exchanges.py`, and exits when its standard input is
+This file runs as a script, imports only the standard library and its neighbors, and exits when its standard input is
 closed. Its arguments are:
 
     {"n1": "10.77.0.1", ...}    the address of each member

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from typing import Any, Literal, NamedTuple
 
 from rashomon.faults.cluster import Link, NetworkError
+from rashomon.harness.clusters.executables.statements import Statement
 from rashomon.harness.systems.redact import redact
 
 
@@ -16,10 +17,18 @@ class SeenExchange(NamedTuple):
     link: Link
     connection: int
     """A number that identifies the TCP connection."""
-    text: str
+    statement: Statement
+    seconds: float
+    """When the message was sent, counted from `ExchangeWatch.restart`."""
     has_response: bool
+    is_abandoned: bool
+    """Whether either side closed the connection while the message was held."""
     hold: str | None
     """The name of the hold that has caught the message or its response, if any."""
+
+    @property
+    def text(self) -> str:
+        return self.statement.text
 
     @property
     def is_held(self) -> bool:
@@ -43,8 +52,11 @@ class ExchangeWatch:
         self._request = request
         self._unredacted: dict[str, str] = {}
 
-    def restart(self, *holds: Hold) -> None:
-        """Deliver all held messages, begin a new list, and wait for the messages that `holds` select."""
+    def restart(self, *holds: Hold, background: Collection[tuple[Link, int]] | None = None) -> None:
+        """Deliver all held messages, begin a new list, and wait for the messages that `holds` select.
+
+        With `background`, the list omits routine messages, and these shapes of statements on these links.
+        """
         armed = {
             hold.name: {
                 "links": list(map(str, hold.links)),
@@ -54,15 +66,17 @@ class ExchangeWatch:
             }
             for hold in holds
         }
-        self._request(watch={"holds": armed})
+        omitted = None if background is None else [[str(link), shape] for link, shape in background]
+        self._request(watch={"holds": armed, "background": omitted})
 
     def exchanges(self, disarm: bool = False) -> list[SeenExchange]:
         """Return the exchanges since `restart`. With `disarm`, no message that has not arrived yet will be held."""
         seen = []
         for fields in self._request(exchanges=True, disarm=disarm)["exchanges"]:
-            text = redact(fields["text"])
-            self._unredacted[text] = fields["text"]
-            seen.append(SeenExchange(**{**fields, "link": Link(*fields["link"].split("->")), "text": text}))
+            statement = Statement(*fields["statement"])
+            self._unredacted[text := redact(statement.text)] = statement.text
+            fields |= {"link": Link(*fields["link"].split("->")), "statement": statement._replace(text=text)}
+            seen.append(SeenExchange(**fields))
         return seen
 
     def release(self, how: Literal["deliver", "reset", "hang"], name: str = "") -> int:
