@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Generator, Sequence
+from collections.abc import Generator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -52,12 +52,19 @@ class ScriptRunner(Protocol):
     """Maps the number of an injection to the reason why its scripts have left the cluster in an unknown state."""
 
     def run_on(
-        self, replica: str, script: str, seconds: float, *, is_interruptible: bool, command: Sequence[str] = ()
+        self,
+        replica: str,
+        script: str,
+        seconds: float,
+        *,
+        is_interruptible: bool,
+        command: Sequence[str] = (),
+        variables: Mapping[str, str] | None = None,
     ) -> ScriptResult:
         """Run a script in a replica's directory and network, and kill it after `seconds`.
 
         With a `command`, the script executes that command as `"$@"`. Only the command then runs in a container, so the
-        image needs no shell.
+        image needs no shell. `variables` are added to the environment.
         """
 
     def repeat(self, name: str) -> Generator[float, None, str]:

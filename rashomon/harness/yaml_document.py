@@ -5,7 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import Any, get_args
+from types import UnionType
+from typing import Annotated, Any, get_args, get_origin
 
 import yaml
 from pydantic import BaseModel, ValidationError
@@ -268,10 +269,17 @@ def _keys_at(model: type[BaseModel], key_path: KeyPath) -> Iterator[str]:
     """Yield the keys that `model` allows at a key path inside it."""
     inner: Any = model
     for step in key_path:
-        if hasattr(inner, "model_fields"):
-            inner = inner.model_fields[step].annotation
+        if models := _models_in(inner):
+            inner = next(choice for choice in models if step in choice.model_fields).model_fields[step].annotation
             if type(None) in get_args(inner):
                 inner = get_args(inner)[0]
         else:  # a list or a mapping
             inner = get_args(inner)[-1]
-    yield from (field.alias or name for name, field in inner.model_fields.items())
+    yield from {field.alias or name for choice in _models_in(inner) for name, field in choice.model_fields.items()}
+
+
+def _models_in(annotation: Any) -> list[Any]:
+    """Return the model that an annotation names, or the models of a union."""
+    annotation = get_args(annotation)[0] if get_origin(annotation) is Annotated else annotation
+    choices = get_args(annotation) if isinstance(annotation, UnionType) else (annotation,)
+    return [choice for choice in choices if hasattr(choice, "model_fields")]

@@ -84,7 +84,9 @@ def test_the_total_of_a_bank_shows_only_transfers_that_are_not_atomic(tmp_path, 
 
 
 def test_every_workload_is_in_the_matrix():
-    assert set(STAND_INS) == {name for name in WORKLOADS.paths if not WORKLOADS[name].machine}
+    assert set(STAND_INS) == {
+        name for name in WORKLOADS.paths if not (WORKLOADS[name].machine or WORKLOADS[name].runs_flows)
+    }
 
 
 def test_every_exception_names_a_workload_that_exists():

@@ -10,8 +10,13 @@ from itertools import product
 
 import pytest
 
-from rashomon.harness.workloads import WORKLOADS
-from tests.support.generated_stores import MISBEHAVIORS, NAMED_WORKLOADS, generate_defect, run_generated_store
+from tests.support.generated_stores import (
+    MISBEHAVIORS,
+    NAMED_WORKLOADS,
+    STORE_WORKLOADS,
+    generate_defect,
+    run_generated_store,
+)
 
 FIRST = int(os.environ.get("RASHOMON_STORES_SEED", "0"))
 SEEDS = range(FIRST, FIRST + int(os.environ.get("RASHOMON_STORES", "69")))
@@ -34,5 +39,5 @@ def test_the_verdict_follows_the_harm(tmp_path, seed, workload):
 
 def test_the_sample_has_every_workload_and_every_misbehavior():
     defects = list(map(generate_defect, SEEDS))
-    assert {defect.workload for defect in defects} == {*WORKLOADS.paths} - {*NAMED_WORKLOADS}
+    assert {defect.workload for defect in defects} == STORE_WORKLOADS - {*NAMED_WORKLOADS}
     assert {defect.misbehavior for defect in defects} == set(MISBEHAVIORS)

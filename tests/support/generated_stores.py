@@ -25,6 +25,7 @@ from tests.support.broken_stores import STAND_INS, with_other_value
 DURATION = 4.0
 REFUSALS = ("returns an error", "hangs")
 MISBEHAVIORS = ("loses", "duplicates", "invents", "returns nothing", "stops replicating", *REFUSALS)
+STORE_WORKLOADS = {name for name in WORKLOADS.paths if not WORKLOADS[name].runs_flows}
 NAMED_WORKLOADS = ("records",)
 """The workloads that no seed chooses, so that adding one does not change the stores of the known hard seeds."""
 
@@ -56,7 +57,7 @@ class Defect:
 
 def generate_defect(seed, workload=None):
     rng = random.Random(seed)
-    in_turn = sorted({*WORKLOADS.paths} - {*NAMED_WORKLOADS})
+    in_turn = sorted(STORE_WORKLOADS - {*NAMED_WORKLOADS})
     workload = workload or in_turn[seed % len(in_turn)]
     misbehavior = rng.choice(MISBEHAVIORS + REFUSALS)
     count = 3 if misbehavior == "stops replicating" else rng.choice((1, 3))

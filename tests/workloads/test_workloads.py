@@ -27,6 +27,7 @@ from rashomon.node.protocols import PROTOCOLS
 from tests.support.brute import operation as history_operation
 from tests.support.snapshots import message_matches
 
+WITH_CLIENTS = [name for name in WORKLOADS if not WORKLOADS[name].runs_flows]
 KEYED = [name for name in WORKLOADS if WORKLOADS[name].machine and not WORKLOADS[name].has_transactions()]
 """The workloads whose operations have one key each."""
 LEFT_ALONE = {"causal": {"cas"}}
@@ -38,7 +39,7 @@ def make(name: str, seed: int = 1, clients: int = 6) -> Workload:
     return kind(kind.Options(), clients, seed)
 
 
-@pytest.mark.parametrize("name", WORKLOADS)
+@pytest.mark.parametrize("name", WITH_CLIENTS)
 def test_a_workload_names_only_registered_parts(name: str) -> None:
     workload = make(name)
     assert workload.name == name and workload.summary.endswith(".")
@@ -73,7 +74,7 @@ def test_an_option_above_its_limit_is_rejected_with_a_message(tmp_path: Path) ->
         load_campaign(campaign)
 
 
-@pytest.mark.parametrize("name", WORKLOADS)
+@pytest.mark.parametrize("name", WITH_CLIENTS)
 def test_a_plan_follows_from_seed_process_and_number_alone(name: str) -> None:
     workload, same, other = make(name), make(name), make(name, seed=2)
     forward = [[workload.plan(process, number) for number in range(40)] for process in (0, 3, 13)]

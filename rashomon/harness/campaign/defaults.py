@@ -21,6 +21,7 @@ from rashomon.harness.simulator.programs.clock_choice import resolve_clock
 from rashomon.harness.spec.run import ChecksSpec, ClientsSpec, FaultChoice, Named, RunSpec
 from rashomon.harness.systems.system import System
 from rashomon.harness.workloads import WORKLOADS, default_candidates
+from rashomon.harness.workloads.flows import FlowsWorkload
 from rashomon.harness.workloads.workload import Workload
 from rashomon.node.machine import Operation
 from rashomon.node.machines import MACHINES
@@ -83,6 +84,8 @@ def default_workload(system: System, machine: str | None) -> Named:
 
     If an external system's client lacks the methods for that workload, return the workload that best fits the client.
     """
+    if system.http is not None and system.http.flows and system.http.operations.keys() <= {"role"}:
+        return Named(name=FlowsWorkload.name)
     names = [name for name in default_candidates() if WORKLOADS[name].machine == machine] if machine else []
     default = names[0] if names else system.default_workload
     methods = getattr(system, "methods", None)

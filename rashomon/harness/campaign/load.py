@@ -63,6 +63,7 @@ from rashomon.harness.campaign.case_names import with_unique_names
 from rashomon.harness.campaign.check_point import check_point
 from rashomon.harness.campaign.defaults import complete_case, complete_scenario, default_workload
 from rashomon.harness.campaign.expectation import Expectation, check_anomaly_names, parse_expectation
+from rashomon.harness.campaign.flows import complete_flows
 from rashomon.harness.campaign.misplaced_limits import limit_advice, reject_misplaced_limits
 from rashomon.harness.campaign.validate import (
     check_checker_options,
@@ -693,6 +694,8 @@ def _make_cases(
         given["cluster"] = _cluster_of(entry, named)
         stated = RunSpec.model_validate(dict(given, system=named, workload=workload, nemesis=nemesis))
         case = complete_case(stated, system)
+        if WORKLOADS[workload.name].runs_flows:
+            case = complete_flows(case, "duration_seconds" in entry.model_fields_set)
         check_fit(case, system, system_number, nemesis_number)
         check_anomaly_names(case)
         if case.scenario is not None:

@@ -20,6 +20,7 @@ from rashomon.faults.fault import Fault, RunContext
 from rashomon.faults.targets import TARGETS
 from rashomon.harness.campaign.check_traits import explored_targets_problem, traits_problem
 from rashomon.harness.campaign.defaults import called_functions, can_serve, functions_of, workload_options
+from rashomon.harness.campaign.flows import problem_of_flows
 from rashomon.harness.campaign.request_steps import step_problem
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker
@@ -277,7 +278,8 @@ def check_client(system: System, workload: Named, is_stated: bool, *key_path: st
         raise validation_error(problem, *key_path)
     if (client := system.client_interface) is None:
         return
-    if client.methods is not None and not can_serve(system, workload.name, client.methods):
+    runs_flows = WORKLOADS[workload.name].runs_flows
+    if client.methods is not None and not (runs_flows or can_serve(system, workload.name, client.methods)):
         names = [workload.name] if is_stated else _nearest_workloads(client.methods)
         needs = [f"{name} needs {join_names(_required_functions(name))}" for name in names]
         operations = sorted(name for name in client.methods - _NON_OPERATION_METHODS if not name.startswith("_"))
@@ -355,6 +357,10 @@ def _check_clients(case: RunSpec, *key_path: str | int) -> None:
 
 def _check_machine(case: RunSpec, system: System, *key_path: str | int) -> None:
     """Reject a system that does not support the workload's state machine, or a function that the clients call."""
+    if WORKLOADS[case.workload.name].runs_flows:
+        if problem := problem_of_flows(case, system):
+            raise validation_error(problem, *key_path)
+        return
     if not case.machine:
         if system.client_interface is not None and case.workload.options.get("function") == "broadcast":
             raise validation_error("a client has no operation `broadcast`: remove the option `function`", *key_path)

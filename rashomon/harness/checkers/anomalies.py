@@ -86,6 +86,10 @@ OTHER_ANOMALIES: tuple[str, ...] = (
     "missing balance",
     # Records
     "created twice",
+    # Flows
+    "wrong state",
+    "wrong status",
+    "half-done request",
     # Echo and unique IDs
     "wrong echo",
     "duplicate id",

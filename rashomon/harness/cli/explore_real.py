@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import shlex
 import threading
 import time
@@ -9,6 +10,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
+from functools import partial
 from itertools import chain, count, islice
 from pathlib import Path
 
@@ -31,10 +33,13 @@ from rashomon.harness.cli.ci_output import (
 from rashomon.harness.cli.json_output import JsonFields
 from rashomon.harness.cli.options import interruptible, select_cases
 from rashomon.harness.cli.terminal import VERDICT_STYLE, console, print_indented, print_plain
+from rashomon.harness.engine.flow_phases import FlowPhases
+from rashomon.harness.engine.phases import Phases
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, BadInput, RashomonError
 from rashomon.harness.explore.exploration import ExplorationBudget
 from rashomon.harness.explore.real.estimate import estimate_first_pass, measured_overhead
 from rashomon.harness.explore.real.plan import Plan
+from rashomon.harness.explore.real.races import flow_findings
 from rashomon.harness.explore.real.resume import (
     STATE,
     Resumption,
@@ -56,9 +61,11 @@ from rashomon.harness.outcome import run_set_aside
 from rashomon.harness.report.explanation.request_steps import attribute_findings
 from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummarySection
 from rashomon.harness.runs.directories import campaign_directory, make_results_directory, make_run_directory
+from rashomon.harness.runs.real import MakePhases
 from rashomon.harness.runs.run import run
 from rashomon.harness.sources import short_name, source_of
 from rashomon.harness.text import counted, join_names
+from rashomon.harness.workloads import WORKLOADS
 
 MINUTES = 10.0
 _PLANNED_RUNS = 8  # the number of runs that --dry-run prints by default
@@ -84,7 +91,9 @@ def explore_real(
     if dry_run:
         search = Search(subjects, new_state(subjects, first.seed if seed is None else seed))
         fields["planned"] = []
-        trials = chain(search.targeted_trials(), search.first_pass(), map(search.shape, count(1)))
+        trials = chain(
+            search.targeted_trials(), search.first_pass(), map(search.shape, count(1) if search.workloads() else ())
+        )
         for number, entry in enumerate(trial.entry for trial in islice(trials, budget.runs or _PLANNED_RUNS)):
             fields["planned"].append(entry)
             text = yaml.safe_dump(entry, explicit_start=number > 0, sort_keys=False, default_flow_style=None, width=120)
@@ -104,7 +113,7 @@ def explore_real(
             _print_plan(out, search, budget, notes)
             _print_estimate(out, search, budget, "estimate")
             try:
-                has_failed = _explore(out, search, budget, directory, results, interrupt, client_bugs)
+                has_failed = _explore(out, search, budget, directory, campaign, results, interrupt, client_bugs)
             finally:
                 fields.update(_json_fields(search, directory, notes), interrupted=interrupt.is_set())
     remarks = [*_describe_regressions(search, runs_before), *_describe_coverage(search)]
@@ -183,13 +192,14 @@ def _explore(
     search: Search,
     budget: ExplorationBudget,
     directory: Path,
+    campaign: Path,
     results: Path,
     interrupt: threading.Event,
     client_bugs: Mapping[str, str],
 ) -> bool:
     """Execute runs until the budget is used up. Return whether the search was abandoned because runs kept failing.
 
-    A run that is in progress at the time limit is allowed to finish.
+    A run that is in progress at the time limit is allowed to finish. The runs of flows share the time, and end with it.
     """
     state, began = search.state, time.monotonic()
     new_runs, seconds_before, failures = 0, state.seconds, 0
@@ -199,7 +209,9 @@ def _explore(
         if is_time_up or new_runs == budget.runs or (trial := search.next_trial()) is None:
             break
         print_indented(out, f"[bold]run {len(state.runs) + 1}[/]  {escape(_describe(trial))}", "  ")
-        outcome = _run(out, trial, results, interrupt, client_bugs)
+        flows_left = max(1, sum(other.purpose == "flow" for other in search.targeted_trials()))
+        seconds_left = math.inf if budget.minutes is None else began + budget.minutes * 60 - time.monotonic()
+        outcome = _run(out, trial, results, interrupt, client_bugs, time.monotonic() + seconds_left / flows_left)
         if interrupt.is_set() and outcome.verdict != "violation":
             out.print("[yellow]Interrupted[/]: the next invocation will repeat this run.")
             break
@@ -211,6 +223,10 @@ def _explore(
         state.seconds = round(seconds_before + time.monotonic() - began, 3)
         save_state(directory, state)
         _print_outcome(out, state, trial, outcome, finding)
+        if outcome.flow_findings and search.next_trial() is not None:  # the summary may be minutes away
+            for number in range(len(state.findings) - len(outcome.flow_findings), len(state.findings)):
+                _print_finding(out, search, number, directory, campaign)
+            out.print()
         if search.plans[trial.subject].shapes != plan.shapes:
             print_indented(out, f"  {escape(_describe_new_plan(search.plans[trial.subject]))}", "    ")
         if not was_measured and measured_overhead(state, trial.subject) is not None:
@@ -226,15 +242,30 @@ def _explore(
 
 
 def _run(
-    out: Console, trial: Trial, results: Path, interrupt: threading.Event, client_bugs: Mapping[str, str]
+    out: Console,
+    trial: Trial,
+    results: Path,
+    interrupt: threading.Event,
+    client_bugs: Mapping[str, str],
+    deadline: float,
 ) -> RunOutcome:
     (case,) = load_entry({**trial.entry, "absent_without_faults": list(trial.absent_without_faults)})
     directory, trigger_events = make_run_directory(results, case), TriggerEventCounter()
     observe = trigger_events.observe if trial.purpose == "shape" or case.replicas == 1 else None
+    phases: MakePhases = Phases
+    seconds = case.duration_seconds
+    if trial.purpose == "flow":
+        observe, phases, seconds = (
+            None,
+            partial(FlowPhases, deadline=deadline),
+            min(seconds, deadline - time.monotonic()),
+        )
     try:
-        with RunProgress(out, case.duration_seconds, interrupt) as progress:
+        with RunProgress(out, seconds, interrupt) as progress:
             client_bug = client_bugs.get(case.system.name)
-            result = run(case, directory, progress, interrupt, observe=observe, client_bug=client_bug)
+            result = run(
+                case, directory, progress, interrupt, observe=observe, make_phases=phases, client_bug=client_bug
+            )
     except RashomonError as error:
         return RunOutcome("failed", str(error), str(directory))
     overhead = round(max(0.0, (result.seconds.total or 0.0) - case.duration_seconds), 1)
@@ -247,6 +278,8 @@ def _run(
     )
     if result.verdict == "violation" and result.faults and 0 < result.faults.ineffective == result.faults.injected:
         outcome = replace(outcome, reason=f"{result.reason}\nNo fault of this run took effect.")
+    if trial.purpose == "flow":
+        return replace(outcome, overhead_seconds=None, flow_findings=flow_findings(result))
     if not case.has_request_steps:
         return outcome
     history = SavedHistory(directory / "history.jsonl")
@@ -261,6 +294,8 @@ def _run(
 
 def _describe(trial: Trial) -> str:
     (case,) = load_entry(trial.entry)
+    if WORKLOADS[case.workload.name].runs_flows:
+        return f"the flow {case.workload.options['flow']} ({counted(case.replicas, 'replica')})"
     size = f"{counted(case.replicas, 'replica')}, {counted(case.clients.concurrency, 'client')}"
     length = counted(len(case.nemesis.streams), "step") if case.has_request_steps else f"{case.duration_seconds:g} s"
     size = f"({size}, {length})"
@@ -286,7 +321,9 @@ def _print_plan(out: Console, search: Search, budget: ExplorationBudget, notes: 
         subject = plan.subject
         within = ", limited to the campaign's faults" if "faults" in subject.entry else ""
         faults = f"{counted(len(plan.shapes), 'fault pattern')}{within}"
-        out.print(f"  {subject.name}: {', '.join(subject.workloads)}; {faults}", markup=False)
+        parts = [counted(len(subject.flow_options), "flow")] * bool(subject.flow_options)
+        parts += [", ".join(subject.workloads), faults] * bool(subject.workloads)
+        out.print(f"  {subject.name}: {'; '.join(parts)}", markup=False)
         for reason in dict.fromkeys(plan.reason_by_skipped_shape.values()):
             shapes = ", ".join(
                 plan.describe(shape) for shape, why in plan.reason_by_skipped_shape.items() if why == reason
@@ -320,14 +357,15 @@ def _print_estimate(out: Console, search: Search, budget: ExplorationBudget, lab
 def _describe_coverage(search: Search) -> Iterator[str]:
     """Yield a sentence for each system that says which of its fault patterns have not been tried."""
     for number, plan in enumerate(search.plans):
-        if steps := [
-            trial.words for trial in search.targeted_trials() if (trial.purpose, trial.subject) == ("step", number)
-        ]:
+        pending = [trial for trial in search.targeted_trials() if trial.subject == number]
+        if flows := [trial.words for trial in pending if trial.purpose == "flow"]:
+            yield f"Not tried yet on {plan.subject.name}: {join_names(flows)}."
+        if steps := [trial.words for trial in pending if trial.purpose == "step"]:
             yield f"Not tried yet on {plan.subject.name}: the steps of a request ({', '.join(steps)})."
         if untried := [plan.describe(shape) for subject, shape in search.untried_shapes() if subject == number]:
             share = f"{len(untried)} of {counted(len(plan.shapes), 'fault pattern')}"
             yield f"Not tried yet on {plan.subject.name}: {share} ({', '.join(untried)})."
-        else:
+        elif plan.shapes:
             yield f"Every fault pattern was tried on {plan.subject.name}."
 
 
@@ -351,27 +389,38 @@ def _print_outcome(
             "`workloads` in a campaign.",
             markup=False,
         )
-    if not trial.examines_finding and outcome.verdict == "violation":
+    if not (trial.examines_finding or outcome.flow_findings) and outcome.verdict == "violation":
         new = f"[bold red]finding {len(state.findings)}[/]: {escape(', '.join(outcome.anomalies))}"
         out.print(f"    {new if finding else 'same as an earlier finding'}")
     if outcome.verdict != "valid" and not trial.examines_finding:
         print_plain(out, f"    run: {outcome.folder}")
 
 
-def _print_summary(out: Console, search: Search, directory: Path, campaign: Path, remarks: Sequence[str]) -> None:
-    state = search.state
-    for number, finding in enumerate(state.findings):
-        best = finding.best
-        out.print(f"\n[bold red]finding {number + 1}[/]: {escape(', '.join(finding.anomalies))}")
+def _print_finding(out: Console, search: Search, number: int, directory: Path, campaign: Path) -> None:
+    finding = search.state.findings[number]
+    title, anomalies = f"\n[bold red]finding {number + 1}[/]", ", ".join(finding.anomalies)
+    if finding.is_final:
+        headline, _, details = finding.sentence.partition("\n")
+        out.print(f"{title}: {escape(headline[:1].lower() + headline[1:].rstrip('.'))}")
+        print_indented(out, f"  {escape(details)}", "  ")
+        print_plain(out, f"  anomaly: {anomalies}")
+    else:
+        out.print(f"{title}: {escape(anomalies)}")
         print_indented(out, f"  {escape(finding.sentence)}", "    ")
-        print_indented(out, f"  in {escape(_describe(Trial('shape', finding.subject, best.entry)))}", "    ")
+        print_indented(out, f"  in {escape(_describe(Trial('shape', finding.subject, finding.best.entry)))}", "    ")
         parts = [finding.reproduction]
         parts += [f"reduced: {', '.join(finding.changes)}"] if finding.changes else []
         parts += [] if finding.is_reduced else ["the next invocation will continue to reduce it"]
         out.print(f"  {'; '.join(parts)}", markup=False)
-        if (report := Path(finding.folder) / "report.html").exists():
-            print_plain(out, f"  report: {report}")
-        print_plain(out, f"  repeat: {_repeat_command(search, number, directory, campaign)}")
+    if (report := Path(finding.folder) / "report.html").exists():
+        print_plain(out, f"  report: {report}")
+    print_plain(out, f"  repeat: {_repeat_command(search, number, directory, campaign)}")
+
+
+def _print_summary(out: Console, search: Search, directory: Path, campaign: Path, remarks: Sequence[str]) -> None:
+    state = search.state
+    for number in range(len(state.findings)):
+        _print_finding(out, search, number, directory, campaign)
     verdicts, outcome = Counter(run.verdict for run in state.runs), search.outcome()
     found = counted(len(state.findings), "distinct finding") if state.findings else "No finding"
     found = "A violation" if verdicts["violation"] and not state.findings else found  # as earlier versions stored it
@@ -388,7 +437,7 @@ def _print_summary(out: Console, search: Search, directory: Path, campaign: Path
             out.print(f"[yellow]The verdict for {escape(tally.name)} is unknown[/]: {escape(tally.reason)}")
     tried = sum(event.tried > 0 for event in state.moments)
     kinds = counted(len(state.moments), "kind")
-    if any(plan.subject.system.can_be_watched for plan in search.plans):
+    if any(plan.subject.system.can_be_watched and plan.shapes for plan in search.plans):
         out.print(
             f"The search found {kinds} of log lines and file changes, and used {tried} of them to trigger faults."
         )
@@ -429,7 +478,7 @@ def _summarize(title: str, search: Search, directory: Path, campaign: Path) -> J
         lines = [
             f"in {_describe(Trial('shape', finding.subject, finding.best.entry))}",
             *stored_proof(finding.folder, finding.sentence),
-            finding.reproduction,
+            *[finding.reproduction] * (not finding.is_final),
             f"run again: {_repeat_command(search, number, directory, campaign)}",
         ]
         heading = f"Finding {number + 1}: {', '.join(finding.anomalies)}"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 import threading
-from collections.abc import Generator, Iterator, Sequence
+from collections.abc import Generator, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import replace
 from functools import partial
@@ -82,10 +82,18 @@ class ClusterScripts:
         )
 
     def run_on(
-        self, replica: str, script: str, seconds: float, *, is_interruptible: bool, command: Sequence[str] = ()
+        self,
+        replica: str,
+        script: str,
+        seconds: float,
+        *,
+        is_interruptible: bool,
+        command: Sequence[str] = (),
+        variables: Mapping[str, str] | None = None,
     ) -> ScriptResult:
         place = self._replicas.places[replica]
         programs = self._programs(place, script, command)
+        programs = replace(programs, environment={**programs.environment, **(variables or {})})
         return run_steps(self._run(f"script-{replica}", place, programs, seconds, is_interruptible))
 
     def _programs(self, place: Place, script: str, arguments: Sequence[str] = ()) -> Programs:

@@ -6,7 +6,7 @@ import json
 import re
 import shlex
 from collections.abc import Mapping, Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from rashomon.faults import timing
 from rashomon.faults.cluster import ClusterError
@@ -14,7 +14,7 @@ from rashomon.faults.scripts import ScriptResult, ScriptRunner
 from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.checkers.run.assertions import assertion_event
 from rashomon.harness.engine.runtime import History
-from rashomon.harness.systems.assertion import Assertion
+from rashomon.harness.systems.assertion import Assertion, ServiceCommand
 from rashomon.harness.systems.death import last_output_of
 from rashomon.harness.systems.redact import redact
 from rashomon.harness.text import shorten
@@ -88,12 +88,33 @@ def fails_now(name: str, assertion: Assertion, scripts: ScriptRunner) -> bool:
     return _outcome(name, assertion, _attempt(assertion, scripts, _MIN_ATTEMPT_SECONDS), 0.0).verdict == "violation"
 
 
+def run_command(
+    command: ServiceCommand, scripts: ScriptRunner, seconds: float, variables: Mapping[str, str]
+) -> tuple[str, str]:
+    """Run a command that must succeed. Returns its standard output, and a phrase that says how it failed, if it did."""
+    result = _execute(command.run, command.service, scripts, seconds, variables=variables)
+    before, is_complete, errors = result.text.rpartition(_END)
+    output, errors = before.split(_BEGIN, 1)[-1].strip(), errors.replace(_BEGIN, "").strip()
+    if not is_complete and _NO_SHELL in result.text:
+        return "", "needs `sh`, which the image lacks: write `run` as a list, such as [/app, count]"
+    if is_complete and _BEGIN not in result.text:
+        return "", "printed more than 64 KB: select less data"
+    if is_complete and result.exit_code == 0 and not _is_error(_HARMLESS.sub("", errors).strip(), 0, None):
+        return output, ""
+    ending = "reported an error" if result.exit_code == 0 else str(ScriptResult(result.exit_code, ""))
+    return "", ending + f" ({last_output_of(redact(errors or output), 2)})" * bool(errors or output)
+
+
 def _attempt(assertion: Assertion, scripts: ScriptRunner, seconds: float) -> ScriptResult:
     run = assertion.run if assertion.output is None else _with_marked_grep(assertion.run)
+    return _execute(run, assertion.service, scripts, seconds)
+
+
+def _execute(run: str | list[str], service: str, scripts: ScriptRunner, seconds: float, **options: Any) -> ScriptResult:
     wrapped, command = (shlex.join(["sh", "-euc", run]), []) if isinstance(run, str) else ('"$@"', run)
     try:
         script = _SEPARATE_STREAMS % wrapped
-        return scripts.run_on(assertion.service, script, seconds, is_interruptible=True, command=command)
+        return scripts.run_on(service, script, seconds, is_interruptible=True, command=command, **options)
     except ClusterError as error:
         return ScriptResult(1, str(error), text=str(error))
 

@@ -10,6 +10,7 @@ from itertools import groupby
 from pathlib import Path
 from typing import Any
 
+from rashomon.harness.checkers.flows.checker import FlowsChecker
 from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.run.client_errors import ClientErrors
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
@@ -188,7 +189,8 @@ def client_advice(result: RunResult, followers: Sequence[str] = ()) -> str:
     `followers` are the replicas that acknowledged the lost writes, if none of them was the leader at the time.
     """
     system = Path(result.system.name)
-    findings = [finding for finding in result.findings if finding.checker != REQUIREMENTS]  # times need no advice
+    # Times need no advice, and a race does not depend on what a status means.
+    findings = [finding for finding in result.findings if finding.checker not in (REQUIREMENTS, FlowsChecker.name)]
     is_user_system = is_description_path(system.name) and system.parent.resolve() != BUILTIN_SYSTEMS_DIRECTORY.resolve()
     if result.verdict != "violation" or not findings or not is_user_system:
         return ""
@@ -216,8 +218,9 @@ def is_http(system: str) -> bool:
 
 
 def notes_on_client(result: RunResult) -> list[str]:
-    """Return the notes that the `client` checker recorded in addition to its verdict."""
-    return as_sentences(result.statistics(ClientErrors.name).get("note"))
+    """Return the notes that the `client` and `flows` checkers recorded in addition to their verdicts."""
+    checkers = ClientErrors.name, FlowsChecker.name
+    return [note for checker in checkers for note in as_sentences(result.statistics(checker).get("note"))]
 
 
 def _key_counts(data: dict[str, Any]) -> list[tuple[str, int]]:

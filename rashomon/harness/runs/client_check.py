@@ -103,7 +103,7 @@ class ClientCheck:
         checked again every time, because the cause may lie outside its files, for example in an environment variable.
         """
         checked = CheckedClients()
-        for name, case in {case.system.name: case for case in reversed(cases)}.items():
+        for name, case in {case.system.name: case for case in reversed(cases) if _has_clients(case)}.items():
             if not _needs_check(name):
                 continue
             if problem := known_failure(name, case.workload):
@@ -189,6 +189,11 @@ def _lacks_real_time(case: RunSpec) -> bool:
     from rashomon.harness.clusters.networks import wire_process  # cannot be imported on Windows
 
     return wire_process.why_no_namespaces() is not None
+
+
+def _has_clients(case: RunSpec) -> bool:
+    """Return whether a case uses the operations that a check would test. Flows test their own requests."""
+    return not WORKLOADS[case.workload.name].runs_flows
 
 
 def _needs_check(system: str) -> bool:

@@ -20,6 +20,7 @@ from rashomon.harness.checkers.run.liveness import STALL_IN_LOGS, observation
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.disks.async_io import AsyncIoLimits
 from rashomon.harness.clusters.process_ids import allow_open_files
+from rashomon.harness.engine.flow_phases import FlowPhases
 from rashomon.harness.engine.monitor import (
     Leaders,
     append_samples,
@@ -99,7 +100,9 @@ class RealRun:
         if checks_invariants or (spec.cluster_kind.runs_on_this_machine and spec.scenario is not None):
             system.enable_action_log()
         self._is_traced = spec.needs_sync_tracing and system.enable_sync_tracing()
-        is_interactive = self._make_phases is not Phases  # its faults are not known in advance
+        is_interactive = (
+            self._make_phases is not Phases and not workload.runs_flows
+        )  # its faults are not known in advance
         skews_clocks = any(fault_traits(name).skews_clocks for name in spec.allowed_faults)
         system.expects_clock_faults = is_interactive or skews_clocks
         system.expects_disk_faults = any(fault_traits(name).intercepts_disk_calls for name in spec.allowed_faults)
@@ -154,7 +157,8 @@ class RealRun:
             # violation therefore ends only the work phase early, and the later phases run in full.
             return watch.found.is_set() and not (spec.expected_anomalies and phases.seconds["work"] is not None)
 
-        phases = (RequestStepPhases if spec.has_request_steps else self._make_phases)(
+        make_phases = FlowPhases if workload.runs_flows and self._make_phases is Phases else self._make_phases
+        phases = (RequestStepPhases if spec.has_request_steps else make_phases)(
             spec,
             workload,
             cluster,

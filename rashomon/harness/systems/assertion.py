@@ -13,20 +13,12 @@ from rashomon.harness.yaml_document import validation_error
 from rashomon.node.registry import unknown_name
 
 
-class Assertion(BaseModel):
-    """A command that must succeed, or print a certain output, once the system has recovered from the faults."""
+class ServiceCommand(BaseModel):
+    """A command that runs in a service or a replica."""
 
     model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
-    run: str | list[str] = Field(
-        description="A shell script, which is executed with `sh -euc`, or a program and its arguments as a list, which needs "
-        "no shell. It may run many times, so it must not change data.",
-    )
-    output: str | None = Field(
-        default=None,
-        description='The standard output that the script must print, such as `"0"`. Whitespace at the beginning and at '
-        "the end is ignored. Without `output`, the exit code decides.",
-    )
+    run: str | list[str]
     service: str = Field(
         default="n1",
         description="The service in whose (first) container the script runs, or a replica such as `n2`. Without `compose`, the "
@@ -43,6 +35,20 @@ class Assertion(BaseModel):
             raise validation_error("`run` is empty: write the command that checks the system")
         return run
 
+
+class Assertion(ServiceCommand):
+    """A command that must succeed, or print a certain output, once the system has recovered from the faults."""
+
+    run: str | list[str] = Field(
+        description="A shell script, which is executed with `sh -euc`, or a program and its arguments as a list, which needs "
+        "no shell. It may run many times, so it must not change data.",
+    )
+    output: str | None = Field(
+        default=None,
+        description='The standard output that the script must print, such as `"0"`. Whitespace at the beginning and at '
+        "the end is ignored. Without `output`, the exit code decides.",
+    )
+
     @field_validator("output", mode="before")
     @classmethod
     def _is_text(cls, output: Any) -> Any:
@@ -51,10 +57,18 @@ class Assertion(BaseModel):
         return str(output)
 
 
-def place_of(assertion: Assertion, replicas: Sequence[str], services: ServiceMap) -> str | None:
-    """Return the replica or container in which an assertion runs, or None if there is no such place."""
-    name = assertion.service
+def place_of(command: ServiceCommand, replicas: Sequence[str], services: ServiceMap) -> str | None:
+    """Return the replica or container in which a command runs, or None if there is no such place."""
+    name = command.service
     return name if name in replicas else next(iter(services.instances.get(name) or services.resolve(name)), None)
+
+
+def problem_of_place(command: ServiceCommand, replicas: Sequence[str], services: ServiceMap) -> str | None:
+    """Return why a command has no place to run, or None."""
+    if place_of(command, replicas, services) is not None:
+        return None
+    kind, known = ("service", list(services.instances)) if services.instances else ("replica", replicas)
+    return services.unavailable.get(command.service) or str(unknown_name(kind, command.service, known))
 
 
 def problem_of_assertions(
@@ -64,12 +78,6 @@ def problem_of_assertions(
     for name in assertions if case.checks.assertions is None else case.checks.assertions:
         if name not in assertions:
             return f"{file}: {unknown_name('assertion', name, assertions)}"
-        if place_of(assertions[name], case.replica_names, services) is None:
-            kind, known = (
-                ("service", list(services.instances)) if services.instances else ("replica", case.replica_names)
-            )
-            problem = services.unavailable.get(service := assertions[name].service) or unknown_name(
-                kind, service, known
-            )
+        if problem := problem_of_place(assertions[name], case.replica_names, services):
             return f'{file}: the assertion "{name}" cannot run: {problem}'
     return None

@@ -93,7 +93,7 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     members["replicas"] = len(description.replicas or description.addresses) or None
     members["changes_members"] = bool(description.run) and {"members", "join", "leave"} <= (methods or frozenset())
     members["has_program_clocks"] = members["records_syncs"] = members["can_be_watched"] = not description.addresses
-    members["assertions"] = description.assertions
+    members["assertions"], members["http"] = description.assertions, description.http
     members["runs_scripts"], members["cluster_scripts"] = not description.addresses, description.cluster_scripts
     members["survived_faults"] = parse_survived_faults(description.survives)
     members["record_name"] = description.record_name

@@ -5,13 +5,15 @@ from __future__ import annotations
 import difflib
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from typing import Annotated, Any
+from typing import Any
 from urllib.parse import unquote
 
-from pydantic import AfterValidator, BaseModel, ConfigDict, Field, field_validator, model_validator
+from pydantic import BaseModel, ConfigDict, Field, field_validator, model_validator
 
 from rashomon.harness.systems.executables.http_pages import MAX_PAGES
 from rashomon.harness.systems.executables.templates import placeholders_in
+from rashomon.harness.systems.flow_description import Flow
+from rashomon.harness.systems.http_request import Headers, HttpRequest
 from rashomon.harness.systems.redact import is_secret_name
 from rashomon.harness.workloads import workloads_with_operation
 from rashomon.harness.workloads.workload import OperationNeeds
@@ -21,119 +23,6 @@ HTTP_ARGUMENTS = ("key", "value", "old", "new", "request_id")
 _GENERATED = ("request_id", "unique")
 """The placeholders that have a value in every request."""
 _CREDENTIAL_HEADER = re.compile(r"auth(?!or(?!iz))|cookie|token|api-?key|[cx]srf|session", re.IGNORECASE)
-
-
-def _check_headers(headers: dict[str, str]) -> dict[str, str]:
-    for name, value in headers.items():
-        if not re.fullmatch(r"[\w!#$%&'*+.^`|~-]+", name, re.ASCII):
-            raise validation_error(f"{name!r} is not a valid header name", name)
-        if re.search(r"[\x00-\x1f\x7f]", value):
-            raise validation_error(f"the header {name!r} has a line break or another control character", name)
-    return headers
-
-
-Headers = Annotated[dict[str, str], AfterValidator(_check_headers)]
-
-
-class ValueSource(BaseModel):
-    """The place in a response from which `save` takes a value. A string is short for `path`."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
-
-    path: str | None = None
-    header: str | None = None
-    cookie: str | None = None
-    regex: str | None = None
-
-    @model_validator(mode="before")
-    @classmethod
-    def _is_mapping(cls, source: Any) -> Any:
-        return source if isinstance(source, dict) else {"path": str(source) if type(source) is int else source}
-
-    @model_validator(mode="after")
-    def _has_one_place(self) -> ValueSource:
-        kinds = self.model_dump(exclude_none=True).keys()
-        if len(kinds) != 1 and kinds not in ({"header", "regex"}, {"cookie", "regex"}):
-            raise validation_error("write a path in the JSON response, or one of `header`, `cookie` and `regex`")
-        try:
-            re.compile(self.regex or "")
-        except re.error as error:
-            raise validation_error(f"`regex` is not a valid regular expression: {error}", "regex") from None
-        return self
-
-
-class HttpRequest(BaseModel):
-    """A template of an HTTP request. `executables/templates.py` fills it in."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
-
-    request: str = Field(
-        description="The HTTP method and the path, with an optional query string, such as `GET /kv/{key}`."
-    )
-    body: Any = Field(
-        default=None,
-        description='The body, which is sent as JSON. A string that is exactly one placeholder, such as `"{value}"`, is '
-        "replaced by that value, with its type. In `operations`, only saved values are replaced within longer strings.",
-    )
-    form: dict[str, Any] | None = Field(
-        default=None, description="The fields of a URL-encoded form, instead of `body`. A list repeats its field."
-    )
-    headers: Headers = Field(
-        default={},
-        description="Additional headers, which override those in `http.headers`, such as "
-        '`{Idempotency-Key: "{request_id}"}`.',
-    )
-    save: dict[str, ValueSource] = Field(
-        default={},
-        description="Names values of the response for later requests. Each is a path like that of `result`, "
-        "`{header: NAME}`, `{cookie: NAME}`, or `{regex: PATTERN}`, which takes the first group from the body, or from a "
-        "`header` or `cookie`.",
-    )
-    user: str = Field(
-        default="",
-        alias="as",
-        description="The name of the user who sends the request. Each user has separate cookies and tokens, and runs the "
-        "steps of `login` that have the same `as`.",
-    )
-
-    @property
-    def method(self) -> str:
-        return self.request.partition(" ")[0]
-
-    @property
-    def placeholders(self) -> set[str]:
-        """The names in braces, including those within longer strings of the body, which may be ordinary text."""
-        return self.certain_placeholders | placeholders_in(self.body)
-
-    @property
-    def certain_placeholders(self) -> set[str]:
-        return self._sent_arguments | placeholders_in(self.headers)
-
-    @property
-    def _sent_arguments(self) -> set[str]:
-        return placeholders_in([self.request, self.form]) | placeholders_in(self.body, only_whole_strings=True)
-
-    @field_validator("request")
-    @classmethod
-    def _has_a_method(cls, request: str) -> str:
-        if not re.fullmatch(r"[A-Z]+ /\S*", request):
-            raise validation_error(
-                f"{request!r} is not a valid request: write a method and a path, as in `GET /kv/{{key}}`"
-            )
-        return request
-
-    @model_validator(mode="after")
-    def _is_consistent(self) -> HttpRequest:
-        if self.form is not None and self.body is not None:
-            raise validation_error("a request has either `body` (JSON) or `form`: remove one", "form")
-        for name, field in (self.form or {}).items():
-            items = field if isinstance(field, list) else [field]
-            if not all(isinstance(item, str | int | float) for item in items):
-                raise validation_error(f"the field {name!r} must be text or a list: put it in quotes", "form", name)
-        for name in self.save:
-            if not re.fullmatch(r"[A-Za-z_]\w*", name, re.ASCII):
-                raise validation_error(f"{name!r} cannot be a placeholder: use letters, digits and `_`", "save", name)
-        return self
 
 
 class NextPage(BaseModel):
@@ -259,6 +148,9 @@ class HttpDescription(BaseModel):
         description="The requests that log a user in. They run before the user's first request, and again after the status "
         "401 or a redirect to the login page. Operations send cookies only if there is a `login`.",
     )
+    flows: dict[str, Flow] = Field(
+        default={}, description="Groups of requests that are searched for races, by name. See [`flows`](#flows)."
+    )
     not_done: list[int] = Field(
         default=[],
         description="HTTP status codes which guarantee that the operation had no effect, such as `[409]`. The operation is "
@@ -274,6 +166,7 @@ class HttpDescription(BaseModel):
         """Yield every request of the description."""
         yield from self.login
         yield from self.operations.values()
+        yield from (step for flow in self.flows.values() for _, step in flow.steps() if isinstance(step, HttpRequest))
 
     @property
     def users_with_login(self) -> list[str]:
@@ -281,7 +174,8 @@ class HttpDescription(BaseModel):
 
     @property
     def saved_names(self) -> set[str]:
-        return _saved_by(self.requests())
+        commands = (command for flow in self.flows.values() for command in flow.commands)
+        return _saved_by(self.requests()).union(*(command.save for command in commands))
 
     @property
     def credential_names(self) -> set[str]:
@@ -349,7 +243,7 @@ class HttpDescription(BaseModel):
     def check(self, options: Collection[str]) -> None:
         """Reject requests that use an unknown placeholder, or lack what their workload needs. `options` names the system's."""
         if not any(request not in self.login for request in self.requests()):
-            raise validation_error("`http` has no requests to test: add `operations`", "http")
+            raise validation_error("`http` has no requests to test: add `operations` or `flows`", "http")
         if wrong := sorted(placeholders_in(self.headers) - {*options, *_GENERATED, *self.saved_names}):
             sentence = (
                 f"{{{wrong[0]}}} is not an option, and nothing saves it: add a `save` to `login`, or move the header to an "
@@ -370,13 +264,19 @@ class HttpDescription(BaseModel):
             unmet = [operation.unmet_need(needs) for needs in _needs_of(name, self.operations)]
             if unmet and all(unmet):
                 raise validation_error(f"{name!r} has no {unmet[0]}", "http", *place)
+        for name, flow in self.flows.items():
+            self._check_flow(name, flow, options)
 
-    def check_request(
-        self, request: HttpRequest, options: Collection[str], known: Iterable[str], place: Sequence[str | int]
-    ) -> None:
-        """Reject a step at a place below `http` if it uses a value that neither `login` nor an earlier step (`known`) saves."""
-        from_login = _saved_by(step for step in self.login if step.user == request.user)
-        _check_names(request, options, sorted({*known, *from_login}), place)
+    def _check_flow(self, name: str, flow: Flow, options: Collection[str]) -> None:
+        """Reject a step that uses a value that neither `login` nor an earlier step saves."""
+        saved: set[str] = set()
+        for place, step in flow.steps():
+            if isinstance(step, HttpRequest):
+                from_login = _saved_by(other for other in self.login if other.user == step.user)
+                _check_names(step, options, sorted(saved | from_login), ("flows", name, *place))
+            else:
+                _check_saving(step.save, options, ("flows", name, *place))
+            saved.update(step.save)
 
 
 def _saved_by(requests: Iterable[HttpRequest]) -> set[str]:
@@ -391,10 +291,7 @@ def _check_names(
     reserved: Collection[str] = (),
 ) -> None:
     """Reject a request that saves under a name that is taken, or uses a placeholder that has no value."""
-    for name in request.save:
-        if name in (*options, *_GENERATED, *reserved):
-            kind = "an option" if name in options else "a built-in placeholder"
-            raise validation_error(f"{name!r} is {kind}: save the value under another name", "http", *place, "save")
+    _check_saving(request.save, options, place, reserved)
     known = list(dict.fromkeys([*available, *_GENERATED, *options]))
     for name in sorted(request.placeholders.difference(known)):
         # Within a longer string, braces may be ordinary text, as in GraphQL. They are rejected only as a likely typo.
@@ -402,6 +299,15 @@ def _check_names(
             choices = ", ".join(f"{{{placeholder}}}" for placeholder in known)
             sentence = f"unknown placeholder {{{name}}}: use one of {choices}, or `save` it in an earlier request"
             raise validation_error(sentence, "http", *place)
+
+
+def _check_saving(
+    names: Iterable[str], options: Collection[str], place: Sequence[str | int], reserved: Collection[str] = ()
+) -> None:
+    for name in names:
+        if name in (*options, *_GENERATED, *reserved):
+            kind = "an option" if name in options else "a built-in placeholder"
+            raise validation_error(f"{name!r} is {kind}: save the value under another name", "http", *place, "save")
 
 
 def _needs_of(function: str, described: Collection[str]) -> list[OperationNeeds]:

@@ -33,6 +33,7 @@ from rashomon.harness.spec.run import MAX_REPLICAS, RunSpec
 from rashomon.harness.systems.assertion import Assertion
 from rashomon.harness.systems.client import Client
 from rashomon.harness.systems.client_interface import ClientInterface
+from rashomon.harness.systems.http_description import HttpDescription
 from rashomon.harness.systems.interception import Interception
 from rashomon.harness.systems.place import PING_SECONDS, Connect, RunClients
 from rashomon.harness.systems.place import Place as Place
@@ -122,6 +123,8 @@ class System(ABC):
     """Whether the replicas have a directory and a network namespace in which the user's shell scripts can run."""
     cluster_scripts: ClassVar[Mapping[str, str]] = {}
     """The shell scripts `setup`, `ready` and `recover` by name, as in a system description. They need `runs_scripts`."""
+    http: ClassVar[HttpDescription | None] = None
+    """The `http` section of the system's description, if it has one."""
     assertions: ClassVar[Mapping[str, Assertion]] = {}
     """The commands by name that must print a certain output after the recovery. They need `runs_scripts`."""
     has_clocks: ClassVar[bool] = False

@@ -17,6 +17,7 @@ WORKLOADS = Registry(
         "causal": "rashomon.harness.workloads.causal:Causal",
         "counter": "rashomon.harness.workloads.counter:Counter",
         "echo": "rashomon.harness.workloads.maelstrom.stateless:EchoWorkload",
+        "flows": "rashomon.harness.workloads.flows:FlowsWorkload",
         "g-counter": "rashomon.harness.workloads.maelstrom.counters:GrowOnlyCounter",
         "g-set": "rashomon.harness.workloads.maelstrom.sets:GrowOnlySet",
         "kafka": "rashomon.harness.workloads.maelstrom.kafka:KafkaWorkload",

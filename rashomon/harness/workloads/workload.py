@@ -164,6 +164,8 @@ class Workload(ABC):
     """
     only_if_named: ClassVar[bool] = False
     """Whether the workload runs only if a campaign names it, and is never chosen because it fits a client's methods."""
+    runs_flows: ClassVar[bool] = False
+    """Whether the run consists of trials of the description's `flows`, instead of clients that follow `plan`."""
     every_function_must_succeed: ClassVar[bool] = False
     """Whether a run is `unknown` if no call of some function succeeded, however few calls there were."""
     is_eventual: ClassVar[bool] = False

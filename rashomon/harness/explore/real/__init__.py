@@ -10,6 +10,7 @@ The modules:
     subject          a system, with the workloads and faults that its campaign allows
     playbook         the fault patterns ("shapes"), and the faults that follow trigger events
     plan             the runs that are generated from the playbook
+    races            the runs that search the flows of an application
     steps            the runs that try every step of an application's request
     step_search      tries those runs, and isolates the step behind each finding
     trigger_events   patterns of log lines and file changes, learned while replicas run

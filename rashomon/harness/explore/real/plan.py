@@ -100,7 +100,7 @@ class Plan:
             elif reason and not (may_be_application and shape in CLUSTER_SHAPES):
                 self.reason_by_skipped_shape[shape] = reason
         self.shapes += [name for name in subject.campaign_faults if name not in self.shapes]
-        self.shapes = self.shapes or ["none"]
+        self.shapes = (self.shapes or ["none"]) if subject.workloads else []
 
     def describe(self, shape: str) -> str:
         """Return the name of a fault pattern for the user. It mentions a leader only if the system has one."""

@@ -15,6 +15,7 @@ from pathlib import Path
 
 import yaml
 
+from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.explore.real.state import RealFinding, SearchState
 from rashomon.harness.explore.real.stored_entries import rebuild_entry, system_of
 from rashomon.harness.explore.real.subject import Entry, Subject, why_impossible
@@ -76,6 +77,9 @@ def _campaign_text(finding: RealFinding) -> str:
         | ({"tolerate": finding.accompanying} if finding.accompanying else {}),
         "until_violation": True,
     }
+    if finding.is_final:  # its run ends by itself
+        campaign["description"] = first_line(finding.sentence)
+        del campaign["until_violation"], campaign["faults"]
     if why_impossible(
         {**best.entry, "expect": campaign["expect"]}
     ):  # a violation without findings has no anomaly's name
@@ -172,7 +176,7 @@ def _rebuild_state(saved: SearchState, subjects: Sequence[Subject], directory: P
     """Return a copy of a saved state that refers to this checkout, or None if the state does not fit the subjects."""
     state = saved.model_copy(deep=True)
     numbers = {item.subject for items in (state.runs, state.findings, state.moments) for item in items}
-    first_workloads = {f"{number} {next(iter(subject.workloads))}" for number, subject in enumerate(subjects)}
+    first_workloads = {f"{number} {next(iter(subject.workloads), '')}" for number, subject in enumerate(subjects)}
     if not numbers <= set(range(len(subjects))) or first_workloads & state.first_tries.keys():
         return None
     for run in state.runs:
@@ -199,7 +203,8 @@ def _add_regressions(
     skipped = 0
     for state in searches:
         is_same = state.fingerprint in fingerprints or state.digests.get(SETTINGS) == resumption.state.digests[SETTINGS]
-        for finding in reversed(state.findings):
+        # Every new search runs all flows first, so their findings need no runs of their own.
+        for finding in (finding for finding in reversed(state.findings) if not finding.is_final):
             if len(seen) == MAX_REGRESSIONS:
                 break
             number, entry = next(_rebuild_finding(finding, subjects, not is_same), (0, None))

@@ -28,6 +28,7 @@ from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.explore.real.findings import add_finding, count_attempt, use_as_example
 from rashomon.harness.explore.real.plan import Plan, faults_of
 from rashomon.harness.explore.real.playbook import REACTIONS
+from rashomon.harness.explore.real.races import RaceSearch
 from rashomon.harness.explore.real.reduce import smaller_versions
 from rashomon.harness.explore.real.state import (
     REPETITIONS,
@@ -59,7 +60,7 @@ class Search:
             Plan(subject, state.seed, state.exchanges.get(number, ())) for number, subject in enumerate(subjects)
         ]
         state.expectations = [Expectation.from_spec(subject.cases[0]) for subject in subjects]
-        self._targeted: list[TargetedSearch] = [StepSearch(self.plans, state)]
+        self._targeted: list[TargetedSearch] = [RaceSearch(subjects, state), StepSearch(self.plans, state)]
 
     def next_trial(self) -> Trial | None:
         """Return the next run to execute, or None if every fault pattern has a finding and nothing else remains to be
@@ -194,7 +195,8 @@ class Search:
                     yield Trial("first try", number, plan.without_faults(workload), workload)
 
     def _shapes(self) -> Iterator[Trial]:
-        for trial in map(self.shape, range(self.state.draws, self.state.draws + _MAX_SKIPPED)):
+        numbers = range(self.state.draws, self.state.draws + _MAX_SKIPPED)
+        for trial in map(self.shape, numbers if self.workloads() else ()):
             is_known = trial.shape_key in self.state.shapes_with_findings
             if not is_known and not why_impossible(trial.entry):
                 yield trial

@@ -16,7 +16,7 @@ from rashomon.harness.text import counted
 REPETITIONS = 4
 
 Purpose = Literal[
-    "shape", "moment", "step", "control", "isolation", "first try", "repetition", "reduction", "regression"
+    "shape", "moment", "flow", "step", "control", "isolation", "first try", "repetition", "reduction", "regression"
 ]
 
 
@@ -118,6 +118,8 @@ class RealFinding(BaseModel):
     """None unless a run with steps discovered the finding."""
     accompanying: list[str] = []
     """The other anomalies of the runs that showed the finding."""
+    is_final: bool = False
+    """Whether the run itself has repeated the finding, and `best` cannot be reduced, as with a race in a flow."""
 
     @property
     def absent_without_faults(self) -> list[str]:
@@ -126,7 +128,7 @@ class RealFinding(BaseModel):
 
     @property
     def is_repeated(self) -> bool:
-        return self.best.tried >= REPETITIONS
+        return self.is_final or self.best.tried >= REPETITIONS
 
     @property
     def reproduction(self) -> str:
@@ -167,6 +169,8 @@ class SearchState(BaseModel):
     """The exchanges of a request, by the index of the system."""
     step_runs: list[str] = []
     """The finished runs of `steps.py`, with keys as in `shapes_with_findings`."""
+    flow_runs: list[str] = []
+    """The runs of `races.py` that had a verdict, with keys as in `shapes_with_findings`."""
     expectations: list[Expectation] = []
     """The expected outcome for each system, for readers of the file. Earlier versions did not store it."""
 

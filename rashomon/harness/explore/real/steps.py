@@ -27,7 +27,8 @@ def step_runs(plan: Plan, exchanges: Sequence[Exchange]) -> dict[str, Entry]:
     """
     subject = plan.subject
     services = subject.system.services(subject.cases[0].replicas)
-    if subject.explore.triggers == {} or not (services.others or _application_workloads(subject)):
+    is_application = subject.workloads and (services.others or _application_workloads(subject))
+    if subject.explore.triggers == {} or not is_application:
         return {}
     # Any step makes a run watch a request. The campaign may not allow the first choice.
     guesses = [Exchange(source, "", "", 1) for source in (CLIENT, *services.targets, *subject.cases[0].replica_names)]

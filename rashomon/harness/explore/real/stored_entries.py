@@ -14,6 +14,7 @@ from rashomon.harness.explore.real.plan import SEPARATE_KEYS, faults_of, has_ste
 from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS, OPTIONAL_SHAPES
 from rashomon.harness.explore.real.subject import Entry, FaultItem, Subject, named, why_impossible
 from rashomon.harness.sources import short_name
+from rashomon.harness.workloads.flows import FlowsWorkload
 
 _CLIENT_NUMBERS = ("concurrency", "rate_per_second", "timeout_seconds")
 _SCHEDULE_KEYS = {"every_seconds", "first_seconds", "at_seconds", "trigger"}
@@ -42,6 +43,8 @@ def system_of(saved: Entry) -> tuple[str, dict[str, Any]]:
 
 
 def _rebuild(saved: Entry, subject: Subject, has_campaign_changed: bool) -> Entry:
+    if (workload := _split(saved["workloads"]))[0] == FlowsWorkload.name:  # its options only select what the user wrote
+        return subject.with_flow(workload[1], int(saved["seeds"]))
     fixed, (_, options) = subject.fixed_keys, _split(saved["systems"])
     randomized = {name: value for name, value in options.items() if value in subject.explore.options.get(name, ())}
     sizes = [*subject.replicas, *([1] if subject.can_be_alone else [])]

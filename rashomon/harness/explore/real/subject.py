@@ -21,6 +21,7 @@ from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream, RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.workloads import WORKLOADS
+from rashomon.harness.workloads.flows import FlowsWorkload
 from rashomon.harness.yaml_document import DocumentError
 
 Entry = dict[str, Any]
@@ -72,6 +73,15 @@ class Subject:
             self.workloads = {name: [{}] for name in distinct_workloads(self.system)}
         for case in cases if "workloads" in entry else ():
             self.workloads.setdefault(case.workload.name, []).append(_stated(case.workload))
+        stated_flows = self.workloads.pop(FlowsWorkload.name, [] if "workloads" in entry else [{}])
+        flows = self.system.http.flows if self.system.http else {}
+        self.flow_options: list[dict[str, Any]] = [
+            {**options, "flow": name}
+            for options in stated_flows
+            for name in flows
+            if options.get("flow") in (None, "", name)
+        ]
+        """The options of the workload `flows` for each run that searches a flow. That workload is not in `workloads`."""
         self.campaign_faults: dict[str, list[FaultItem]] = {}
         """The lists of faults that the campaign defines, keyed by nemesis name."""
         for case in cases if "faults" in entry else ():
@@ -96,6 +106,17 @@ class Subject:
             return load_entry({**self.entry, "replicas": _DEFAULT_REPLICAS})[0].replicas
         except BadInput:
             return self.cases[0].replicas
+
+    def with_flow(self, options: Mapping[str, Any], seed: int) -> Entry:
+        """Return a run of the workload `flows` with these options."""
+        return {
+            "systems": named(self.cases[0].system.name, self.system_options),
+            "workloads": named(FlowsWorkload.name, options),
+            "replicas": self.replicas[0],
+            **self.fixed_keys,
+            "seeds": seed,
+            "faults": "none",
+        }
 
     def as_written(self, case: RunSpec, seed: int) -> Entry:
         """Return a case as `rashomon run` would run it, with the campaign's limits and with nothing randomized."""

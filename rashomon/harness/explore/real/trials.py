@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Literal, Protocol
+from typing import Any, Literal, NamedTuple, Protocol
 
 from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.explore.real.state import Purpose, RealFinding
@@ -45,6 +45,15 @@ class Trial:
         return f"{self.subject} {self.words}"
 
 
+class FlowFinding(NamedTuple):
+    """A finding of a run of the workload `flows`."""
+
+    anomaly: str
+    sentence: str
+    options: Mapping[str, Any]
+    """The workload's options that select the finding's schedule."""
+
+
 @dataclass(frozen=True)
 class RunOutcome:
     """The result of executing a `Trial`: its verdict, its anomalies, and the trigger events that were observed."""
@@ -59,6 +68,7 @@ class RunOutcome:
     """The exchanges of the request that the run watched, if its faults had steps."""
     step_findings: Mapping[str, StepFinding] = field(default_factory=dict)
     """The finding that represents each anomaly, if the run's faults had steps."""
+    flow_findings: Sequence[FlowFinding] = ()
     operations: int = 0
     has_doubts: bool = False
     """Whether a checker's verdict was `unknown`, so that an anomaly may have gone unnoticed."""

@@ -1,0 +1,57 @@
+"""Completes and validates the cases of the workload `flows`."""
+
+from __future__ import annotations
+
+from rashomon.harness.sources import short_name
+from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.systems.assertion import problem_of_place
+from rashomon.harness.systems.system import System
+from rashomon.harness.workloads.flows import FlowsOptions
+from rashomon.node.registry import unknown_name
+
+_DURATION_SECONDS = 600.0
+_TIMEOUT_SECONDS = 10.0
+"""A request must outlast its hold, and a database's detection of a deadlock."""
+
+
+def complete_flows(case: RunSpec, is_duration_stated: bool) -> RunSpec:
+    """Fill in the defaults of a case whose trials take the place of clients, faults and final reads."""
+    timeout = {} if "timeout_seconds" in case.clients.model_fields_set else {"timeout_seconds": _TIMEOUT_SECONDS}
+    return case.model_copy(
+        update={
+            "clients": case.clients.model_copy(update={"idle": True, **timeout}),
+            "duration_seconds": case.duration_seconds if is_duration_stated else _DURATION_SECONDS,
+            "minimum_operations": 0,
+            "patient_final_reads": False,
+            "verifies_recovery": False,
+        }
+    )
+
+
+def problem_of_flows(case: RunSpec, system: System) -> str | None:
+    """Return why a case cannot run the system's flows, or None if it can."""
+    name, flows = short_name(case.system.name), system.http.flows if system.http else {}
+    options = FlowsOptions.model_validate(case.workload.options)
+    if not flows:
+        return f"{name} has no flows: this workload needs a system description with `flows` under `http`"
+    if case.cluster_kind.is_simulated:
+        return "flows need real time: use `cluster: local`"
+    for key, value in (("faults", case.nemesis.streams), ("scenario", case.scenario), ("require", case.require)):
+        if value:
+            return f"the workload `flows` chooses its own schedules: move `{key}` to a case with another workload"
+    if case.checks.checkers and "flows" not in case.checks.checkers:
+        return "only the checker `flows` can check this workload: add it to `checks.checkers`"
+    if options.flow and options.flow not in flows:
+        return str(unknown_name("flow", options.flow, flows))
+    if (options.pair and not options.flow) or (options.hold and not options.pair):
+        return "the option `pair` needs `flow`, and `hold` needs `pair`: add the missing option"
+    for action in options.pair:
+        if action not in flows[options.flow].actions:
+            return str(unknown_name(f"action of {options.flow}:", action, flows[options.flow].actions))
+    for flow_name, flow in flows.items():
+        for command in flow.commands:
+            if not system.runs_scripts:
+                return f"the flow {flow_name} has a command, which needs `run` or `compose`: use requests instead"
+            if problem := problem_of_place(command, case.replica_names, system.services(case.replicas)):
+                return f"a command of the flow {flow_name} cannot run: {problem}"
+    return None

@@ -1,0 +1,160 @@
+"""Compares the trials of a flow with its serial trials, which are the only model of the application."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator
+from functools import cached_property
+from itertools import permutations
+from typing import NamedTuple
+
+from rashomon.harness.checkers.flows.fields import FieldPath, Fields, Noise, SeenFields, fields_of
+from rashomon.harness.history.flow_trials import FlowPlan, FlowTrial, PlannedRequest
+
+WRONG_STATE, WRONG_STATUS, HALF_DONE = "wrong state", "wrong status", "half-done request"
+REPETITIONS = 2
+"""How often a serial order or a schedule must have run before a finding rests on it."""
+
+Order = tuple[PlannedRequest, ...]
+
+
+class Deviation(NamedTuple):
+    """The way in which a trial differs from every serial order."""
+
+    anomaly: str | None
+    """None if the difference is harmless, and only a note."""
+    trial: FlowTrial
+    closest: FlowTrial
+    """The most similar serial trial."""
+    fields: tuple[FieldPath, ...] = ()
+    note: str = ""
+
+
+class SerialModel:
+    """The trials of one flow. Trials must be added in the order in which they ran."""
+
+    def __init__(self, plan: FlowPlan, trials: Iterable[FlowTrial] = ()) -> None:
+        self.plan = plan
+        self.trials: list[FlowTrial] = []
+        self.serial: dict[Order, list[FlowTrial]] = {}
+        self._seen: dict[int, SeenFields] = {}
+        self._states: dict[int, Fields] = {}
+        for trial in trials:
+            self.add(trial)
+
+    def add(self, trial: FlowTrial) -> None:
+        self._seen[trial.index] = self._read_state(trial)
+        self.trials.append(trial)
+        if trial.schedule.kind == "serial":
+            self.serial.setdefault(trial.schedule.requests, []).append(trial)
+            self._states.clear()
+            for learned in ("noise", "_response_noise"):
+                vars(self).pop(learned, None)
+
+    @cached_property
+    def noise(self) -> Noise:
+        orders = [[self._seen[trial.index] for trial in trials] for trials in self.serial.values()]
+        return Noise(orders, self.plan.ignore)
+
+    def state(self, trial: FlowTrial) -> Fields:
+        """Return what the observers saw, without noise. The trial may also be the next one, which is not added yet."""
+        if trial.index not in self._seen:
+            return self.noise.comparable(self._read_state(trial))
+        if trial.index not in self._states:
+            self._states[trial.index] = self.noise.comparable(self._seen[trial.index])
+        return self._states[trial.index]
+
+    def relevant_orders(self, trial: FlowTrial) -> list[Order]:
+        """Return the serial orders that `compare` needs for a trial."""
+        failed = {index for index, response in enumerate(trial.result.responses) if not is_success(response.status)}
+        return orders_of(trial.schedule.requests, optional=failed)
+
+    def compare(self, trial: FlowTrial) -> Deviation | None:
+        """Return how a trial differs from the serial orders of its requests, or None if it looks like one of them."""
+        state, aborted = self.state(trial), self._aborted(trial)
+        candidates = self.trials_of(orders_of(trial.schedule.requests, optional=aborted))
+        statuses = _statuses(trial, without=aborted)
+        same_state = [serial for serial in candidates if self.state(serial) == state]
+        if not same_state and state in map(self.state, self.trials_of(self.relevant_orders(trial))):
+            return Deviation(WRONG_STATUS, trial, candidates[0])  # a request was refused without a reason
+        if not same_state:
+            differences = [
+                Deviation(None, trial, serial, _differences(state, self.state(serial))) for serial in candidates
+            ]
+            closest = min(differences, key=lambda found: (len(found.fields), not statuses <= _statuses(found.closest)))
+            return closest._replace(anomaly=HALF_DONE if aborted else WRONG_STATE)
+        matching = [serial for serial in same_state if statuses <= _statuses(serial)]
+        if not matching:
+            succeeded = all(is_success(response.status) for response in trial.result.responses)
+            if succeeded and {self.plan.methods[action] for action in trial.schedule.actions} == {"DELETE"}:
+                return Deviation(None, trial, same_state[0], note="both deletions succeeded")
+            return Deviation(WRONG_STATUS, trial, same_state[0])
+        if aborted and all(_statuses(trial) != _statuses(serial) for serial in matching):
+            index = min(aborted)
+            got = trial.result.responses[index].status or "no response"
+            return Deviation(None, trial, matching[0], note=f"{trial.schedule.actions[index]} got {got}")
+        if not aborted and self._bodies(trial) not in map(self._bodies, matching):
+            return Deviation(None, trial, matching[0], note="the body of a response differed")
+        return None
+
+    def trials_of(self, orders: Iterable[Order]) -> list[FlowTrial]:
+        return [trial for order in orders for trial in self.serial.get(order, ())]
+
+    def _aborted(self, trial: FlowTrial) -> set[int]:
+        """Return the requests that got no response, a 5xx, or a 4xx that they get in no serial order."""
+        requests, responses = trial.schedule.requests, trial.result.responses
+        usual = {key for serial in self.trials_of(orders_of(requests)) for key in _statuses(serial)}
+        return {
+            index
+            for index, (request, response) in enumerate(zip(requests, responses, strict=True))
+            if not is_success(status := response.status)
+            and (status is None or status >= 500 or (request.action, status) not in usual)
+        }
+
+    def _read_state(self, trial: FlowTrial) -> SeenFields:
+        fields: Fields = {}
+        for name, seen in trial.result.state.items():
+            fields |= fields_of(name, seen.status, seen.body, trial.result.unique, self.plan.prefix)
+        return SeenFields(fields, self._seen[self.trials[-1].index].now if self.trials else {})
+
+    @cached_property
+    def _response_noise(self) -> Noise:
+        return Noise([list(map(self._read_bodies, trials)) for trials in self.serial.values()], self.plan.ignore)
+
+    def _bodies(self, trial: FlowTrial) -> Fields:
+        return self._response_noise.comparable(self._read_bodies(trial))
+
+    def _read_bodies(self, trial: FlowTrial) -> SeenFields:
+        bodies: dict[str, list[object]] = {action: [] for action in trial.schedule.actions}
+        for action, response in zip(trial.schedule.actions, trial.result.responses, strict=True):
+            bodies[action].append(response.body)
+        return SeenFields(fields_of("responses", None, bodies, trial.result.unique, self.plan.prefix), {})
+
+
+def orders_of(requests: Order, optional: Collection[int] = ()) -> list[Order]:
+    """Return every order of the requests, and also those that lack requests whose index is `optional`."""
+    indexes = range(len(requests))
+    orders = (order for size in range(len(requests), -1, -1) for order in permutations(indexes, size))
+    complete = (order for order in orders if all(index in order or index in optional for index in indexes))
+    return list(dict.fromkeys(tuple(requests[index] for index in order) for order in complete))
+
+
+def is_success(status: int | None) -> bool:
+    return status is not None and status < 400
+
+
+def responses_of(trials: Iterable[FlowTrial]) -> Iterator[tuple[PlannedRequest, int | None, object]]:
+    """Yield each request of the trials, with the status and the body of its response."""
+    for trial in trials:
+        for request, response in zip(trial.schedule.requests, trial.result.responses, strict=True):
+            yield request, response.status, response.body
+
+
+def _statuses(trial: FlowTrial, without: Collection[int] = ()) -> Counter[tuple[str, int | None]]:
+    """Count the statuses by action. Two requests of the same action are interchangeable."""
+    responses = enumerate(responses_of([trial]))
+    return Counter((request.action, status) for index, (request, status, _) in responses if index not in without)
+
+
+def _differences(first: Fields, second: Fields) -> tuple[FieldPath, ...]:
+    return tuple(path for path in first | second if first.get(path) != second.get(path))

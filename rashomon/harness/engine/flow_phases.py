@@ -1,0 +1,80 @@
+"""The phases of a run of the workload `flows`. Trials take the place of the clients' work."""
+
+from __future__ import annotations
+
+import math
+import secrets
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from typing import Any, cast
+
+from rashomon.harness.checkers.flows.serial import SerialModel
+from rashomon.harness.clusters.cluster import RealCluster
+from rashomon.harness.engine.flow_steps import StepSender
+from rashomon.harness.engine.flow_traffic import FlowTraffic
+from rashomon.harness.engine.flow_trials import TrialContext, TrialRunner, TrialsStopped
+from rashomon.harness.engine.phases import Phases, show_phase
+from rashomon.harness.engine.races import RaceFinder
+from rashomon.harness.history.flow_trials import FlowPlan, flow_event
+from rashomon.harness.systems.flow_description import Flow
+from rashomon.harness.workloads.flows import FlowsOptions
+
+
+class FlowPhases(Phases):
+    """The working phase lasts until all schedules have been tried, or `duration_seconds` are over."""
+
+    _cluster: RealCluster
+
+    def __init__(self, *arguments: Any, deadline: float = math.inf, **options: Any) -> None:
+        """Take the arguments of `Phases`. No trial begins after `deadline`, which is a time of `time.monotonic`."""
+        super().__init__(*arguments, **options)
+        self._deadline = deadline
+        self._stopped = threading.Event()
+
+    def _work(self) -> None:
+        show_phase(self._progress, "working")
+        began = time.monotonic()
+        self._deadline = min(self._deadline, began + self._spec.duration_seconds)
+        with ThreadPoolExecutor(3, "trials") as pool:
+            trials = pool.submit(self._run_flows, pool)
+            try:
+                self._runtime.wait(self._deadline - began, trials.done, self._tick)
+                self._runtime.wait(math.inf, trials.done, lambda _: self._tick(0.0))
+            finally:
+                self._stopped.set()
+        self.seconds["work"] = round(time.monotonic() - began, 3)
+        trials.result()
+
+    def _run_flows(self, pool: ThreadPoolExecutor) -> None:
+        options, http = cast(FlowsOptions, self._workload.options), self._cluster.system.http
+        assert http is not None
+        flows = {name: flow for name, flow in http.flows.items() if options.flow in ("", name)}
+        replicas = [self._spec.clients.replica] if self._spec.clients.replica else list(self.serving_replicas)
+        sender = StepSender(self._cluster, http, replicas[0], self._spec.clients.timeout_seconds, self._history.now)
+        traffic = FlowTraffic(self._cluster, self._history.now, self._sleep)
+        prefix = f"u{secrets.randbelow(10)}{secrets.token_hex(3)}"
+        context = TrialContext(sender, traffic, self._history, self.clients.outcomes, pool, self._sleep, prefix)
+        plans = [_plan(name, flow, options, prefix) for name, flow in flows.items()]
+        for plan in plans:
+            self._history.append(flow_event(plan))
+        try:
+            with closing(traffic.watch):
+                traffic.learn_background()
+                for number, plan in enumerate(plans):
+                    end = time.monotonic() + (self._deadline - time.monotonic()) / (len(plans) - number)
+                    runner = TrialRunner(flows[plan.flow], SerialModel(plan), context)
+                    self._history.append(flow_event(RaceFinder(runner, replicas, options, end).run()))
+        except TrialsStopped:
+            pass
+
+    def _sleep(self, seconds: float) -> None:
+        if self._stopped.wait(seconds):
+            raise TrialsStopped
+
+
+def _plan(name: str, flow: Flow, options: FlowsOptions, prefix: str) -> FlowPlan:
+    pairs = (tuple(options.pair),) if options.pair else flow.all_pairs
+    methods = {action: request.method for action, request in flow.actions.items()}
+    return FlowPlan(name, prefix, pairs, methods, tuple(flow.ignore))

@@ -1,0 +1,146 @@
+"""Executes the steps of a flow: HTTP requests, and commands in a service."""
+
+from __future__ import annotations
+
+import itertools
+import json
+import threading
+from collections.abc import Callable
+from contextlib import closing, suppress
+from typing import Any
+
+from rashomon.harness.checkers.flows.evidence import describe_response
+from rashomon.harness.checkers.flows.serial import is_success
+from rashomon.harness.clusters.cluster import RealCluster
+from rashomon.harness.engine.assertions import run_command
+from rashomon.harness.history.flow_trials import ActionResponse, ObservedValue, PlannedRequest
+from rashomon.harness.systems.assertion import place_of
+from rashomon.harness.systems.client import Connections, RequestId
+from rashomon.harness.systems.executables.templates import as_text
+from rashomon.harness.systems.flow_description import CommandStep, Flow
+from rashomon.harness.systems.http_description import HttpDescription
+from rashomon.harness.systems.http_request import HttpRequest
+from rashomon.harness.systems.http_steps import SavedValues, StepResponse
+from rashomon.harness.systems.redact import redact, redact_json
+
+_COMMAND_SECONDS = 60.0
+_OBSERVER_ATTEMPTS = 2
+
+
+class StepFailed(Exception):
+    """A step of `setup` or `observe` did not work. The message says which step, and why."""
+
+
+class StepSender:
+    """What the steps of all trials share. `setup` and `observe` go to `first_replica`."""
+
+    def __init__(
+        self,
+        cluster: RealCluster,
+        http: HttpDescription,
+        first_replica: str,
+        timeout_seconds: float,
+        now: Callable[[], int],
+    ) -> None:
+        self.cluster = cluster
+        self.http = http
+        self.first_replica = first_replica
+        self.now = now
+        self._timeout_seconds = timeout_seconds
+        self._numbers = itertools.count()
+
+    def connect(self) -> Connections:
+        """Return new connections. An idle connection that stayed open would block a server with one thread."""
+        return self.cluster.connect(self._timeout_seconds)
+
+    def new_request_id(self) -> RequestId:
+        return RequestId("flows", next(self._numbers))
+
+    def begin(self, flow: Flow, unique: str) -> TrialSteps:
+        return TrialSteps(self, flow, unique)
+
+
+class TrialSteps:
+    """Executes the steps of one trial, and keeps the values that they save."""
+
+    def __init__(self, sender: StepSender, flow: Flow, unique: str) -> None:
+        self.unique = unique
+        self._sender = sender
+        self._flow = flow
+        self._saved = SavedValues(sender.http, {"unique": unique})
+
+    def set_up(self) -> None:
+        """Run `setup`, and log in the users of the actions, so that no login happens inside an action."""
+        for number, step in enumerate(self._flow.setup, 1):
+            name = f"step {number} of `setup`"
+            if isinstance(step, CommandStep):
+                self._run_command(name, step)
+            elif (response := self._send(step)).error or not is_success(response.status):
+                problem = response.error or describe_response(response.status, response.body)
+                raise StepFailed(f"{name} ({step.request}) failed: {problem}")
+        users = {action.user for action in self._flow.actions.values()}
+        for user in sorted(users.intersection(self._sender.http.users_with_login)):
+            with closing(self._sender.connect()) as connections:
+                if error := self._log_in(connections, self._sender.first_replica, user):
+                    raise StepFailed(error)
+
+    def act(
+        self, request: PlannedRequest, barrier: threading.Barrier | None = None, request_id: RequestId | None = None
+    ) -> ActionResponse:
+        """Send an action. Requests with the same `barrier` open their connections first, and are then sent together."""
+        step = self._flow.actions[request.action]
+        with closing(self._sender.connect()) as connections:
+            if barrier is not None:
+                self._log_in(connections, request.replica, step.user)
+                barrier.wait()
+            began, operation = self._sender.now(), self._saved.operation(step)
+            outcome = connections.send(request.replica, operation, request_id or self._sender.new_request_id())
+            ended = self._sender.now()
+        response = self._saved.record(step, outcome)
+        body = response.error if response.status is None else response.body
+        return ActionResponse(response.status, body, began, ended)
+
+    def observe(self) -> dict[str, ObservedValue]:
+        return {name: self._observe(f"the observer {name}", step) for name, step in self._flow.observe.items()}
+
+    def _observe(self, name: str, step: HttpRequest | CommandStep) -> ObservedValue:
+        if isinstance(step, CommandStep):
+            return ObservedValue(None, redact_json(_parsed(self._run_command(name, step))))
+        for _ in range(_OBSERVER_ATTEMPTS):
+            if (response := self._send(step)).status is not None:
+                return ObservedValue(response.status, response.body)
+        raise StepFailed(f"{name} ({step.request}) got no response: {response.error}")
+
+    def _send(self, step: HttpRequest) -> StepResponse:
+        sender = self._sender
+        with closing(sender.connect()) as connections:
+            outcome = connections.send(sender.first_replica, self._saved.operation(step), sender.new_request_id())
+        return self._saved.record(step, outcome)
+
+    def _log_in(self, connections: Connections, replica: str, user: str) -> str:
+        outcome = connections.send(replica, self._saved.operation(None, user), self._sender.new_request_id())
+        return self._saved.record(None, outcome, user).error
+
+    def _run_command(self, name: str, step: CommandStep) -> str:
+        """Run a command with the saved values as environment variables, and return its output."""
+        cluster = self._sender.cluster
+        place = place_of(step, cluster.replicas, cluster.services)
+        variables = {key: as_text(value).replace("\0", "") for key, value in self._saved.values.items()}
+        output, problem = run_command(
+            step.model_copy(update={"service": place}), cluster.scripts, _COMMAND_SECONDS, variables
+        )
+        if problem:
+            raise StepFailed(f"{name} failed: its command in {place} {problem}")
+        for key in step.save:
+            if (value := step.select(key, output)) is None:
+                raise StepFailed(
+                    f"{name} cannot save {{{key}}} from the output {describe_response(None, redact(output))!r}"
+                )
+            self._saved.values[key] = value
+        return output
+
+
+def _parsed(output: str) -> Any:
+    with suppress(ValueError, RecursionError):
+        return json.loads(output, parse_constant=str)
+    return output

@@ -1,0 +1,189 @@
+"""Chooses the trials that search a flow for races.
+
+    each action alone       learn its messages, its effect, and which fields are noise
+    for each pair           both serial orders -- the likely holds -- repeat what looks wrong
+    if nothing was found    all other holds
+
+A hold is likely to show a race if the other request touches the same data as the messages before and after the hold.
+"""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+from collections.abc import Iterator, Sequence
+
+from rashomon.harness.checkers.flows.causes import find_causes
+from rashomon.harness.checkers.flows.evidence import READING_METHODS
+from rashomon.harness.checkers.flows.serial import REPETITIONS, Deviation, Order, orders_of
+from rashomon.harness.engine.flow_steps import StepFailed
+from rashomon.harness.engine.flow_trials import TrialRunner
+from rashomon.harness.history.flow_trials import FlowEnd, FlowTrial, PlannedRequest, Schedule, TrialMessage
+from rashomon.harness.text import join_names
+from rashomon.harness.workloads.flows import FlowsOptions
+
+_TRIES_AT_ONCE = 40
+_TRIES_TO_REPEAT = 3
+_MAX_SCHEDULES_OF_CAUSE = 3
+_MAX_OCCURRENCES = 4
+"""A statement in a loop is held in its first rounds and in the last one."""
+_PATIENCE_SECONDS = 0.4
+_IN_LOOP, _NO_TIME = "the statement is in a loop", "the time was up, and the requests share no data there"
+
+
+class _OutOfTime(Exception):
+    pass
+
+
+class RaceFinder:
+    """Runs the trials of one flow. No trial begins after `deadline`, which is a time of `time.monotonic`."""
+
+    def __init__(self, runner: TrialRunner, replicas: Sequence[str], options: FlowsOptions, deadline: float) -> None:
+        self._runner = runner
+        self._model = runner.model
+        self._replicas = replicas[0], replicas[1 % len(replicas)]
+        self._options = options
+        self._deadline = deadline
+        self._unlikely: list[Schedule] = []
+        self._examined: set[Schedule] = set()
+        self._left_out: dict[str, list[str]] = {}
+
+    def run(self) -> FlowEnd:
+        plan, problem = self._model.plan, ""
+        actions = list(dict.fromkeys(action for pair in plan.pairs for action in pair))
+        alone = [(action,) for action in actions if not self._options.pair]
+        untested = [*alone, *plan.pairs]
+        try:
+            for action in actions:
+                self._try(Schedule("warm-up", self._requests([action])))
+            self._learn([(), *(self._requests([action]) for action in actions)])
+            while untested:
+                self._test(self._requests(untested[0]))
+                del untested[0]
+            while self._unlikely and not self._has_finding():
+                self._try_holds([self._unlikely[0]])
+                del self._unlikely[0]
+        except StepFailed as error:
+            problem = str(error)
+        except _OutOfTime:
+            if pairs := [" with ".join(pair) for pair in untested if pair in plan.pairs]:
+                problem = f"the time was up before {join_names(pairs)} had been tested: allow more time, or list fewer `pairs`"
+            elif self._unlikely:
+                self._left_out[_NO_TIME] = [schedule.hold_name for schedule in self._unlikely]
+        return FlowEnd(plan.flow, problem, self._left_out)
+
+    def _requests(self, actions: Sequence[str]) -> Order:
+        return tuple(map(PlannedRequest, actions, self._replicas))
+
+    def _try(self, schedule: Schedule, patience_seconds: float = 0.0) -> FlowTrial:
+        if time.monotonic() >= self._deadline:
+            raise _OutOfTime
+        return self._runner.run(schedule, patience_seconds)
+
+    def _learn(self, orders: Sequence[Order], times: int = REPETITIONS) -> None:
+        """Run each serial order until it has run this many times."""
+        for done in range(times):
+            for order in orders:
+                if len(self._model.serial.get(order, ())) <= done:
+                    self._try(Schedule("serial", order))
+
+    def _test(self, requests: Order) -> None:
+        """Try the likely holds of a pair, or of an action alone, and note the other holds for later."""
+        self._learn(orders := orders_of(requests))
+        is_symmetric = len({request.action for request in requests}) == 1
+        likely_by_hold = dict(hold for order in orders[: 1 if is_symmetric else 2] for hold in self._holds(order))
+        named = [schedule for schedule in likely_by_hold if schedule.hold_name == self._options.hold]
+        self._try_holds(named)
+        if named and self._has_finding():
+            return
+        others = [schedule for schedule in likely_by_hold if schedule not in named]
+        self._unlikely += [schedule for schedule in others if not likely_by_hold[schedule]]
+        self._try_holds([schedule for schedule in others if likely_by_hold[schedule]])
+        if len(requests) > 1 and (not likely_by_hold or any(map(self._writes_unseen, orders))):
+            for _ in range(_TRIES_AT_ONCE):
+                if self._is_wrong(self._try(Schedule("at once", requests))):
+                    break
+            self._confirm()
+
+    def _holds(self, order: Order) -> Iterator[tuple[Schedule, bool]]:
+        """Yield each schedule that holds the first request of an order, and whether it is likely to show a race."""
+        messages = self._usual_messages(order)
+        competing = {message for trial in self._model.serial[order[::-1]] for message in trial.messages_of(0)}
+        competing |= {message for trial in self._model.serial[order] for message in trial.messages_of(1)}
+        has_workers = self._runner.quiet_by_action[order[0].action].has_work
+        has_workers = has_workers or len({(message.point.source, message.point.target) for message in messages}) > 1
+        totals = Counter((message.point.target, message.point.text) for message in messages)
+        has_written = has_conflicted = has_uncommitted = False
+        for message in messages:
+            point, conflicts = message.point, message.conflicts_with(competing)
+            schedule = Schedule("hold", order, point)
+            if point.text and _MAX_OCCURRENCES < point.occurrence < totals[point.target, point.text]:
+                self._left_out.setdefault(_IN_LOOP, []).append(schedule.hold_name)
+            elif len(order) > 1:
+                yield schedule, (has_conflicted and conflicts) or (has_uncommitted and not message.tables)
+            elif has_written:
+                yield schedule, has_workers
+            has_written, has_conflicted = has_written or message.writes, has_conflicted or conflicts
+            has_uncommitted = bool(message.tables) and (has_uncommitted or (conflicts and message.writes))
+
+    def _usual_messages(self, order: Order) -> list[TrialMessage]:
+        """Return the messages that the first request sends in every trial of an order. The others are background work."""
+        first, *others = (trial.messages_of(0) for trial in self._model.serial[order])
+        points = [{message.point for message in messages} for messages in others]
+        return [message for message in first if all(message.point in known for known in points)]
+
+    def _writes_unseen(self, order: Order) -> bool:
+        """Return whether the first request of an order should change data, but sends no message that does."""
+        is_read = self._model.plan.methods[order[0].action] in READING_METHODS
+        return not is_read and not any(message.writes for message in self._usual_messages(order))
+
+    def _try_holds(self, schedules: Sequence[Schedule]) -> None:
+        for schedule in schedules:
+            if self._try(schedule).result.overlap == "missed":
+                self._try(schedule)
+        self._confirm()
+
+    def _is_wrong(self, trial: FlowTrial) -> bool:
+        """Return whether a trial has an anomaly, after running the serial orders that are needed to decide that."""
+
+        def has_anomaly() -> bool:
+            return (
+                trial.is_concurrent
+                and (deviation := self._model.compare(trial)) is not None
+                and bool(deviation.anomaly)
+            )
+
+        if has_anomaly():
+            self._learn(self._model.relevant_orders(trial), times=1)
+        return has_anomaly()
+
+    def _has_finding(self) -> bool:
+        return any(cause.proof for cause in find_causes(self._model))
+
+    def _confirm(self) -> None:
+        """Repeat a few schedules of each cause, until the cause is confirmed or turns out to be noise."""
+        while deviation := next(self._unexamined(), None):
+            trial = deviation.trial
+            self._examined.add(trial.schedule)
+            if not self._is_wrong(trial):
+                continue
+            # A field that depends on the time must get the chance to differ in a serial trial too.
+            responses = trial.result.responses
+            seconds = (max(response.ended for response in responses) - responses[0].began) / 1e9
+            for order in self._model.relevant_orders(trial):
+                self._try(Schedule("serial", order), max(_PATIENCE_SECONDS, seconds))
+            if not self._is_wrong(trial):
+                continue
+            has_repeated = False
+            for tries in range(
+                1, max(_TRIES_TO_REPEAT if trial.schedule.hold else 2 * _TRIES_AT_ONCE, self._options.repetitions)
+            ):
+                has_repeated |= self._is_wrong(self._try(trial.schedule, _PATIENCE_SECONDS))
+                if has_repeated and tries + 1 >= self._options.repetitions:
+                    break
+
+    def _unexamined(self) -> Iterator[Deviation]:
+        for cause in find_causes(self._model):
+            schedules = {deviation.trial.schedule for deviation in cause.deviations}
+            if cause.proof is None and len(schedules & self._examined) < _MAX_SCHEDULES_OF_CAUSE:
+                yield from (found for found in cause.deviations if found.trial.schedule not in self._examined)

@@ -1,0 +1,73 @@
+"""Runs each flow of an application once, and turns each of its races into a finding that repeats the schedule."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from rashomon.harness.checkers.flows.checker import FlowsChecker
+from rashomon.harness.explore.real.state import Purpose, RealFinding, SearchState, Version
+from rashomon.harness.explore.real.subject import Subject
+from rashomon.harness.explore.real.trials import FlowFinding, RunOutcome, Trial
+from rashomon.harness.run_result import RunResult
+from rashomon.harness.workloads.flows import FlowsWorkload
+
+_MAX_SECONDS = 3600
+"""The limit of a flow's run if the search has no time limit."""
+
+
+class RaceSearch:
+    """The `TargetedSearch` for races between the actions of a flow. A run confirms its findings itself."""
+
+    purposes: tuple[Purpose, ...] = ("flow",)
+
+    def __init__(self, subjects: Sequence[Subject], state: SearchState) -> None:
+        self._subjects = subjects
+        self._state = state
+        self._undecided: set[str] = set()
+        """The runs without a verdict, which the next invocation tries again."""
+
+    def trials(self) -> Iterator[Trial]:
+        for number, subject in enumerate(self._subjects):
+            for options in subject.flow_options:
+                entry = {"duration_seconds": _MAX_SECONDS, **subject.with_flow(options, self._state.seed)}
+                trial = Trial("flow", number, entry, " ".join(["the flow", options["flow"], *options.get("pair", ())]))
+                if trial.shape_key not in (*self._state.flow_runs, *self._undecided):
+                    yield trial
+
+    def record(self, trial: Trial, outcome: RunOutcome) -> RealFinding | None:
+        if outcome.verdict == "unknown":
+            self._undecided.add(trial.shape_key)
+            return None
+        self._state.flow_runs.append(trial.shape_key)
+        subject, finding = self._subjects[trial.subject], None
+        for found in outcome.flow_findings:
+            options = {**trial.entry["workloads"][FlowsWorkload.name], **found.options}
+            best = Version(entry=subject.with_flow(options, self._state.seed))
+            finding = RealFinding(
+                subject=trial.subject,
+                anomalies=[found.anomaly],
+                sentence=found.sentence,
+                folder=outcome.folder,
+                best=best,
+                is_final=True,
+            )
+            self._state.findings.append(finding)
+        return finding
+
+
+def flow_findings(result: RunResult) -> list[FlowFinding]:
+    """Return each race of a run, and the first finding of each other anomaly, such as a crash."""
+    findings = result.findings if result.verdict == "violation" else []
+    races = zip(
+        (finding for finding in findings if finding.checker == FlowsChecker.name),
+        result.statistics(FlowsChecker.name).get("races", ()),
+        strict=False,
+    )
+    others = {finding.anomaly: finding for finding in reversed(findings) if finding.checker != FlowsChecker.name}
+    return [
+        *(
+            FlowFinding(found.anomaly, found.sentence, {key: race[key] for key in ("pair", "hold")})
+            for found, race in races
+        ),
+        *(FlowFinding(anomaly, found.sentence, {}) for anomaly, found in others.items()),
+    ]

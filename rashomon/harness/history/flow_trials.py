@@ -1,0 +1,190 @@
+"""The history events of the workload `flows`. Each trial is one operation, whose key is the name of its flow.
+
+    {"process": "harness", "f": "flow begins", "plan": FlowPlan, ...}
+    {"type": "invoke", "process": 0, "f": "trial", "key": "coupons", "value": Schedule}
+    {"type": "ok", "process": 0, "f": "trial", "key": "coupons", "value": Schedule, "result": TrialResult}
+    {"process": "harness", "f": "flow ends", "end": FlowEnd, ...}
+
+A trial whose setup or observers fail has the type `info`. All times are nanoseconds on the history's clock.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, Literal, NamedTuple
+
+import msgspec
+from msgspec import Struct
+
+from rashomon.harness.history.events import HARNESS, Event
+from rashomon.harness.history.request_steps import name_of
+
+TRIAL = "trial"
+_BEGINS, _ENDS = "flow begins", "flow ends"
+
+Overlap = Literal["ran", "blocked", "never started", "missed", "abandoned", "lease expired"]
+"""What happened during a hold. The other request `ran` to its end, was `blocked` on its way, or `never started`. Or the
+hold does not count: the message was not sent (`missed`), its sender did not wait for it (`abandoned`), or a lease expired.
+"""
+
+
+class PlannedRequest(Struct, frozen=True, order=True):
+    """An action of a flow, and the replica that receives it."""
+
+    action: str
+    replica: str
+
+
+class HoldPoint(Struct, frozen=True):
+    """A message that is sent during a request."""
+
+    source: str
+    target: str
+    text: str
+    occurrence: int
+    """The position among the request's messages with the same ends and text, starting at 1."""
+
+    def __str__(self) -> str:
+        if not self.text:
+            return f"message {self.occurrence} to {name_of(self.target)}"
+        return self.text + f" #{self.occurrence}" * (self.occurrence > 1)
+
+
+class Schedule(Struct, frozen=True, omit_defaults=True):
+    """The way in which a trial sends its requests."""
+
+    kind: Literal["warm-up", "serial", "hold", "at once"]
+    requests: tuple[PlannedRequest, ...]
+    hold: HoldPoint | None = None
+    """The message before which the first request is held."""
+
+    @property
+    def actions(self) -> tuple[str, ...]:
+        return tuple(request.action for request in self.requests)
+
+    @property
+    def hold_name(self) -> str:
+        """The hold as the workload's option `hold` names it."""
+        return f"{self.actions[0]} before {self.hold}" if self.hold else ""
+
+
+class TrialMessage(Struct, frozen=True):
+    """A message that one service sent to another after the setup of a trial."""
+
+    request: int | None
+    """The index of the request that probably caused the message, or None if it followed the responses."""
+    point: HoldPoint
+    time: int
+    tables: tuple[str, ...]
+    writes: bool
+    is_held: bool = False
+
+    def conflicts_with(self, others: Iterable[TrialMessage]) -> bool:
+        """Return whether one of the messages touches the same data as this message, and either of them writes."""
+        return any(
+            (self.writes or other.writes) and other.point.target == self.point.target and self._shares_data(other)
+            for other in others
+        )
+
+    def _shares_data(self, other: TrialMessage) -> bool:
+        tables = {*self.tables, *other.tables}
+        return bool(self.tables and other.tables) and ("" in tables or not set(self.tables).isdisjoint(other.tables))
+
+
+class ActionResponse(Struct, frozen=True):
+    """The response to an action. Without a response, `status` is None, and `body` says why."""
+
+    status: int | None
+    body: Any
+    began: int
+    ended: int
+
+
+class ObservedValue(Struct, frozen=True):
+    """What an observer saw. A command has no `status`."""
+
+    status: int | None
+    body: Any
+
+
+class TrialResult(Struct, omit_defaults=True):
+    unique: str
+    """The value of `{unique}`. It begins with `FlowPlan.prefix`."""
+    responses: list[ActionResponse]
+    """The responses, in the order of `Schedule.requests`."""
+    messages: list[TrialMessage]
+    state: dict[str, ObservedValue]
+    overlap: Overlap | None = None
+    released: int | None = None
+    """When the held message was delivered."""
+
+
+class FlowTrial(NamedTuple):
+    """A complete trial. `index` is that of its invocation in the history."""
+
+    index: int  # type: ignore[assignment]
+    schedule: Schedule
+    result: TrialResult
+
+    @property
+    def is_concurrent(self) -> bool:
+        """Whether the trial tested something that no serial order tests."""
+        return self.schedule.kind == "at once" or self.result.overlap in ("ran", "blocked")
+
+    def messages_of(self, request: int) -> list[TrialMessage]:
+        return [message for message in self.result.messages if message.request == request]
+
+
+class FlowPlan(Struct, frozen=True):
+    """What a run is going to test in one flow."""
+
+    flow: str
+    prefix: str
+    """The beginning of every `{unique}` of the run."""
+    pairs: tuple[tuple[str, ...], ...]
+    """The pairs of actions. A single action stands for that action and the application's workers."""
+    methods: dict[str, str]
+    """The HTTP method of each action."""
+    ignore: tuple[str, ...] = ()
+
+
+class FlowEnd(Struct, frozen=True):
+    flow: str
+    problem: str = ""
+    """Why the flow could not be tested completely, if that is so."""
+    left_out: dict[str, list[str]] = {}
+    """The names of the holds that were not tried, by reason."""
+
+
+class RecordedFlow(NamedTuple):
+    plan: FlowPlan
+    trials: list[FlowTrial]
+    end: FlowEnd | None
+
+
+def as_json(value: Struct) -> Any:
+    return msgspec.json.decode(msgspec.json.encode(value))
+
+
+def flow_event(part: FlowPlan | FlowEnd) -> Event:
+    f, name = (_BEGINS, "plan") if isinstance(part, FlowPlan) else (_ENDS, "end")
+    return {"type": "info", "process": HARNESS, "f": f, "value": f"{f}: {part.flow}", name: as_json(part)}
+
+
+def find_flows(history: Iterable[Event]) -> list[RecordedFlow]:
+    """Return the flows of a run with their complete trials. Raises `msgspec.ValidationError` if an event is malformed."""
+    flows, invoked = dict[str, RecordedFlow](), dict[Any, int]()
+    for event in history:
+        f, process = event.get("f"), event.get("process")
+        if (process, f) == (HARNESS, _BEGINS):
+            plan = msgspec.convert(event["plan"], FlowPlan)
+            flows[plan.flow] = RecordedFlow(plan, [], None)
+        elif (process, f) == (HARNESS, _ENDS):
+            end = msgspec.convert(event["end"], FlowEnd)
+            flows[end.flow] = flows[end.flow]._replace(end=end)
+        elif f == TRIAL and event["type"] == "invoke":
+            invoked[process] = event["index"]
+        elif f == TRIAL and event["type"] == "ok":
+            schedule, result = msgspec.convert(event["value"], Schedule), msgspec.convert(event["result"], TrialResult)
+            flows[event["key"]].trials.append(FlowTrial(invoked[process], schedule, result))
+    return list(flows.values())

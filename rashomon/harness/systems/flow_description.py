@@ -1,0 +1,124 @@
+"""The schema of a flow in the `http` section of a system description. `engine/races.py` searches flows for races."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from itertools import combinations_with_replacement
+from typing import Annotated, Any
+
+from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, model_validator
+
+from rashomon.harness.systems.assertion import ServiceCommand
+from rashomon.harness.systems.executables.templates import select_or_none
+from rashomon.harness.systems.http_request import HttpRequest, ValueSource, check_saved_names
+from rashomon.harness.yaml_document import validation_error
+from rashomon.node.registry import unknown_name
+
+
+class CommandStep(ServiceCommand):
+    """A command in a service, for what the API cannot create or show."""
+
+    run: str | list[str] = Field(
+        description="A shell script, or a program and its arguments, as in an assertion. It must exit with 0. Saved values "
+        "and `$unique` are environment variables."
+    )
+    save: dict[str, ValueSource] = Field(
+        default={},
+        description='Names values of the output for later steps. Each is `""` for the whole output, a path if the output is '
+        "JSON, or `{regex: PATTERN}`.",
+    )
+
+    @model_validator(mode="after")
+    def _saves_from_output(self) -> CommandStep:
+        check_saved_names(self.save)
+        for name, source in self.save.items():
+            if source.header or source.cookie:
+                raise validation_error("a command has no headers or cookies: use a path or `regex`", "save", name)
+        return self
+
+    def select(self, name: str, output: str) -> Any:
+        """Return the value that `save` takes from an output under this name, or None."""
+        source = self.save[name]
+        if source.regex is not None:
+            match = re.search(source.regex, output)
+            return match and match[min(1, match.re.groups)]
+        value = select_or_none(output.encode(), source.path or "")
+        return value if source.path or type(value) is int else output or None
+
+
+def _parse_step(step: Any) -> Any:
+    if not isinstance(step, dict):
+        raise validation_error("a step is a mapping with `request` or `run`, such as {request: GET /orders}")
+    is_command = "request" not in step and bool({"run", "service"} & step.keys())
+    return (CommandStep if is_command else HttpRequest).model_validate(step)
+
+
+FlowStep = Annotated[HttpRequest | CommandStep, BeforeValidator(_parse_step)]
+
+
+class Flow(BaseModel):
+    """Requests that work on the same data, with the steps that create and show that data."""
+
+    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
+
+    setup: list[FlowStep] = Field(
+        default=[], description="The requests or commands that create fresh data for a trial, usually with `{unique}`."
+    )
+    actions: dict[str, HttpRequest] = Field(min_length=1, description="The requests that run concurrently, by name.")
+    observe: dict[str, FlowStep] = Field(
+        min_length=1, description="The requests or commands that show the state after the actions, by name."
+    )
+    pairs: list[list[str]] | None = Field(
+        default=None,
+        min_length=1,
+        description="The pairs of actions to test, such as `[[redeem, withdraw]]`. The default is all pairs, including each "
+        "action with itself.",
+    )
+    ignore: list[str] = Field(
+        default=[],
+        description="Fields that are not compared, in addition to the learned noise. Each is a key such as `etag`, or a path "
+        "that begins with an observer, such as `cart.items.*.rank`. `*` matches any text.",
+    )
+    quiet_seconds: float = Field(
+        default=0.0,
+        ge=0,
+        le=60,
+        description="How long the services must be silent before their background work counts as finished. Rashomon raises "
+        "this value when it sees such work.",
+    )
+
+    @property
+    def all_pairs(self) -> tuple[tuple[str, ...], ...]:
+        pairs = self.pairs or combinations_with_replacement(self.actions, 2)
+        return tuple({frozenset(pair): tuple(pair) for pair in pairs}.values())
+
+    @property
+    def commands(self) -> list[CommandStep]:
+        return [step for _, step in self.steps() if isinstance(step, CommandStep)]
+
+    def steps(self) -> Iterator[tuple[tuple[str, str | int], HttpRequest | CommandStep]]:
+        """Yield each step with its place in the flow, in the order of a trial."""
+        yield from ((("setup", number), step) for number, step in enumerate(self.setup))
+        yield from ((("actions", name), step) for name, step in self.actions.items())
+        yield from ((("observe", name), step) for name, step in self.observe.items())
+
+    @model_validator(mode="after")
+    def _is_consistent(self) -> Flow:
+        for number, pair in enumerate(self.pairs or ()):
+            if len(pair) != 2:
+                raise validation_error("a pair has two actions, as in `pairs: [[redeem, withdraw]]`", "pairs", number)
+            for action in pair:
+                if action not in self.actions:
+                    raise validation_error(unknown_name("action", action, self.actions), "pairs", number)
+        saved = {"unique", *(name for step in self.setup for name in step.save)}
+        for place, step in self.steps():
+            if step.save and place[0] != "setup":
+                sentence = "only `setup` can save values, because not every trial sends every action: find the data by {unique}"
+                raise validation_error(sentence, *place, "save")
+            script = str(step.run) if isinstance(step, CommandStep) else ""
+            for name in saved.intersection(re.findall(r"(?<!\$)\{(\w+)\}", script)):
+                raise validation_error(
+                    f"a command gets {{{name}}} as an environment variable: write ${name}", *place, "run"
+                )
+        return self

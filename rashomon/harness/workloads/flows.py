@@ -1,0 +1,46 @@
+"""The `flows` workload. `rashomon.harness.engine.races` runs its trials, because each depends on the earlier ones."""
+
+from __future__ import annotations
+
+from pydantic import Field
+
+from rashomon.harness.history.flow_trials import TRIAL
+from rashomon.harness.workloads.workload import Workload, WorkloadOptions
+from rashomon.node.machine import Operation
+
+
+class FlowsOptions(WorkloadOptions):
+    flow: str = Field(default="", description="The only flow to test. By default, all flows share the run's time.")
+    pair: list[str] = Field(
+        default=[],
+        max_length=2,
+        description="The only two actions of `flow` to test, or one action to test against its own background work.",
+    )
+    hold: str = Field(
+        default="",
+        description="The hold of `pair` to try first, such as `redeem before UPDATE coupons`. The other holds are tried "
+        "only if it shows no race, or no longer exists.",
+    )
+    repetitions: int = Field(
+        default=2, ge=2, le=1000, description="How often a schedule that shows a race is run, at least."
+    )
+
+
+class FlowsWorkload(Workload):
+    """Runs the `flows` of an `http` description, and holds each action before each of its messages while another one runs.
+
+    The run ends when all schedules have been tried, or after `duration_seconds`, which defaults to ten minutes.
+    """
+
+    name = "flows"
+    summary = "Pairs of HTTP requests overlap, and must leave behind what they leave behind one at a time."
+    machine = ""
+    client_functions = (TRIAL,)
+    model = ""
+    checkers = ("flows",)
+    only_if_named = True
+    runs_flows = True
+    Options = FlowsOptions
+
+    def plan(self, process: int, number: int) -> Operation:
+        return {"f": TRIAL, "key": "", "value": None}

@@ -1,0 +1,157 @@
+"""A small web application with one race in each of its features. The variable `fixed` repairs all of them.
+
+It keeps its data in the PostgreSQL and the Redis of the host `$REPLICAS_db`, or else in a local SQLite file.
+"""
+
+import json
+import os
+import sqlite3
+import threading
+import time
+import uuid
+from contextlib import closing, contextmanager
+from datetime import UTC, datetime
+from http.server import BaseHTTPRequestHandler, HTTPServer, ThreadingHTTPServer
+from queue import Empty, SimpleQueue
+
+FIXED, DATABASE = os.environ["fixed"] == "true", os.environ.get("REPLICAS_db")  # noqa: SIM112
+idle = SimpleQueue()
+if DATABASE:
+    import psycopg
+    import redis
+
+    cache = redis.Redis(DATABASE)
+
+
+@contextmanager
+def transaction():
+    if not DATABASE:
+        with closing(sqlite3.connect("data.db", timeout=10)) as connection, connection:
+            connection.execute("BEGIN IMMEDIATE" if FIXED else "SELECT 1")
+            yield lambda sql, *values: connection.execute(sql.replace("%s", "?"), values).fetchall()
+        return
+    try:
+        connection = idle.get_nowait()
+    except Empty:
+        connection = psycopg.connect(host=DATABASE, user="postgres", prepare_threshold=2)
+
+    def execute(sql, *values):
+        cursor = connection.execute(sql, values)
+        return cursor.fetchall() if cursor.description else []
+
+    try:
+        yield execute
+        connection.commit()
+    finally:
+        connection.rollback()
+        idle.put(connection)
+
+
+def create(name):
+    with transaction() as sql:
+        sql("INSERT INTO coupons VALUES (%s, 1, '')", name)
+    return 201, {"id": name}
+
+
+def show(name):
+    with transaction() as sql:
+        ((uses, state),) = sql("SELECT uses, state FROM coupons WHERE name = %s", name)
+        credits = [{"id": credit} for (credit,) in sql("SELECT id FROM credits WHERE coupon = %s", name)]
+    return 200, {
+        "uses": uses,
+        "state": state,
+        "credits": credits,
+        "at": str(datetime.now(UTC)),
+        "etag": os.urandom(6).hex(),
+    }
+
+
+def redeem(name, lock=FIXED):
+    with transaction() as sql:
+        ((uses,),) = sql("SELECT uses FROM coupons WHERE name = %s" + " FOR UPDATE" * bool(lock and DATABASE), name)
+        if not uses:
+            return 409, {}
+        time.sleep(0 if DATABASE else 0.01)
+        sql("UPDATE coupons SET uses = %s WHERE name = %s", uses - 1, name)
+        sql("INSERT INTO credits VALUES (%s, %s)", str(uuid.uuid4()), name)
+    return 200, {}
+
+
+def redeem_with_lease(name):
+    """Correct as long as no request outlasts its lease."""
+    while not cache.set(f"lock:{name}", 1, nx=True, px=700):
+        time.sleep(0.01)
+    try:
+        return redeem(name, lock=False)
+    finally:
+        cache.delete(f"lock:{name}")
+
+
+def claim(name):
+    with transaction() as sql:
+        if sql("SELECT 1 FROM coupons WHERE name = %s AND state <> ''" + " FOR UPDATE" * FIXED, name):
+            return 409, {}
+        changed = sql("UPDATE coupons SET state = 'taken' WHERE name = %s AND state = '' RETURNING 1", name)
+    return (409 if FIXED and not changed else 200), {}
+
+
+def order(name):
+    with transaction() as sql:
+        sql("UPDATE coupons SET state = 'ordered' WHERE name = %s", name)
+        if not FIXED:
+            cache.lpush("jobs", name)
+    if FIXED:
+        cache.lpush("jobs", name)
+    return 202, {}
+
+
+def work():
+    """Ships orders, and polls a table in between."""
+    while True:
+        job = cache.blpop(["jobs"], 0.2)
+        time.sleep(0.05)
+        with transaction() as sql:
+            sql("SELECT count(*) FROM credits WHERE coupon = ''")
+            if job and sql("SELECT 1 FROM coupons WHERE name = %s AND state = 'ordered'", job[1].decode()):
+                sql("UPDATE coupons SET state = 'shipped' WHERE name = %s", job[1].decode())
+
+
+def transfer(source, target):
+    """Two opposite transfers deadlock, and PostgreSQL then aborts one of them."""
+    with transaction() as sql:
+        sql("UPDATE coupons SET uses = uses - 1 WHERE name = %s", source)
+        sql("UPDATE coupons SET uses = uses + 1 WHERE name = %s", target)
+    return 200, {}
+
+
+def recount(name):
+    with transaction() as sql:
+        for _ in range(500):
+            sql("UPDATE coupons SET uses = uses + 1 WHERE name = %s", name)
+    return 200, {}
+
+
+class Handler(BaseHTTPRequestHandler):
+    def respond(self):
+        function, *arguments = self.path.strip("/").split("/")
+        try:
+            status, body = globals()[function](*arguments) if function in globals() else (404, {})
+        except Exception as error:
+            status, body = 500, {"error": type(error).__name__}
+        self.wfile.write(f"HTTP/1.0 {status} \r\nContent-Type: application/json\r\n\r\n{json.dumps(body)}".encode())
+
+    do_GET = do_POST = respond
+
+
+while True:
+    try:
+        with transaction() as sql:
+            sql("CREATE TABLE IF NOT EXISTS coupons (name text PRIMARY KEY, uses int, state text)")
+            sql("CREATE TABLE IF NOT EXISTS credits (id text, coupon text)")
+        break
+    except psycopg.Error:  # the database is still starting
+        time.sleep(0.1)
+if os.environ.get("worker") == "true":  # noqa: SIM112
+    threading.Thread(target=work, daemon=True).start()
+server = HTTPServer if os.environ.get("threads") == "1" else ThreadingHTTPServer  # noqa: SIM112
+server(("0.0.0.0", 8000), Handler).serve_forever()

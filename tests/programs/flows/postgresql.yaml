@@ -1,0 +1,56 @@
+user: postgres
+options: {fixed: false, worker: false, threads: 0}
+kinds:
+  api:
+    replicas: 2
+    run: exec $PYTHON $HERE/application.py
+  db:
+    clients: false
+    prepare: $(ls -d /usr/lib/postgresql/*/bin | tail -n 1)/initdb --no-sync data; echo 'host all all all trust' >> data/pg_hba.conf
+    run:
+      postgresql: exec $(ls -d /usr/lib/postgresql/*/bin | tail -n 1)/postgres -D data -h 0.0.0.0 -k /tmp -F
+      redis: exec redis-server --protected-mode no --save ''
+http:
+  port: 8000
+  flows:
+    coupons:
+      setup: &setup
+        - {request: "POST /create/SALE-{unique}", save: {coupon: id}}
+      actions:
+        redeem: {request: "POST /redeem/{coupon}", headers: {Idempotency-Key: "{request_id}"}}
+      observe:
+        coupon: {request: "GET /show/{coupon}"}
+        credits: {service: n3, run: "psql -h /tmp -U postgres -Atc \"select count(*) from credits where coupon = '$coupon'\""}
+      ignore: [coupon.credits]
+    claims:
+      setup: *setup
+      actions:
+        claim: {request: "POST /claim/{coupon}"}
+      observe: &observe
+        coupon: {request: "GET /show/{coupon}"}
+    orders:
+      setup: *setup
+      actions:
+        order: {request: "POST /order/{coupon}"}
+      observe: *observe
+    leases:
+      setup: *setup
+      actions:
+        redeem: {request: "POST /redeem_with_lease/{coupon}"}
+      observe: *observe
+    transfers:
+      setup:
+        - {request: "POST /create/a{unique}"}
+        - {request: "POST /create/b{unique}"}
+      actions:
+        there: {request: "POST /transfer/a{unique}/b{unique}"}
+        back: {request: "POST /transfer/b{unique}/a{unique}"}
+      pairs: [[there, back]]
+      observe:
+        a: {request: "GET /show/a{unique}"}
+        b: {request: "GET /show/b{unique}"}
+    recounts:
+      setup: *setup
+      actions:
+        recount: {request: "POST /recount/{coupon}"}
+      observe: *observe
