@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -10,7 +11,9 @@ import yaml
 from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import ClusterError
+from rashomon.harness.clusters.hosts import compose_services
 from rashomon.harness.clusters.hosts.docker.compose_project import copy_mounted_files, separate_project
+from rashomon.harness.clusters.hosts.docker.start_steps import inline_files, reject_unsupported_keys
 from rashomon.harness.sources import files_of_system
 from rashomon.harness.systems.compose_file import ComposeFile
 from tests.support.snapshots import message_matches
@@ -72,7 +75,6 @@ def test_a_replica_has_its_network_in_a_service_of_its_own(tmp_path: Path) -> No
     services = project(tmp_path, n1="db1")[0]["services"]
     assert services["db1-network"] == {
         "entrypoint": ["hold", "n1"],
-        "image": "shop-db1",
         "hostname": "one",
         "networks": {"inner": {"aliases": ["db", "db1", "my-db", "n1"]}},
         "sysctls": {"net.core.somaxconn": 1024, "net.ipv4.conf.all.rp_filter": "1"},
@@ -176,3 +178,45 @@ def test_the_compose_file_belongs_to_the_files_of_the_system(tmp_path: Path) -> 
         (tmp_path / name).touch()
     (tmp_path / names[0]).write_text("client: client.py:Client\ncompose: docker-compose.yml\n")
     assert files_of_system(tmp_path / names[0]) == [tmp_path / name for name in names]
+
+
+@pytest.mark.parametrize(
+    ("keys", "name"),
+    [
+        ({"pre_start": [{"command": ["migrate"]}]}, "pre_start"),
+        ({"provider": {"type": "cloud"}}, "provider"),
+        ({"models": {"small": None}}, "models"),
+        ({"use_api_socket": True}, "use_api_socket"),
+        ({"networks": {"default": {"ipv6_address": "fd00::2"}}}, "ipv6_address"),
+        ({"external_links": ["elsewhere:db"]}, "external_links"),
+    ],
+)
+def test_a_key_without_effect_is_rejected_by_name_if_its_service_starts(keys: Any, name: str) -> None:
+    def check(other: Any) -> None:
+        services = {"api": {"image": "api", "external_links": ["api:self"]}, "other": other}
+        reject_unsupported_keys(ComposeFile(Path("/f/compose.yml"), {"services": services}, ["api"], {}))
+
+    check(keys | {"profiles": ["debug"]})
+    with pytest.raises(ClusterError, match=f"other has `{name}` in /f/compose.yml"):
+        check(keys)
+
+
+@pytest.mark.parametrize(
+    ("service", "message"),
+    [
+        ({"secrets": ["unset"]}, "`secrets: unset` of api needs the variable UNSET"),
+        ({"configs": ["text"], "read_only": True}, "`configs: text` of api cannot be written"),
+        ({"configs": [{"source": "text", "uid": "app"}]}, "must be numbers"),
+    ],
+)
+def test_an_inline_file_that_cannot_be_written_is_rejected(service: Any, message: str) -> None:
+    config = {"services": {}, "configs": {"text": {"content": "a"}}, "secrets": {"unset": {"environment": "UNSET"}}}
+    with pytest.raises(ClusterError, match=message):
+        inline_files("api", service, ComposeFile(Path("/f/compose.yml"), config, [], {}))
+
+
+def test_a_holder_finds_a_python_below_a_symbolic_link(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (real := tmp_path / "python-3.13.1").mkdir()
+    (link := tmp_path / "python-3.13").symlink_to(real)
+    monkeypatch.setattr(sys, "base_prefix", str(link))
+    assert f"{real}:{real}:ro" in compose_services._network_holder(tmp_path, "empty", "n1")["volumes"]

@@ -104,7 +104,13 @@ def test_anonymous_volumes_get_names() -> None:
     volumes: dict[str, Any] = {}
     name_volumes("db", service, {"Volumes": dict.fromkeys(["/data", "/run", "/cache", "/first", "/third"])}, volumes)
     targets = ["/first", "/second", "/third"]
-    assert service["volumes"] == [*kept, *(f"{name}:{target}" for name, target in zip(volumes, targets, strict=True))]
+    named: list = [f"{name}:{target}" for name, target in zip(volumes, targets, strict=True)]
+    named[1] = {
+        "type": "volume",
+        "source": list(volumes)[1],
+        "target": "/second",
+    }  # it keeps options such as `read_only`
+    assert service["volumes"] == [*kept, *named]
 
 
 @pytest.mark.slow

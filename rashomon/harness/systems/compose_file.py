@@ -71,6 +71,8 @@ class ComposeFile:
         started = started_services(self._defined, Variables(path.parent, variables).profiles, replicas)
         self.services: dict[str, Service] = {name: config["services"][name] for name in started}
         """The keys of each service that the test starts."""
+        self.variable_contents: Mapping[tuple[str, str], str] = {}
+        """See `Project.variable_contents`. Compose does not print these values."""
 
     @property
     def replica_count(self) -> int:
@@ -143,8 +145,11 @@ def read_compose_file(path: Path, replicas: Sequence[str], variables: Mapping[st
 
     Services may print the passwords in the project's other files, so these passwords are redacted from now on.
     """
+    contents = {}
     with suppress(BadInput):  # Compose reports the error
-        also_redact(Project(path, replicas, variables).private_variables())
+        project = Project(path, replicas, variables)
+        contents = project.variable_contents()
+        also_redact(project.private_variables())
     command = [*compose_command(), "--profile", "*", "--file", str(path), "config"]
     try:
         done = subprocess.run(
@@ -163,7 +168,9 @@ def read_compose_file(path: Path, replicas: Sequence[str], variables: Mapping[st
         raise ClusterError(f"docker compose config did not end within {_CONFIG_SECONDS} s") from error
     if done.returncode:
         raise ClusterError(f"docker compose config failed: {compose_error(done.stderr)}")
-    return ComposeFile(path, yaml.safe_load(done.stdout), replicas, variables)
+    file = ComposeFile(path, yaml.safe_load(done.stdout), replicas, variables)
+    file.variable_contents = contents
+    return file
 
 
 def preview_compose_file(path: Path, replicas: Sequence[str], variables: Mapping[str, str]) -> ComposeFile:

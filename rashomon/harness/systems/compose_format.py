@@ -271,6 +271,7 @@ class Project:
         self._files: dict[tuple[Path, Variables], dict[str, Any]] = {}
         self._secrets: dict[str, tuple[Path, Variables, dict[str, Any]]] = {}
         """The definition of each secret, with the directory and the variables of its file."""
+        self._content_variables: dict[tuple[str, str], tuple[Variables, str]] = {}
         name = as_mapping(self._document(path).data).get("name") or path.resolve().parent.name.lower()
         variables = self.variables.with_defaults({"COMPOSE_PROJECT_NAME": (self.variables.substitute(str(name)), None)})
         try:
@@ -301,6 +302,16 @@ class Project:
             for value, origin in self.variables.origins.items()
             if origin.file and value not in text
         ]
+
+    def variable_contents(self) -> dict[tuple[str, str], str]:
+        """Return the content of each config and secret whose `environment` names a variable that is set. A key is a
+        pair such as `("secrets", "token")`.
+        """
+        return {
+            key: variables.substitute(f"${{{name}}}")
+            for key, (variables, name) in self._content_variables.items()
+            if variables.substitute(f"${{{name}+set}}") == "set"
+        }
 
     def secret(self, path: str) -> str | None:
         """Return the content of the Compose secret that a container finds at `path`, or None if it is unknown."""
@@ -339,6 +350,10 @@ class Project:
                 )
             for name, secret in as_mapping(file.get("secrets")).items():
                 self._secrets[name] = directory, variables, as_mapping(secret)
+            for kind in ("configs", "secrets"):
+                for name, definition in as_mapping(file.get(kind)).items():
+                    if variable := as_mapping(definition).get("environment"):
+                        self._content_variables[kind, name] = variables, str(variable)
             defined = file["services"] if isinstance(file.get("services"), dict) else {}
             own = {name: self._extended(path, name, directory, variables, ()) for name in defined}
             services = merge(services, own, ("services",), replacements)

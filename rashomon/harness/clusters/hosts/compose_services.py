@@ -10,24 +10,24 @@ import json
 import os
 import subprocess
 import sys
-import tarfile
 import threading
 import time
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
+from io import BytesIO
 from pathlib import Path
-from tempfile import TemporaryFile
 from typing import Any
 
 from rashomon.faults.cluster import ClusterError, ReplicaState, WipeResult
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.disks.local import LocalDisks
 from rashomon.harness.clusters.hosts.docker.compose import run_compose
-from rashomon.harness.clusters.hosts.docker.compose_project import NETWORK_SUFFIX, Seed, cannot_copy
+from rashomon.harness.clusters.hosts.docker.compose_project import NETWORK_SUFFIX, Seed
+from rashomon.harness.clusters.hosts.docker.directory_copies import copy_directory
 from rashomon.harness.clusters.hosts.docker.engine import Container, Engine, save_log
 from rashomon.harness.clusters.hosts.docker.generated_file import GeneratedFile
+from rashomon.harness.clusters.hosts.docker.start_steps import run_hooks
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
 from rashomon.harness.clusters.hosts.processes import copy_logs
 from rashomon.harness.clusters.hosts.script_process import ScriptProcess
@@ -90,6 +90,8 @@ class Services(Host):
         """The services that can be created while only the holders run. Compose 1 joins only running containers."""
         self._variables: dict[str, Mapping[str, str]] = {}
         """For each name, the options of the system from which its definition was generated."""
+        self._set_up: set[str] = set()
+        """The IDs of the containers in which `post_start` has run. As in Docker, it does not run again after a crash."""
         self._followed: set[str] = set()
         """The names of the containers whose logs are copied to files as they are written."""
         self._interceptors = Interceptors(
@@ -173,7 +175,7 @@ class Services(Host):
 
     def _write_project(self, file: ComposeFile) -> None:
         """Write the compose file of the project."""
-        holder = partial(_network_holder, self.directory)
+        holder = partial(_network_holder, self.directory, self._open_engine.empty_image())
         self._generated = GeneratedFile(
             self._file, self.instances, self._open_engine, self._compose, holder, self._interceptors
         )
@@ -203,7 +205,8 @@ class Services(Host):
     def _compose(self, *arguments: str) -> None:
         try:
             # The environment mark lets the guard process stop compose too if the harness is killed.
-            run_compose(self._file, self._project, arguments, self._children.record.mark, _UP_SECONDS)
+            variables = {**self._generated.variables, **self._children.record.mark}
+            run_compose(self._file, self._project, arguments, variables, _UP_SECONDS)
         except ClusterError as error:
             if "overlap" in str(error):
                 others = [record.folder for record in records() if _has_other_project(record, self._project)]
@@ -213,14 +216,14 @@ class Services(Host):
                 ) from error
             services = json.loads(self._file.read_text("utf-8"))["services"].values()
             missing = [service["image"] for service in services if not self._open_engine.has_image(service["image"])]
-            if missing:
+            if missing and arguments[0] != "build":
                 raise ClusterError(
                     f"the image {missing[0]} is not on this machine and cannot be pulled: {error}"
                 ) from error
             raise
 
     def _create(self, keys: Sequence[str]) -> None:
-        """Create the containers of these services of the generated project, and fill their new volumes."""
+        """Create the containers of these services of the generated project, and copy their initial files."""
         before = set(self._containers)
         self._compose("up", "--no-start", "--no-recreate", "--no-deps", *keys)
         containers = self._open_engine.services(self._project)
@@ -228,8 +231,10 @@ class Services(Host):
         for seed in self._seeds:
             if seed.service in containers and seed.source not in used:
                 used.add(seed.source)
-                with _archive(seed.source) as archive:
-                    self._open_engine.fill(containers[seed.service], seed.target, archive)
+                copy_directory(self._open_engine, seed, containers[seed.service])
+        for key in containers.keys() & keys:
+            if archive := self._generated.archives[key]:
+                self._open_engine.fill(containers[key], "/", BytesIO(archive))
         self._containers = containers
 
     def _find_addresses(self, names: Sequence[str]) -> None:
@@ -302,6 +307,9 @@ class Services(Host):
         ]
         shared = {volume for other in others if other for volume in other.volumes}
         self._interceptors.after_start(name, volumes, volumes - shared)
+        if container.id not in self._set_up:
+            run_hooks(self._open_engine, container, self._generated.service(name), "post_start", self.start_seconds)
+            self._set_up.add(container.id)
 
     def kill(self, replica: str) -> None:
         if self.state(replica) == "down":
@@ -319,6 +327,9 @@ class Services(Host):
                 raise
 
     def request_shutdown(self, replica: str, number: int) -> bool:
+        if (container := self.container(replica)).state == "up":
+            run_hooks(self._open_engine, container, self._generated.service(replica), "pre_stop", self.start_seconds)
+        self._set_up.discard(container.id)
         self._signal(replica, number)
         return True
 
@@ -456,12 +467,14 @@ def _has_other_project(record: ClusterRecord, project: str) -> bool:
     return "compose_project" in record.facts and record.name != project
 
 
-def _network_holder(directory: Path, replica: str) -> dict[str, Any]:
+def _network_holder(directory: Path, image: str, replica: str) -> dict[str, Any]:
     """Return the compose definition of the helper service that keeps a replica's network alive while the replica is
-    down. The service mounts this machine's Python installation, so it can run in any image.
+    down. The service mounts this machine's Python installation, so its image can be empty.
     """
-    machine = ["/usr", "/lib", "/lib64", "/etc/ld.so.cache", "/nix", sys.base_prefix, str(_CODE)]
+    python = sys.base_prefix, os.path.realpath(sys.base_prefix)  # `PYTHON` is resolved, but its libraries may not be
+    machine = ["/usr", "/lib", "/lib64", "/etc/ld.so.cache", "/nix", *python, str(_CODE)]
     return {
+        "image": image,
         "entrypoint": [*PYTHON, "hold", replica],
         "command": [],
         "user": "0",
@@ -475,17 +488,3 @@ def _network_holder(directory: Path, replica: str) -> dict[str, Any]:
         "security_opt": ["label=disable"],
         "healthcheck": {"disable": True},
     }
-
-
-@contextmanager
-def _archive(directory: Path) -> Iterator[Any]:
-    """Yield a temporary tar file with the content of `directory`. The archive is empty if the directory does not exist."""
-    with TemporaryFile() as file:
-        with tarfile.open(fileobj=file, mode="w") as archive:
-            try:
-                if directory.is_dir():
-                    archive.add(directory, ".")
-            except OSError as error:
-                raise cannot_copy(directory, error) from error
-        file.seek(0)
-        yield file

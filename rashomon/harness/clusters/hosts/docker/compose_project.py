@@ -68,6 +68,7 @@ def separate_project(
             )  # otherwise each run would leave an image behind
             if instance is not first[instance.service]:
                 del service["build"]
+                service.pop("pull_policy", None)  # the first instance builds or pulls the image
         _redirect_references(service, first)
         if "network_mode" not in service:
             own_names = [name for name in (instance.key, instance.name) if name not in file.services]
@@ -104,18 +105,18 @@ def name_volumes(key: str, service: Service, image: Mapping[str, Any], volumes: 
         else:
             source, target = volume.get("source") or volume["type"] != "volume", volume["target"]
         mounts += [volume] * bool(source)
-        anonymous += [target] * (not source)
+        anonymous += [(target, volume)] * (not source)
         taken.add(PurePosixPath(target))
     temporary = service.get("tmpfs") or []
     taken |= {
         PurePosixPath(entry.partition(":")[0]) for entry in ([temporary] if isinstance(temporary, str) else temporary)
     }
     if not service.get("volumes_from"):  # the other service's volumes may take the place of the image's
-        anonymous += [target for target in image.get("Volumes") or () if PurePosixPath(target) not in taken]
-    for target in anonymous:
+        anonymous += [(target, "") for target in image.get("Volumes") or () if PurePosixPath(target) not in taken]
+    for target, volume in anonymous:
         name = f"{key}-{zlib.crc32(bytes(PurePosixPath(target))):08x}"
         volumes[name] = {}
-        mounts.append(f"{name}:{target}")
+        mounts.append(f"{name}:{target}" if isinstance(volume, str) else {**volume, "source": name})
     service["volumes"] = mounts
 
 
@@ -187,7 +188,6 @@ def _split_network(service: Service, holder: Service) -> Service:
     return {
         **{key: service.pop(key) for key in _NETWORK_KEYS if key in service},
         **holder,
-        **{key: service[key] for key in ("image", "platform") if key in service},
         "sysctls": {
             **{name: value for name, value in sysctls.items() if name.startswith("net.")},
             # Reject packets from other replicas that arrive directly over Docker's network, such as broadcasts.
@@ -203,12 +203,21 @@ def _with_copies(volume: Any, service: str, file: ComposeFile, volumes: dict[str
     Runs therefore neither change the user's files nor see the data of earlier runs.
     """
     path, target = _written_path(volume, file)
-    if path is None or path.is_file():
+    if path is None or os.path.isfile(path):  # noqa: PTH113 (the user may be unable to enter its parent)
         return volume
     seeds.append(Seed(service, target, path))
     name = f"copy-{[seed.source for seed in seeds].index(path)}"
     volumes[name] = {}
-    return f"{name}:{target}"
+    # A bind mount hides the image's files at its target, so Docker must not copy them into the volume.
+    return f"{name}:{target}" + ":nocopy" * exists(path)
+
+
+def exists(path: Path) -> bool:
+    """Return whether a path exists, or may exist in a directory that this user cannot enter."""
+    try:
+        return path.exists()
+    except PermissionError:
+        return True
 
 
 def copy_mounted_files(service: Service, file: ComposeFile, copies: Path) -> None:
@@ -223,7 +232,8 @@ def copy_mounted_files(service: Service, file: ComposeFile, copies: Path) -> Non
                 copied.parent.mkdir(parents=True, exist_ok=True)
                 shutil.copy2(path, copied)
             except OSError as error:
-                raise cannot_copy(path, error) from error
+                advice = "mount it with `:ro`, or mount its directory"
+                raise ClusterError(f"cannot copy {path} for the test ({error.strerror}): {advice}") from error
             try:
                 os.chown(copied, path.stat().st_uid, -1)
             except PermissionError:  # the owner in the container must still be able to write
@@ -257,9 +267,5 @@ def _has_user_data(path: Path, file: ComposeFile) -> bool:
         return False
     try:
         return path.is_dir() or path.is_file() or not path.exists()
-    except OSError as error:
-        raise cannot_copy(path, error) from error
-
-
-def cannot_copy(path: Path, error: OSError) -> ClusterError:
-    return ClusterError(f"cannot copy {path} for the test ({error.strerror}): mount it with `:ro`, or use a volume")
+    except PermissionError:  # the engine can read it
+        return True

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import platform
+import tarfile
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -16,6 +17,7 @@ from typing import IO, Any, Self
 import docker
 import requests
 from docker.errors import APIError, DockerException, NotFound
+from docker.types import Mount
 
 from rashomon.faults.cluster import ClusterError, ReplicaState
 from rashomon.faults.parallel import in_parallel
@@ -30,6 +32,7 @@ LABEL = "rashomon.part"
 PROJECT, SERVICE = "com.docker.compose.project", "com.docker.compose.service"
 WORKING_DIRECTORY = "com.docker.compose.project.working_dir"
 """The label in which compose records the directory of a container's compose file."""
+_EMPTY_IMAGE = "rashomon-empty"
 _DEFAULT_CHECK_INTERVAL_NS = 30 * 10**9
 _EMPTY_ARCHIVE_BYTES = 1536  # the entry of the directory itself, and the end marker
 
@@ -122,6 +125,13 @@ class Engine:
         with _as_cluster_error(f"the image {name} could not be looked up"):
             return bool(self._client.api.images(name))
 
+    def empty_image(self) -> str:
+        """Return the name of an image without files, and create that image if necessary."""
+        if self.image_config(_EMPTY_IMAGE) is None:
+            with _as_cluster_error(f"the image {_EMPTY_IMAGE} could not be created"):
+                self._client.api.import_image_from_data(bytes(tarfile.RECORDSIZE), repository=_EMPTY_IMAGE)
+        return _EMPTY_IMAGE
+
     def containers(self) -> dict[str, Container]:
         """Return the containers of Rashomon's docker-compose.yml by service name, whether running or not.
 
@@ -153,11 +163,14 @@ class Engine:
         with _as_cluster_error(f"docker {operation} {container.part} failed"):
             getattr(self._client.api, operation)(container.id, **options)
 
-    def execute(self, container: Container, *command: str, environment: dict[str, str] | None = None) -> bytes:
-        """Run a command in a container that is up, and return its output. Raises `ClusterError` if it fails."""
+    def execute(self, container: Container, *command: str, **options: Any) -> bytes:
+        """Run a command in a container that is up, and return its output. Raises `ClusterError` if it fails.
+
+        `options` are those of the SDK's `exec_create`, such as `environment`.
+        """
         failure = f"{command[0]} failed in {container.part}"
         with _as_cluster_error(failure):
-            process = self._client.api.exec_create(container.id, command, environment=environment)["Id"]
+            process = self._client.api.exec_create(container.id, command, **options)["Id"]
             output = bytes(self._client.api.exec_start(process))
             if self._client.api.exec_inspect(process)["ExitCode"]:
                 raise ClusterError(f"{failure}: {redact(output.decode('utf-8', 'replace')).strip()}")
@@ -169,9 +182,12 @@ class Engine:
         with contextlib.suppress(DockerException, requests.RequestException):  # the container may have stopped
             process = api.exec_create(container.id, list(command))["Id"]
             api.exec_start(process, detach=True)
-            while (code := api.exec_inspect(process)["ExitCode"]) is None and time.monotonic() < deadline:
+            # Until the command ends, Docker reports no exit code, and Podman reports 0.
+            while (state := api.exec_inspect(process))["Running"] or state["ExitCode"] is None:
+                if time.monotonic() > deadline:
+                    return False
                 time.sleep(0.05)
-            return bool(code == 0)
+            return bool(state["ExitCode"] == 0)
         return False
 
     def log(self, container: Container, since: float = 1, dated: bool = False) -> bytes:
@@ -204,6 +220,17 @@ class Engine:
         with _as_cluster_error(f"files could not be copied to {target} in {container.part}"):
             self._client.api.put_archive(container.id, target, archive)
 
+    def read_directory(self, directory: Path, project: str, archive: IO[bytes]) -> None:
+        """Write a tar archive of a directory of this machine, through a container of the project that never runs."""
+        api, mount = self._client.api, Mount("/source", str(directory), "bind", read_only=True)
+        labels, settings = {PROJECT: project, SERVICE: "copy"}, api.create_host_config(mounts=[mount])
+        with _as_cluster_error(f"{directory} could not be copied for the test"):
+            reader = api.create_container(self.empty_image(), ["none"], labels=labels, host_config=settings)["Id"]
+            try:
+                archive.writelines(api.get_archive(reader, "/source/.")[0])
+            finally:
+                api.remove_container(reader)
+
     def remove_with_data(self, container: Container) -> int:
         """Remove a stopped container, and the volumes that no other container uses. Returns the size of the removed
         data in bytes.
@@ -228,7 +255,15 @@ class Engine:
         api, ours = self._client.api, {"label": f"{PROJECT}={project}"}
         with _as_cluster_error(f"the containers of {project} could not be removed"):
             containers = [entry["Id"] for entry in api.containers(all=True, filters=ours)]
-            in_parallel(partial(api.remove_container, v=True, force=True), containers)
+            remaining = containers
+            while remaining:  # Podman does not remove a container while another shares its network
+                try:
+                    in_parallel(partial(api.remove_container, v=True, force=True), remaining)
+                    break
+                except APIError:
+                    tried, remaining = remaining, [entry["Id"] for entry in api.containers(all=True, filters=ours)]
+                    if len(remaining) == len(tried):
+                        raise
             for network in api.networks(filters=ours):
                 api.remove_network(network["Id"])
             for volume in api.volumes(filters=ours)["Volumes"] or ():

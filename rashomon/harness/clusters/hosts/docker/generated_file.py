@@ -18,6 +18,7 @@ from rashomon.harness.clusters.hosts.docker.compose_project import (
     upgrade_service,
 )
 from rashomon.harness.clusters.hosts.docker.engine import Engine
+from rashomon.harness.clusters.hosts.docker.start_steps import inline_files, reject_unsupported_keys
 from rashomon.harness.clusters.interception.services import Interceptors
 from rashomon.harness.systems.compose_file import ComposeFile, Instance, Service
 
@@ -33,10 +34,20 @@ class GeneratedFile:
     """Runs a Compose command on the file."""
     holder: Callable[[str], Service]
     interceptors: Interceptors
+    archives: dict[str, bytes] = field(default_factory=dict)
+    """For each service, the files to unpack in a new container. See `inline_files`."""
+    variables: dict[str, str] = field(default_factory=dict)
+    """The variables that configs and secrets name. A build needs them, and Compose does not read the user's `.env`."""
     _project: dict[str, Any] = field(default_factory=dict)
+
+    def service(self, name: str) -> Service:
+        """Return the current definition of the container `name`."""
+        definition: Service = self._project["services"][self.instances[name].key]
+        return definition
 
     def write(self, file: ComposeFile) -> tuple[Mapping[str, Service], list[Seed]]:
         """Generate the project for a user's file. Returns its services, and the volumes that need initial content."""
+        reject_unsupported_keys(file)
         self._project, seeds = separate_project(file, list(self.instances.values()), self.holder)
         self._complete(file, self.instances, self._project["services"])
         return self._project["services"], seeds
@@ -55,6 +66,10 @@ class GeneratedFile:
     def _complete(self, file: ComposeFile, names: Iterable[str], holders: Mapping[str, Service]) -> None:
         keys = {name: self.instances[name].key for name in names}
         services = {key: self._project["services"][key] for key in keys.values()}
+        self.archives |= {key: inline_files(key, service, file) for key, service in services.items()}
+        for (kind, name), content in file.variable_contents.items():
+            if variable := file.config.get(kind, {}).get(name, {}).get("environment"):
+                self.variables[variable] = content
         self._save()
         if built := [key for key, service in services.items() if "build" in service]:
             self.compose("build", *built)

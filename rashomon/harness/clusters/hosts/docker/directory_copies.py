@@ -1,0 +1,30 @@
+"""Fills the volumes that replace the user's bind-mounted directories."""
+
+from __future__ import annotations
+
+import io
+import tarfile
+from tempfile import TemporaryFile
+
+from rashomon.harness.clusters.hosts.docker.compose_project import Seed, exists
+from rashomon.harness.clusters.hosts.docker.engine import Container, Engine
+
+
+def copy_directory(engine: Engine, seed: Seed, container: Container) -> None:
+    """Copy a directory into its volume in a container that has not started yet.
+
+    The engine reads the directory, as it would for the bind mount. The user often cannot, because a database closes its
+    data directory to other users.
+    """
+    if not exists(seed.source):
+        return
+    with TemporaryFile() as copy, io.BytesIO() as top:
+        engine.read_directory(seed.source, container.project, copy)
+        copy.seek(0)
+        with tarfile.open(fileobj=copy) as content, tarfile.open(fileobj=top, mode="w") as archive:
+            directory = next(iter(content))
+            directory.name = "/"  # Docker ignores the owner and the mode of an entry named `.`
+            archive.addfile(directory)
+        for file in (copy, top):
+            file.seek(0)
+            engine.fill(container, seed.target, file)
