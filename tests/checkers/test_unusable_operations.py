@@ -65,6 +65,15 @@ def test_errors_that_prove_nothing_about_the_description(history):
     assert find_unusable_operation(history) is None
 
 
+def test_a_read_only_transaction_does_not_show_that_writes_work():
+    def transaction(step, error=""):
+        return [{**event, "value": [[step, "x", None]]} for event in operation("transaction", "", error)]
+
+    unusable = find_unusable_operation([*transaction("r"), *transaction("append", "ReadOnly: no") * 3])
+    assert unusable.symptom.startswith("`transaction` (with writes) has never succeeded: 3 of 3")
+    assert find_unusable_operation([*transaction("append"), *transaction("r", "Conflict: again") * 3]) is None
+
+
 @pytest.mark.parametrize(
     ("observed", "requests_may_be_wrong", "verdict"),
     [(STALLED, True, "unknown"), (STALLED, False, "violation"), (DIED, True, "violation")],

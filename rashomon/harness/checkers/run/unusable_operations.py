@@ -11,7 +11,7 @@ from rashomon.harness.checkers.run.liveness import DIED
 from rashomon.harness.checkers.run.operation_evidence import MANY
 from rashomon.harness.history.events import HARNESS, NEMESIS, Event
 from rashomon.harness.history.operation_errors import OperationError
-from rashomon.harness.history.operations import count_operations
+from rashomon.harness.history.operations import TRANSACTION
 
 _MIN_ERRORS = 3
 _WRONG_REQUEST_STATUSES = frozenset({400, 401, 403, 404, 405, 415, 422})
@@ -39,11 +39,9 @@ def find_unusable_operation(history: Sequence[Event]) -> UnusableOperation | Non
 
     A rare function may have reached only standbys, so it counts once it has failed on every replica that has worked.
     """
-    functions = {f for f, counts in count_operations(history).by_function.items() if not counts.ok}
-    if not functions:
-        return None
-    working_replicas = {event.get("replica") for event in history if event.get("type") == "ok" and "key" in event}
-    unexplained = list(_unexplained_failures(history, functions))
+    successes = {(_function_of(event), event.get("replica")) for event in history if event.get("type") == "ok"}
+    working_replicas = {replica for f, replica in successes if f}
+    unexplained = list(_unexplained_failures(history, {"", *(f for f, _ in successes)}))
     for f, count in Counter(event["f"] for event in unexplained).most_common():
         failures = [event for event in unexplained if event["f"] == f]
         if count >= MANY or (count >= _MIN_ERRORS and working_replicas <= {event.get("replica") for event in failures}):
@@ -51,8 +49,14 @@ def find_unusable_operation(history: Sequence[Event]) -> UnusableOperation | Non
     return None
 
 
-def _unexplained_failures(history: Sequence[Event], functions: Collection[str]) -> Iterator[Event]:
-    """Yield the failures of these functions, except those that a fault or a crash may have caused.
+def _function_of(event: Event) -> str:
+    """Return the function of a client's event, or "". A read-only transaction gets "", since writes may still be broken."""
+    f = "" if event.get("process") in (NEMESIS, HARNESS) else str(event.get("f"))
+    return "" if f == TRANSACTION and all(step[0] == "r" for step in event["value"]) else f
+
+
+def _unexplained_failures(history: Sequence[Event], ignored: Collection[str]) -> Iterator[Event]:
+    """Yield the failures of the functions that are not `ignored`, except those that a fault or a crash may have caused.
 
     A fault that is healed still explains temporary errors, and any error while a system that had worked serves nothing.
     """
@@ -70,7 +74,7 @@ def _unexplained_failures(history: Sequence[Event], functions: Collection[str]) 
                 active.discard(event.get("number"))
         elif kind == "ok":
             has_worked, is_recovering = True, False
-        elif process != HARNESS and kind != "invoke" and f in functions:
+        elif kind != "invoke" and _function_of(event) not in ignored:
             error = _error_of(event)
             is_explained = has_fault and (active or is_recovering or error.may_be_temporary)
             if not is_explained or error.http_status in _WRONG_REQUEST_STATUSES:
@@ -83,7 +87,8 @@ def _error_of(event: Event) -> OperationError:
 
 def _describe(f: str, failures: Sequence[Event]) -> UnusableOperation:
     error = count_errors(failures)[0]
-    request = next(filter(None, (_error_of(event).request for event in failures)), "")
+    requests = filter(None, (_error_of(event).request for event in failures))
+    request = next(requests, "with writes" if f == TRANSACTION else "")
     symptom = (
         f"`{f}`{request and f' ({request})'} has never succeeded: {error.count:,} of {len(failures):,} attempts ended "
         f"with {error.text.rstrip('.')}"
