@@ -192,3 +192,56 @@ def test_check_recognizes_the_model_and_needs_unique_values() -> None:
     assert check(events_of([create("a")], [listed(["a"])])).verdict == "valid"
     assert check(events_of([create("a")], [listed(["a", "a"])])).verdict == "violation"
     assert check(events_of([create("a"), create("a")], [listed(["a"])])).verdict == "unknown"
+
+
+@pytest.mark.parametrize(
+    ("results", "verdict", "sentence"),
+    [
+        (
+            ["a", "b"],
+            "valid",
+            snapshot("every acknowledged record (2 in all) was read back; duplicates cannot be seen without a list"),
+        ),
+        (
+            ["a", None],
+            "violation",
+            snapshot("""\
+The acknowledged record "b" was lost.
+p1's create of "b" (n1) was acknowledged at 3.000 s.
+The final read of its ID 1 on n1 began at 7.000 s, and returned null.\
+"""),
+        ),
+        (
+            ["a", "a"],
+            "violation",
+            snapshot("""\
+The acknowledged record "b" was lost.
+p1's create of "b" (n1) was acknowledged at 3.000 s.
+The final read of its ID 1 on n1 began at 7.000 s, and returned "a".\
+"""),
+        ),
+        (
+            ["a", TIMEOUT],
+            "unknown",
+            snapshot(
+                "1 of 2 acknowledged records have no successful final read: raise `recovery_seconds`, or create fewer records"
+            ),
+        ),
+        (
+            [None, None],
+            "unknown",
+            snapshot(
+                '`read_back` never returned a record that was created: for "a", it returned null. Check its request and its `result`'
+            ),
+        ),
+    ],
+)
+def test_records_that_are_read_back_by_their_ids(results: list[Any], verdict: str, sentence: str) -> None:
+    reads = [(1, "read_back", number, result) for number, result in enumerate(results)]
+    events = events_of([create("a", 0), create("b", 1)], reads)
+    for event in events:
+        if "f" in event and event["f"] in ("create", "read_back"):
+            event["key"] = event["value"] if event["f"] == "create" else "ab"[event["value"]]
+    result = check_events(events)
+    assert result.verdict == verdict
+    assert (result.findings[0] if result.findings else result).sentence == sentence

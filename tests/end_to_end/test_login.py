@@ -71,6 +71,7 @@ http:
     %s
 """
 LIST = 'list: {request: "GET /orders?page=0", result: "*.item", next: {page: page}}'
+READ_BACK = 'read_back: {request: "GET /orders/{order}", result: item, results: {404: null}}'
 CAMPAIGN = """
 systems: {shop.yaml: {loses: %s}}
 cluster: %s
@@ -113,6 +114,22 @@ def test_a_correct_service_with_expiring_tokens_and_pages_is_valid(run_shop):
 
 @pytest.mark.long
 @pytest.mark.parametrize("cluster", ["local", "simulated"])
-def test_a_lost_record_is_found_behind_a_login(run_shop, cluster):
-    result = run_shop(LIST, True, cluster)
-    assert {finding.anomaly for finding in result.findings} >= {"lost element"}, result.reason
+@pytest.mark.parametrize("read", [LIST, READ_BACK], ids=["list", "read back"])
+def test_a_lost_record_is_found_behind_a_login(run_shop, read, cluster):
+    result = run_shop(read, True, cluster)
+    assert {finding.anomaly for finding in result.findings} == {"lost element"}, result.reason
+    assert result.divergence is None
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("old", "new", "verdict", "words"),
+    [
+        ("", "", "valid", "was read back"),
+        ("/orders/", "/order/", "unknown", "check that the clients read what they change"),
+        ("item", "id", "unknown", "`read_back` never returned"),
+    ],
+)
+def test_records_are_read_back_and_a_wrong_request_accuses_nobody(run_shop, old, new, verdict, words):
+    result = run_shop(READ_BACK.replace(old, new), False)
+    assert result.verdict == verdict and words in result.reason, result.reason

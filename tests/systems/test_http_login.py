@@ -250,3 +250,24 @@ def test_only_credentials_must_be_secret_variables(tmp_path, monkeypatch, field,
     http = f"login: [{{request: POST /, body: {{{field}: ${variable}}}}}]\noperations: {{a: {{request: GET /}}}}"
     found = described(tmp_path, http).problem_of_environment
     assert found is None if problem is None else problem in found
+
+
+READ_BACK = """
+operations:
+  create: {request: POST /notes, body: "{value}", save: {%s: id}}
+  read_back: {request: "GET /notes/%s", result: user}
+"""
+
+
+def test_read_back_uses_the_id_in_its_value_and_not_the_latest(connect):
+    session = connect(READ_BACK % ("note", "{note}"))
+    connect.application.user_by_token = {"Host": "anyone"}  # every request has this header
+    assert call(session, "create", "a") == {"ok": {"note": 7}}
+    assert call(session, "read_back", {"note": 5}) == {"ok": "anyone"}
+    assert connect.paths() == ["/notes", "/notes/5"]
+
+
+@pytest.mark.parametrize("names", [("note", "latest"), ("token", "{token}")])
+def test_read_back_needs_an_id_that_may_be_stored(tmp_path, names):
+    with pytest.raises(BadInput, match="must use an ID that 'create' saves"):
+        described(tmp_path, READ_BACK % names)

@@ -184,7 +184,8 @@ def workload_options(system: System, workload: Named) -> dict[str, Any]:
     """
     workload_class: type[Workload] = WORKLOADS[workload.name]
     model = workload_class.Options
-    defaults: dict[str, Any] = {}
+    client = system.client_interface
+    defaults = dict(workload_class.defaults_for_client(client.methods) if client and client.methods else {})
     if "odd_values" in model.model_fields and not system.takes_odd_values:
         defaults["odd_values"] = 0.0
     if system.client_interface is not None and workload_class.machine:

@@ -446,7 +446,8 @@ def _check_operation(case: RunSpec, system: System, operation: ScenarioOperation
     functions = MACHINES[case.machine].functions if case.machine else functions_of(case.workload.name)
     if operation.replica not in case.replica_names:
         raise validation_error(unknown_name("replica", operation.replica, case.replica_names), *key_path, "replica")
-    if operation.f not in (*functions, case.workload.options.get("function")):
+    optional = () if case.machine else WORKLOADS[case.workload.name].operation_needs
+    if operation.f not in (*functions, *optional, case.workload.options.get("function")):
         kind = f"function of machine {case.machine!r}:" if case.machine else f"function of {case.workload.name}:"
         raise validation_error(unknown_name(kind, operation.f, functions), *key_path, "f")
     if case.machine and (reason := system.unsupported_reason(MACHINES[case.machine], [operation.f])):

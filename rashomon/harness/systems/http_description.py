@@ -232,6 +232,8 @@ class HttpDescription(BaseModel):
         return {
             **self.request_for_client(operation),
             **operation.model_dump(mode="json", include={"result", "results"}),
+            "passes_on": sorted({used for other in self.operations for used in self._taken_from(other).get(name, ())}),
+            "takes_value": bool(self._taken_from(name)),
             "next": operation.next and operation.next.model_dump(exclude_defaults=True),
             "in_strings": sorted(self.saved_names & placeholders_in(operation.body)),
             "final": [*self.not_done, *operation.results, *(range(300, 309) if is_role else ())],
@@ -239,6 +241,13 @@ class HttpDescription(BaseModel):
             "logs_in_first": not is_role,
             "sends_cookies": bool(self.login),
         }
+
+    def _taken_from(self, name: str) -> dict[str, set[str]]:
+        """Return the saved values that an operation gets through the history, by the operation that saves them."""
+        earlier = {needs.follows for needs in _needs_of(name, self.operations)} & self.operations.keys()
+        operation = self.operations[name]
+        used = (operation.placeholders | placeholders_in(operation.body)) - self.secret_names
+        return {function: used.intersection(self.operations[function].save) for function in earlier}
 
     def check(self, options: Collection[str]) -> None:
         """Reject requests that use an unknown placeholder, or lack what their workload needs. `options` names the system's."""
@@ -264,6 +273,11 @@ class HttpDescription(BaseModel):
             unmet = [operation.unmet_need(needs) for needs in _needs_of(name, self.operations)]
             if unmet and all(unmet):
                 raise validation_error(f"{name!r} has no {unmet[0]}", "http", *place)
+            for function in (function for function, names in self._taken_from(name).items() if not names):
+                sentence = (
+                    f"{name!r} must use an ID that {function!r} saves, under a name that does not suggest a secret"
+                )
+                raise validation_error(f"{sentence}, as in `save: {{order: id}}`", "http", *place)
         for name, flow in self.flows.items():
             self._check_flow(name, flow, options)
 

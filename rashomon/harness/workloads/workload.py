@@ -72,6 +72,8 @@ class OperationNeeds(NamedTuple):
     arguments: tuple[str, ...] = ("key",)
     """The arguments that the request must send."""
     has_result: bool = False
+    follows: str = ""
+    """The function whose result is this operation's value. The request must use a value that the other one saves."""
 
 
 SENDS_KEY = OperationNeeds()
@@ -231,6 +233,11 @@ class Workload(ABC):
     def without_run_suffix(cls, operation: Operation, result: Any, suffix: str) -> Any:
         """Return an external system's result as the history records it. This undoes `with_run_suffix`."""
         return result
+
+    @classmethod
+    def defaults_for_client(cls, methods: Collection[str]) -> Mapping[str, Any]:
+        """Return the default options for an external system whose client has these methods."""
+        return {}
 
     @classmethod
     def model_for(cls, options: Mapping[str, Any]) -> str:

@@ -10,6 +10,14 @@ from rashomon.harness.checkers.checker import CheckOptions, Limits
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.models.eventual_set.elements import Element, Elements, elements_of, follow_elements
 from rashomon.harness.checkers.models.model import Model
+from rashomon.harness.checkers.models.records_by_id import (
+    LOST,
+    READ_BACK,
+    check_by_id,
+    has_found_a_record,
+    read_records,
+    reads_by_id,
+)
 from rashomon.harness.checkers.models.rule_model import MAX_FINDINGS
 from rashomon.harness.checkers.models.shared.convergence import (
     EventualModel,
@@ -32,7 +40,7 @@ from rashomon.harness.history.values import canonical, describe_unexpected_value
 from rashomon.harness.text import counted, join_names, list_names
 
 CREATE, LIST = "create", "list"
-_LOST, _TWICE = "lost element", "created twice"
+_TWICE = "created twice"
 _SEVERAL = 3
 
 
@@ -48,13 +56,14 @@ class Records(EventualModel):
     functions = {
         CREATE: "creates a record with the value",
         LIST: "returns an array with the value of every record, in any order; null means that there are none",
+        READ_BACK: "instead of `list`, with a key for each record: takes the result of `create`, and returns the value or null",
     }
     changes = (CREATE,)
-    observations = (LIST,)
+    observations = (LIST, READ_BACK)
     traits = ModelTraits(missing_updates_rule="rashomon.harness.checkers.models.records:find_missing_records")
 
     def pure(self, operation: HistoryOperation) -> bool:
-        return operation.f == LIST
+        return operation.f in self.observations
 
     def problem(self, operation: HistoryOperation) -> str | None:
         if operation.f == LIST and operation.value is not None:
@@ -64,6 +73,8 @@ class Records(EventualModel):
         return super().problem(operation)
 
     def check(self, record: PairedOperations, budget: Budget) -> CheckResult:
+        if reads_by_id(record):
+            return check_by_id(self, record)
         keys = split_operations(record, LIST)
         return self.conclude(keys, [self._assess(operations, budget) for operations in keys])
 
@@ -137,7 +148,7 @@ class Records(EventualModel):
             f"The final list of {node_of(read)} began at {called(read)}, and did not contain it.",
             "" if holder is None else f"The final list of {node_of(holder)} contained it.",
         ]
-        return self.finding(_LOST, lines, [*dict.fromkeys([create, proof, read])])
+        return self.finding(LOST, lines, [*dict.fromkeys([create, proof, read])])
 
     def _explain_unexpected(self, create: HistoryOperation, read: HistoryOperation) -> Finding:
         value, seen = show(create.value), f"A list of {node_of(read)} contained it at {returned(read)}."
@@ -204,7 +215,12 @@ def _doubt_about_values(operations: KeyOperations, missing: Sequence[Element]) -
 
 def find_missing_records(history: Sequence[Event], model: Model) -> Iterator[ReplicaGap]:
     """Yield a record for each replica whose latest final list lacks some, unless that list may be a page."""
-    for operations in split_operations(pair_events(history), LIST):
+    record = pair_events(history)
+    if reads_by_id(record):
+        for create, reads, holder in read_records(record):
+            yield from (ReplicaGap(create.key, create, read, holder) for read in reads if holder or read.result is None)
+        return
+    for operations in split_operations(record, LIST):
         lost, _ = _proven_losses(operations, follow_elements(operations, Budget(Limits())))
         element_by_list = {read: element for element in lost for read in element.lacking_reads}
         for read, element in element_by_list.items():
@@ -215,6 +231,14 @@ def unsettled_keys(history: Sequence[Event]) -> set[str]:
     """Return the keys whose latest final lists lack a record, or differ. A list that looks like a page may still grow."""
     keys = split_operations(pair_events(history), LIST)
     return {key.key for key in keys if not _lists_agree(key) or _missing(follow_elements(key, Budget(Limits())))}
+
+
+def keys_not_read_back(history: Sequence[Event], is_whole: bool) -> set[str]:
+    """Return the keys of the records that a latest final read lacks. `is_whole` is false if `history` has only some keys."""
+    record = pair_events(history)
+    if is_whole and not has_found_a_record(record):
+        return set()
+    return {found.create.key for found in read_records(record) if found.lacking_reads}
 
 
 def _holder(element: Element, finals: Sequence[HistoryOperation]) -> HistoryOperation | None:
@@ -238,7 +262,7 @@ class RecordsChecker(RuleChecker):
         result = super().check(history, options)
         findings = [_with_attempts(finding, history) for finding in result.findings]
         if options.verifies_recovery and (doubt := _doubt_about_missing_records(result, history)):
-            findings = [finding for finding in findings if finding.anomaly != _LOST]
+            findings = [finding for finding in findings if finding.anomaly != LOST]
             if not findings:
                 return replace(result, verdict="unknown", sentence=doubt, findings=[], unmet=CAUGHT_UP)
         return replace(result, findings=findings)
@@ -246,7 +270,7 @@ class RecordsChecker(RuleChecker):
 
 def _doubt_about_missing_records(result: CheckResult, history: Sequence[Event]) -> str:
     """Return why the records that the final lists of a run lack may still appear, or ""."""
-    if not any(finding.anomaly == _LOST for finding in result.findings):
+    if not any(finding.anomaly == LOST for finding in result.findings):
         return ""
     condition = recorded_conditions(history).get(CAUGHT_UP)
     if condition is None:

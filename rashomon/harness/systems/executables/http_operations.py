@@ -73,6 +73,8 @@ class HttpOperations:
         values = {"request_id": self.request_id, "unique": http_requests.unique_text(self.request_id)}
         if function == STEP:
             return self._send_step(values, **arguments["value"])
+        if self.options["operations"][function]["takes_value"]:
+            arguments = {**arguments, **arguments["value"]}
         operation = {**self.options["operations"][function], "arguments": arguments}
         user = self._users.setdefault(operation["user"], http_requests.HttpUser({}, {}))
         values.update(arguments)
@@ -83,8 +85,9 @@ class HttpOperations:
             if 300 <= response.status < 500 and response.status not in (429, *operation["final"]):
                 self.sender.distrust_login(operation["user"], user)  # a lost session must not look like a stall
             self._check_status(function, response)
-        if response.status < 400:
-            self.sender.save(operation, user, response)
+        saved = self.sender.save(operation, user, response) if response.status < 400 else {}
+        if operation["passes_on"] and saved:
+            return {name: saved[name] for name in operation["passes_on"]}
         if has_fixed_result:
             return operation["results"][str(response.status)]
         if operation["next"] is not None:
