@@ -204,14 +204,14 @@ def perform(
 
 def test_a_hint_is_followed_with_the_same_id(service: FakeService) -> None:
     service.leader = "n3"
-    outcome, replica, attempts = perform(service)
+    outcome, replica, attempts, _ = perform(service)
     assert (outcome.type, replica, attempts) == ("ok", "n3", 2)
     assert service.requests_of("p5") == [("n1", 8), ("n3", 8)]
 
 
 def test_a_refused_connection_leads_to_the_next_replica(service: FakeService) -> None:
     service.refuse("n1")
-    outcome, replica, attempts = perform(service)
+    outcome, replica, attempts, _ = perform(service)
     assert (outcome.type, replica, attempts) == ("ok", "n2", 2)
 
 
@@ -244,7 +244,7 @@ def test_a_hint_to_an_unknown_replica_is_ignored(service: FakeService) -> None:
 @pytest.mark.usefixtures("hasty")
 def test_an_operation_fails_if_every_attempt_fails(service: FakeService) -> None:
     service.modes.update(dict.fromkeys(service.replicas, "fail"))
-    outcome, _, attempts = perform(service)
+    outcome, _, attempts, _ = perform(service)
     assert (outcome.type, attempts) == ("fail", 3)
     service.refuse("n1")
     assert perform(service)[0].type == "fail"
@@ -255,7 +255,7 @@ def test_an_operation_fails_if_every_attempt_fails(service: FakeService) -> None
 @pytest.mark.parametrize("mode", ["hang", "hang before", "close", "close before", "info", "garbage"])
 def test_a_lost_attempt_stays_unknown_after_a_later_failure(service: FakeService, mode: str) -> None:
     service.modes.update(n1=mode, n2="fail", n3="fail")
-    outcome, _, attempts = perform(service)
+    outcome, _, attempts, _ = perform(service)
     assert (outcome.type, attempts) == ("info", 3)
     service.refuse("n2")
     assert perform(service)[0].type == "info"
@@ -264,7 +264,7 @@ def test_a_lost_attempt_stays_unknown_after_a_later_failure(service: FakeService
 @pytest.mark.usefixtures("hasty")
 def test_a_later_success_settles_a_lost_attempt_and_nothing_is_done_twice(service: FakeService) -> None:
     service.modes["n1"] = "close"
-    outcome, replica, attempts = perform(service)
+    outcome, replica, attempts, _ = perform(service)
     assert (outcome.type, replica, attempts) == ("ok", "n2", 2)
     cas: Operation = {"f": "cas", "key": "x", "value": [1, 2]}
     assert perform(service, operation=cas, client="p6").outcome == Outcome.ok(True)
@@ -291,7 +291,7 @@ def test_a_pinned_client_repeats_only_lost_attempts(service: FakeService) -> Non
     assert [replica for replica, _ in service.received] == ["n1"]
     service.leader = None
     service.modes["n1"] = "close before"
-    outcome, _, attempts = perform(service, moves=False)
+    outcome, _, attempts, _ = perform(service, moves=False)
     assert (outcome.type, attempts) == ("info", 3)
     assert {replica for replica, _ in service.received} == {"n1"}
 

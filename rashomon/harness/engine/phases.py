@@ -394,7 +394,9 @@ class Phases:
         """
         kinds = self._unexercised()
         if kinds and has_final_reads:
-            finals = self._workload.final_operations(self.clients.used_keys(), self.clients.present_replicas)
+            keys, replicas = self.clients.used_keys(), self.clients.present_replicas
+            finals = self._workload.final_operations(keys, replicas)
+            finals = finals or self._workload.further_final_operations(keys, replicas, self._history.recorded)
             kinds -= {OperationKind(final["f"], self._workload.is_read(final)) for final, _ in finals}
         if not kinds or self._spec.scenario is None or self._must_end():
             return {}
