@@ -25,6 +25,11 @@ login:
   - {as: alice, request: POST /login, form: {user: alice, password: $ADMIN_PASSWORD}, save: {token: access_token}}
 operations:
   create: {request: POST /notes, body: {text: "{value}", $set: "$HOME {key} {unique} {other} {token}"}}
+flows:
+  unused:
+    setup: [{request: POST /notes, save: {other: id, key: id}}]
+    actions: {change: {request: "PUT /notes/{other}"}}
+    observe: {note: {request: "GET /notes/{key}"}}
 """
 COOKIES = """
 login:
@@ -165,9 +170,9 @@ def test_steps_share_values_but_not_credentials(connect):
 
     first = send(save={"note": "id", "place": {"header": "Location", "regex": r"\d+"}})
     assert (first.body, first.saved) == ({"id": 7, "user": "admin", "seen": "***"}, {"note": 7, "place": "7"})
-    body = ["{note}", "{unique}-{note} {other}"]
+    body = ["{note}", "{unique}-{note} {text}"]
     assert send(request="PUT /{note}/{name}", body=body, **{"as": "alice"}).body["user"] == "alice"
-    assert connect.requests[-1][1:3] == ("/7/a%2Fb", '[7, "from-option-7 {other}"]')
+    assert connect.requests[-1][1:3] == ("/7/a%2Fb", '[7, "from-option-7 {text}"]')
     assert send(**{"as": "bob"}).status == 401
     login = {"request": "POST /login", "form": {"user": "bob", "password": PASSWORD}, "save": {"token": "access_token"}}
     assert send(**login, **{"as": "bob"}).body == {"access_token": "***", "refresh_token": "***"}

@@ -146,7 +146,8 @@ class HttpDescription(BaseModel):
     login: list[HttpRequest] = Field(
         default=[],
         description="The requests that log a user in. They run before the user's first request, and again after the status "
-        "401 or a redirect to the login page. Operations send cookies only if there is a `login`.",
+        "401 or a redirect to the login page. A request that got 401 is then sent again. Operations "
+        "send cookies only if there is a `login`.",
     )
     flows: dict[str, Flow] = Field(
         default={}, description="Groups of requests that are searched for races, by name. See [`flows`](#flows)."
@@ -229,13 +230,15 @@ class HttpDescription(BaseModel):
         operation = self.operations[name]
         # `role` is also the health check, and a standby must not report the role of the leader to which it redirects.
         is_role = name == "role"
+        saved = _saved_by([*self.login, *self.operations.values()])  # what flows save is ordinary text here
         return {
             **self.request_for_client(operation),
             **operation.model_dump(mode="json", include={"result", "results"}),
             "passes_on": sorted({used for other in self.operations for used in self._taken_from(other).get(name, ())}),
             "takes_value": bool(self._taken_from(name)),
             "next": operation.next and operation.next.model_dump(exclude_defaults=True),
-            "in_strings": sorted(self.saved_names & placeholders_in(operation.body)),
+            "needs": sorted(saved & (operation.placeholders | placeholders_in(operation.body))),
+            "in_strings": sorted(saved & placeholders_in(operation.body)),
             "final": [*self.not_done, *operation.results, *(range(300, 309) if is_role else ())],
             "needs_body": operation.result is not None and not operation.results,
             "logs_in_first": not is_role,
