@@ -193,6 +193,11 @@ def accumulating(rng):
     return show
 
 
+def accumulating_in_list(rng):
+    show = accumulating(rng)
+    return lambda credits, unique: [show(credits, unique), {"total": 5, "id": 0}]
+
+
 def growing_list(rng):
     rows = []
 
@@ -203,7 +208,7 @@ def growing_list(rng):
     return show
 
 
-@pytest.mark.parametrize("make_show", [noisy_json, noisy_text, accumulating, growing_list])
+@pytest.mark.parametrize("make_show", [noisy_json, noisy_text, accumulating, accumulating_in_list, growing_list])
 def test_noise_raises_no_alarm_and_hides_no_race(make_show):
     print("seed", seed := 1)
     rng = random.Random(seed)

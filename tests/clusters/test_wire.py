@@ -183,6 +183,31 @@ def test_several_messages_are_held_and_released_by_name(wire: WireNetwork) -> No
         assert first[1].recv(100) == get
 
 
+def test_a_held_message_whose_sender_gives_up_is_marked(wire: WireNetwork) -> None:
+    with connected(wire) as (caller, _), closing(wire.watch_exchanges()) as watch:
+        watch.restart(Hold([THERE], "request", "", 1))
+        caller.sendall(b"message")
+        wait_for(lambda: [(seen.is_held, seen.is_abandoned) for seen in watch.exchanges()] == [(True, False)])
+        caller.close()
+        wait_for(lambda: watch.exchanges()[0].is_abandoned)
+
+
+def test_a_poll_counts_only_on_a_connection_with_other_messages(wire: WireNetwork) -> None:
+    with connected(wire) as worker, connected(wire) as request, closing(wire.watch_exchanges()) as watch:
+
+        def exchange(ends: Any, command: bytes) -> None:
+            ends[0].sendall(b"*1\r\n$4\r\n%s\r\n" % command)
+            ends[1].sendall(ends[1].recv(100))
+            ends[0].recv(100)
+
+        watch.restart()
+        exchange(worker, b"LPOP")
+        watch.restart(background=[(seen.link, seen.statement.shape) for seen in watch.exchanges()])
+        for ends, command in ((worker, b"LPOP"), (request, b"PING"), (request, b"INCR"), (request, b"LPOP")):
+            exchange(ends, command)
+        assert [seen.text for seen in watch.exchanges()] == ["INCR", "LPOP"]
+
+
 def test_a_share_of_the_responses_is_lost(wire: WireNetwork) -> None:
     wire.apply({THERE: Condition(Mode.RESET_RESPONSE, share=0.5)})
     outcomes = (wire.ping(THERE, 10.0).outcome for _ in range(100))

@@ -22,6 +22,7 @@ from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.campaign_results import CampaignResults
 from rashomon.harness.sources import importable
 from rashomon.harness.spec.run import NemesisSpec, RunSpec
+from rashomon.harness.workloads import WORKLOADS
 
 _CAMPAIGN = "python"
 _ORIGIN = "the arguments of `rashomon.cluster`"
@@ -85,6 +86,10 @@ def cluster(
         spec, *others = parse_mapping(campaign, Path(), overrides, _ORIGIN)
     if others:
         raise BadInput(f"workload={workload!r:.80}: a cluster has only one workload")
+    if WORKLOADS[spec.workload.name].runs_flows:
+        raise BadInput(
+            "flows cannot be driven step by step: use `rashomon.run`, or add `operations` to the description"
+        )
     return InteractiveCluster(
         ClusterSession(_interactive(spec, name), Path.cwd(), Path(results).absolute(), check_client)
     )

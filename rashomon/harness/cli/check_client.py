@@ -13,6 +13,7 @@ import click
 from rich.console import Console
 from rich.markup import escape
 
+from rashomon.harness.campaign.defaults import default_workload
 from rashomon.harness.campaign.load import locate_system
 from rashomon.harness.checkers.run.liveness import NO_PROGRESS
 from rashomon.harness.checkers.text.finding_lines import split_finding
@@ -38,6 +39,7 @@ from rashomon.harness.sources import is_description_path, short_name
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.text import counted
+from rashomon.harness.workloads import WORKLOADS
 
 
 @click.command("check-client")
@@ -63,6 +65,8 @@ def check_client_command(system: str, results: Path) -> None:
         raise BadInput("a database URL uses a built-in client, which needs no check: try `rashomon isolation URL`")
     if not is_description_path(name):
         raise BadInput(f"{system} is not an external system: name a system description, such as redis.yaml")
+    if WORKLOADS[default_workload(make_system(name), None).name].runs_flows:
+        raise BadInput(f"{system} has only flows, whose runs check their own requests: use `rashomon explore {system}`")
     if not supports_single_replica(name):
         raise BadInput(
             f"{system} requires several replicas, so a violation could be caused by replication rather than by the client: "

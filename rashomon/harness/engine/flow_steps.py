@@ -16,6 +16,7 @@ from rashomon.harness.engine.assertions import run_command
 from rashomon.harness.history.flow_trials import ActionResponse, ObservedValue, PlannedRequest
 from rashomon.harness.systems.assertion import place_of
 from rashomon.harness.systems.client import Connections, RequestId
+from rashomon.harness.systems.executables.http_requests import NotDone
 from rashomon.harness.systems.executables.templates import as_text
 from rashomon.harness.systems.flow_description import CommandStep, Flow
 from rashomon.harness.systems.http_description import HttpDescription
@@ -76,7 +77,7 @@ class TrialSteps:
             if isinstance(step, CommandStep):
                 self._run_command(name, step)
             elif (response := self._send(step)).error or not is_success(response.status):
-                problem = response.error or describe_response(response.status, response.body)
+                problem = _error_of(response) or describe_response(response.status, response.body)
                 raise StepFailed(f"{name} ({step.request}) failed: {problem}")
         users = {action.user for action in self._flow.actions.values()}
         for user in sorted(users.intersection(self._sender.http.users_with_login)):
@@ -97,7 +98,7 @@ class TrialSteps:
             outcome = connections.send(request.replica, operation, request_id or self._sender.new_request_id())
             ended = self._sender.now()
         response = self._saved.record(step, outcome)
-        body = response.error if response.status is None else response.body
+        body = _error_of(response) if response.status is None else response.body
         return ActionResponse(response.status, body, began, ended)
 
     def observe(self) -> dict[str, ObservedValue]:
@@ -109,7 +110,7 @@ class TrialSteps:
         for _ in range(_OBSERVER_ATTEMPTS):
             if (response := self._send(step)).status is not None:
                 return ObservedValue(response.status, response.body)
-        raise StepFailed(f"{name} ({step.request}) got no response: {response.error}")
+        raise StepFailed(f"{name} ({step.request}) got no response: {_error_of(response)}")
 
     def _send(self, step: HttpRequest) -> StepResponse:
         sender = self._sender
@@ -119,7 +120,7 @@ class TrialSteps:
 
     def _log_in(self, connections: Connections, replica: str, user: str) -> str:
         outcome = connections.send(replica, self._saved.operation(None, user), self._sender.new_request_id())
-        return self._saved.record(None, outcome, user).error
+        return _error_of(self._saved.record(None, outcome, user))
 
     def _run_command(self, name: str, step: CommandStep) -> str:
         """Run a command with the saved values as environment variables, and return its output."""
@@ -138,6 +139,10 @@ class TrialSteps:
                 )
             self._saved.values[key] = value
         return output
+
+
+def _error_of(response: StepResponse) -> str:
+    return " ".join(response.error.removeprefix(f"{NotDone.__name__}: ").split())
 
 
 def _parsed(output: str) -> Any:

@@ -29,25 +29,33 @@ class FlowTraffic:
 
     def __init__(self, cluster: RealCluster, now: Callable[[], int], sleep: Callable[[float], None]) -> None:
         self.watch = cluster.network.watch_exchanges()
-        self.polling_seconds = 0.0
-        """The longest interval at which the idle application polls its data."""
         self._cluster = cluster
         self._services = services_of(cluster)
         self._now = now
         self._sleep = sleep
         self._background: set[tuple[Link, int]] = set()
+        self._polls: dict[tuple[str, str], float] = {}
+        """The interval at which the idle application polls each table, by server and table."""
         self._began = 0
 
     def learn_background(self) -> None:
         self.restart()
         self._sleep(_IDLE_SECONDS)
-        seen, polls = self.seen(), defaultdict[tuple[Link, int], list[float]](list)
-        self._background = {(exchange.link, exchange.statement.shape) for exchange in seen}
-        for exchange in seen:
-            if exchange.statement.tables:
-                polls[exchange.link, exchange.statement.shape].append(exchange.seconds)
-        intervals = (max((b - a for a, b in pairwise(times)), default=_IDLE_SECONDS) for times in polls.values())
-        self.polling_seconds = max(intervals, default=0.0)
+        exchanges_by_kind = defaultdict[tuple[Link, int], list[SeenExchange]](list)
+        for exchange in self.seen():
+            exchanges_by_kind[exchange.link, exchange.statement.shape].append(exchange)
+        self._background = set(exchanges_by_kind)
+        for (link, _), exchanges in exchanges_by_kind.items():
+            seconds = max((b.seconds - a.seconds for a, b in pairwise(exchanges)), default=_IDLE_SECONDS)
+            # A worker that is waiting for a response, as with `BLPOP`, gets its job at once.
+            for table in exchanges[-1].statement.tables if exchanges[-1].has_response else ():
+                self._polls[link.target, table] = max(seconds, self._polls.get((link.target, table), 0.0))
+
+    def polling_seconds(self, seen: Sequence[SeenExchange]) -> float:
+        """Return how long a worker that polls may take to notice what these messages have written."""
+        writes = [exchange for exchange in seen if exchange.statement.writes]
+        tables = ((exchange.link.target, table) for exchange in writes for table in exchange.statement.tables)
+        return max((self._polls.get(table, 0.0) for table in tables), default=0.0)
 
     def restart(self, hold: HoldPoint | None = None) -> None:
         """Deliver a held message, and begin a new list. The message at `hold` will be held."""
@@ -108,12 +116,13 @@ class QuietPeriod:
     def wait(self, responded: int) -> list[SeenExchange]:
         """Wait for silence after a response at the time `responded`. Returns all messages. The first wait is longer."""
         traffic = self._traffic
-        first_seconds = (_FIRST_QUIET_SECONDS + traffic.polling_seconds) * self._is_first
+        polling_seconds = traffic.polling_seconds(traffic.seen())
+        first_seconds = (_FIRST_QUIET_SECONDS + polling_seconds) * self._is_first
         seen, self._is_first = traffic.wait_for_silence(max(self.seconds, first_seconds)), False
         times = [traffic.time_of(exchange) for exchange in traffic.foreground(seen) if exchange.statement.tables]
         gaps = [(b - a) / 1e9 for a, b in pairwise([responded, *(sent for sent in times if sent > responded)])]
         if gaps:
-            needed = max(_WORKER_QUIET_SECONDS + traffic.polling_seconds, min(1.5 * max(gaps), _MAX_QUIET_SECONDS))
+            needed = max(_WORKER_QUIET_SECONDS + polling_seconds, min(1.5 * max(gaps), _MAX_QUIET_SECONDS))
             was_too_short, self.has_work = max(self.seconds, first_seconds) < needed, True
             self.seconds = max(self.seconds, needed)
             if was_too_short:

@@ -58,7 +58,7 @@ class TrialRunner:
         self._holder = RequestHolder(context.traffic, context.history.now, context.sleep)
 
     def run(self, schedule: Schedule, patience_seconds: float = 0.0) -> FlowTrial:
-        """Run a trial. Raises `StepFailed` if `setup` or an observer fails.
+        """Run a trial. Raises `StepFailed` if `setup`, an observer or a serial request fails.
 
         With `patience_seconds`, a serial trial waits that long before it observes. Any other trial repeats its observers for
         that long while the state is not allowed.
@@ -97,6 +97,11 @@ class TrialRunner:
             for index, request in enumerate(schedule.requests):
                 traffic.restart()
                 result.responses.append(response := steps.act(request))
+                if response.status is None:
+                    advice = "fix the action, or raise `clients.timeout_seconds`"
+                    raise StepFailed(
+                        f"{request.action} got no response although it ran alone ({response.body}): {advice}"
+                    )
                 seen = self.quiet_by_action[request.action].wait(response.ended)
                 causes = [index if traffic.time_of(exchange) <= response.ended else None for exchange in seen]
                 result.messages += traffic.messages(seen, causes)

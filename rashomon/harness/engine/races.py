@@ -60,6 +60,7 @@ class RaceFinder:
             while untested:
                 self._test(self._requests(untested[0]))
                 del untested[0]
+            self._try(Schedule("serial", ()))  # a field that has changed slowly meanwhile is no effect of an action
             while self._unlikely and not self._has_finding():
                 self._try_holds([self._unlikely[0]])
                 del self._unlikely[0]
@@ -81,9 +82,12 @@ class RaceFinder:
         return self._runner.run(schedule, patience_seconds)
 
     def _learn(self, orders: Sequence[Order], times: int = REPETITIONS) -> None:
-        """Run each serial order until it has run this many times."""
+        """Run each serial order until it has run this many times.
+
+        The repetitions follow different trials, so that a field that depends on the previous trial turns out to be noise.
+        """
         for done in range(times):
-            for order in orders:
+            for order in orders[::-1] if done % 2 else orders:
                 if len(self._model.serial.get(order, ())) <= done:
                     self._try(Schedule("serial", order))
 

@@ -100,9 +100,7 @@ class RealRun:
         if checks_invariants or (spec.cluster_kind.runs_on_this_machine and spec.scenario is not None):
             system.enable_action_log()
         self._is_traced = spec.needs_sync_tracing and system.enable_sync_tracing()
-        is_interactive = (
-            self._make_phases is not Phases and not workload.runs_flows
-        )  # its faults are not known in advance
+        is_interactive = spec.interactive  # its faults are not known in advance
         skews_clocks = any(fault_traits(name).skews_clocks for name in spec.allowed_faults)
         system.expects_clock_faults = is_interactive or skews_clocks
         system.expects_disk_faults = any(fault_traits(name).intercepts_disk_calls for name in spec.allowed_faults)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from pydantic import Field
 
 from rashomon.harness.history.flow_trials import TRIAL
@@ -44,3 +46,6 @@ class FlowsWorkload(Workload):
 
     def plan(self, process: int, number: int) -> Operation:
         return {"f": TRIAL, "key": "", "value": None}
+
+    def planned_part(self, operation: Operation) -> Any:
+        return operation["f"]  # the schedules depend on what the application does

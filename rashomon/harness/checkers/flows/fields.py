@@ -156,11 +156,10 @@ def _mask(values: Sequence[Any]) -> list[Any]:
 
 
 def _change(seen: SeenFields, path: FieldPath) -> float | None:
-    """Return by how much a number has changed since the previous trial, or None if the field is not a single number."""
-    numbers = [*seen.before.get(path, ()), *seen.now.get(path, ())]
-    if len(numbers) != 2 or path not in seen.now or path not in seen.before:
+    """Return by how much a number, or the sum of an array's numbers, has changed since the previous trial, or else None."""
+    if "*" not in path and not (path in seen.now and path in seen.before):
         return None
-    try:
-        return round(float(numbers[1]) - float(numbers[0]), 6)  # amounts of money are often strings
+    try:  # amounts of money are often strings
+        return round(sum(map(float, seen.now.get(path, ()))) - sum(map(float, seen.before.get(path, ()))), 6)
     except (TypeError, ValueError, OverflowError):
         return None

@@ -38,7 +38,9 @@ class SerialModel:
         self.trials: list[FlowTrial] = []
         self.serial: dict[Order, list[FlowTrial]] = {}
         self._seen: dict[int, SeenFields] = {}
+        self._responses: dict[int, SeenFields] = {}
         self._states: dict[int, Fields] = {}
+        self._deviations: dict[int, Deviation | None] = {}
         for trial in trials:
             self.add(trial)
 
@@ -48,6 +50,7 @@ class SerialModel:
         if trial.schedule.kind == "serial":
             self.serial.setdefault(trial.schedule.requests, []).append(trial)
             self._states.clear()
+            self._deviations.clear()
             for learned in ("noise", "_response_noise"):
                 vars(self).pop(learned, None)
 
@@ -71,6 +74,13 @@ class SerialModel:
 
     def compare(self, trial: FlowTrial) -> Deviation | None:
         """Return how a trial differs from the serial orders of its requests, or None if it looks like one of them."""
+        if trial.index not in self._seen:
+            return self._compare(trial)
+        if trial.index not in self._deviations:
+            self._deviations[trial.index] = self._compare(trial)
+        return self._deviations[trial.index]
+
+    def _compare(self, trial: FlowTrial) -> Deviation | None:
         state, aborted = self.state(trial), self._aborted(trial)
         candidates = self.trials_of(orders_of(trial.schedule.requests, optional=aborted))
         statuses = _statuses(trial, without=aborted)
@@ -125,10 +135,13 @@ class SerialModel:
         return self._response_noise.comparable(self._read_bodies(trial))
 
     def _read_bodies(self, trial: FlowTrial) -> SeenFields:
+        if trial.index in self._responses:
+            return self._responses[trial.index]
         bodies: dict[str, list[object]] = {action: [] for action in trial.schedule.actions}
         for action, response in zip(trial.schedule.actions, trial.result.responses, strict=True):
             bodies[action].append(response.body)
-        return SeenFields(fields_of("responses", None, bodies, trial.result.unique, self.plan.prefix), {})
+        fields = fields_of("responses", None, bodies, trial.result.unique, self.plan.prefix)
+        return self._responses.setdefault(trial.index, SeenFields(fields, {}))
 
 
 def orders_of(requests: Order, optional: Collection[int] = ()) -> list[Order]:
