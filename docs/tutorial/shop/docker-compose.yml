@@ -2,7 +2,7 @@
 # If no registry can be reached, `make images` builds substitutes for the three images, and writes their names to .env.
 services:
   api:
-    build:
+    build: &build
       context: api
       args:
         PYTHON_IMAGE: ${PYTHON_IMAGE:-python:3.12-slim}
@@ -13,6 +13,7 @@ services:
       DATABASE_URL: postgresql://shop:secret@db/shop
       REDIS_URL: redis://cache
       SHOP_BUG: ${SHOP_BUG:-}
+      ADMIN_PASSWORD: ${ADMIN_PASSWORD:-}   # without a password, nobody can log in
     depends_on:
       db: {condition: service_healthy}
       cache: {condition: service_healthy}
@@ -20,6 +21,15 @@ services:
       test: [CMD, bash, -c, ": </dev/tcp/127.0.0.1/8000"]
       interval: 2s
       start_period: 60s
+
+  worker:
+    build: *build
+    command: [python3, /app/worker.py]
+    restart: unless-stopped
+    environment:
+      DATABASE_URL: postgresql://shop:secret@db/shop
+    depends_on:
+      db: {condition: service_healthy}
 
   db:
     image: ${POSTGRES_IMAGE:-postgres:15}
