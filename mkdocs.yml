@@ -53,6 +53,7 @@ nav:
       - how-to/test-a-lock.md
       - how-to/test-a-compose-project.md
       - how-to/find-races.md
+      - how-to/test-a-running-cluster.md
       - how-to/test-a-maelstrom-program.md
       - how-to/test-crash-recovery.md
       - how-to/check-a-history.md

@@ -99,6 +99,18 @@ http:
     create: {request: "POST /orders", body: {item: "{value}"}, headers: {Idempotency-Key: "{request_id}"}}
     # `result` is the path to all values in the JSON response, such as `orders.*.item`.
     list: {request: "GET /orders", result: "*.item"}
+  # login:  # runs before a client's first request
+  #   - {request: POST /login, form: {user: admin, password: $ADMIN_PASSWORD}, save: {token: access_token}}
+  # headers: {Authorization: "Bearer {token}"}
+  # flows:  # `rashomon explore` searches these for races, and then needs no `operations`
+  #   coupons:
+  #     setup:  # creates fresh data for each trial
+  #       - {request: POST /coupons, body: {code: "SALE-{unique}", uses: 1}, save: {coupon: id}}
+  #     actions:  # the requests that compete for that data
+  #       redeem: {request: "POST /coupons/{coupon}/redeem"}
+  #       withdraw: {request: "DELETE /coupons/{coupon}"}
+  #     observe:  # must show everything that the actions change
+  #       coupon: {request: "GET /coupons/{coupon}"}
 # assertions:  # commands that must print this output after the faults
 #   every order is paid:
 #     service: db
@@ -137,6 +149,14 @@ def test_the_example_assertion_can_be_switched_on() -> None:
     Path("other.yaml").write_text(f"{keys}assertions" + example.replace("\n# ", "\n"))
     Path("break-other.yaml").write_text("systems: other.yaml\nfaults: none")
     assert written("other")[0].checks.assertions == ["every order is paid"]
+
+
+def test_the_example_flow_can_be_switched_on(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("ADMIN_PASSWORD", "open-sesame")
+    said(SHOP)
+    Path("other.yaml").write_text(Path("store.yaml").read_text().replace("\n  # ", "\n  "))
+    Path("break-other.yaml").write_text("systems: other.yaml\nworkloads: {flows: {flow: coupons}}")
+    assert written("other")[0].workload.options["flow"] == "coupons"
 
 
 @pytest.mark.parametrize("name", ["primary", "client", "n1", "on"])

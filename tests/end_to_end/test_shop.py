@@ -77,6 +77,6 @@ def test_a_retry_without_the_key_creates_an_order_twice(tmp_path: Path, monkeypa
     assert {finding["anomaly"] for check in results["checks"] for finding in check["findings"]} == {"created twice"}
 
 
-@pytest.mark.parametrize("name", ["shop.yaml", "break-shop.yaml"])
+@pytest.mark.parametrize("name", ["shop.yaml", "break-shop.yaml", "coupons.yaml"])
 def test_the_tutorial_shows_the_real_files(name: str) -> None:
     assert example("tutorial/test-an-application.md", name) == (SHOP / name).read_text("utf-8")

@@ -34,6 +34,21 @@ _OPTIONS_FOR_EXISTING_CLUSTERS = {"redis": {"sentinel": False}}
 _PORT = 8000
 _END = "\n..."  # PyYAML appends this end marker to a document that is a single scalar
 
+_FLOW = """\
+  # login:  # runs before a client's first request
+  #   - {{request: POST /login, form: {{user: admin, password: $ADMIN_PASSWORD}}, save: {{token: access_token}}}}
+  # headers: {{Authorization: "Bearer {{token}}"}}
+  # flows:  # `rashomon explore` searches these for races, and then needs no `operations`
+  #   coupons:
+  #     setup:  # creates fresh data for each trial
+  #       - {{request: POST /coupons, body: {{code: "SALE-{{unique}}", uses: 1}}, save: {{coupon: id}}}}
+  #     actions:  # the requests that compete for that data
+  #       redeem: {{request: "POST /coupons/{{coupon}}/redeem"}}
+  #       withdraw: {{request: "DELETE /coupons/{{coupon}}"}}
+  #     observe:  # must show everything that the actions change
+  #       coupon: {{request: "GET /coupons/{{coupon}}"}}
+"""
+
 _HTTP = """\
 http:
   port: {port}
@@ -55,6 +70,9 @@ http:
     create: {{request: {create}, body: {{item: "{{value}}"}}, headers: {{Idempotency-Key: "{{request_id}}"}}}}
     # `result` is the path to all values in the JSON response, such as `orders.*.item`.
     list: {{request: {list}, result: "*.item"}}
+"""
+
+_ASSERTION = """\
 # assertions:  # commands that must print this output after the faults
 #   every order is paid:
 #     service: {service}
@@ -332,8 +350,8 @@ def _describe_client(
         quoted = {name: json.dumps(request) for name, request in requests.items()}
         if start.compose and start.compose.databases:
             names = {"application": start.compose.replicas[0].name, **_example_assertion(start.compose)}
-            return _APPLICATION.format(port=port, **quoted, **names), ""
-        return _HTTP.format(port=port, **quoted), ""
+            return (_APPLICATION + _FLOW + _ASSERTION).format(port=port, **quoted, **names), ""
+        return (_HTTP + _FLOW).format(port=port, **quoted), ""
     if client == "python":
         return f"client: {name}_client.py:Client\n", _CLIENT.format(name=name, port=port)
     builtin = load_external_system(str(BUILTIN_SYSTEMS_DIRECTORY / f"{client}.yaml")).description

@@ -181,8 +181,9 @@ class Description(BaseModel):
         default=30.0,
         gt=0,
         le=3600,
-        description="The startup timeout: how many seconds the system may take to become ready. The limit is four times as "
-        "long in runs with a simulated power loss, because the replicas then run under `strace`.",
+        description="The startup timeout: how many seconds the system may take to become ready. Compose services get 120 "
+        "by default. The limit is four times as long in runs with a simulated power loss, because the replicas then run under "
+        "`strace`.",
     )
 
     @property
