@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import gc
 import json
-import platform
 import re
 import tempfile
 import tomllib
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 from unittest.mock import Mock
 
@@ -231,22 +229,6 @@ def test_a_closed_client_link_counts_as_refused_if_the_container_is_unreachable(
     system = Mock(**{"ping.side_effect": [ConnectionResetError(), direct_ping]})
     ping = network.ProxiesInContainer(host).ping(Link(CLIENT, "n1"), 1.0, system, None)
     assert {outcome for outcome in ("refused", "closed", "timeout") if expect_failure(outcome).meets(ping)} == met
-
-
-def test_a_compose_project_rejects_an_engine_on_another_kernel(monkeypatch: pytest.MonkeyPatch) -> None:
-    facts = {"OperatingSystem": "Docker Desktop", "KernelVersion": "6.10.14-linuxkit"}
-    monkeypatch.setenv("DOCKER_HOST", "unix:///nowhere/docker.sock")
-    monkeypatch.setattr(docker_engine.docker, "from_env", lambda **options: SimpleNamespace(info=lambda: facts))
-    with pytest.raises(ClusterError) as caught:
-        compose_services.Services(1, Mock(), Mock(interceptions={})).open()
-    assert str(caught.value) == snapshot(
-        "a Compose project needs a Docker engine that runs on this machine's own Linux kernel, but this engine (Docker Desktop, Linux 6.10.14-linuxkit) runs in a virtual machine or on another host: install Docker Engine for Linux, or run Rashomon where the engine runs"
-    )
-    facts["KernelVersion"] = platform.release()
-    with pytest.raises(ClusterError, match="Docker Desktop"):  # as on WSL 2
-        docker_engine.Engine().require_this_machine()
-    facts["OperatingSystem"] = "Debian"
-    docker_engine.Engine().require_this_machine()
 
 
 def test_the_default_token_is_disclosed() -> None:

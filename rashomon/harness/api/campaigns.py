@@ -6,9 +6,12 @@ import logging
 import re
 import threading
 from collections.abc import Mapping, Sequence
+from functools import partial
 from os import PathLike, fspath
 from pathlib import Path
 from typing import Any, Literal, get_args
+
+from pydantic import ValidationError
 
 from rashomon.harness.api.machine import public_errors, require_abilities, using_machine
 from rashomon.harness.campaign.case_names import matching_cases, without_seed
@@ -19,11 +22,13 @@ from rashomon.harness.campaign.load import (
     load_campaign,
     parse_campaign,
 )
+from rashomon.harness.campaign.validate import check_case
 from rashomon.harness.clusters.capabilities import assuming_namespaces
 from rashomon.harness.database_url import hide_passwords
-from rashomon.harness.errors import EXIT_BAD_INPUT, BadInput, RashomonError, RunFailed
+from rashomon.harness.errors import EXIT_BAD_INPUT, BadInput, MissingAbility, RashomonError, RunFailed
 from rashomon.harness.history.values import json_value
 from rashomon.harness.run_result import RunResult
+from rashomon.harness.runner.choice import runner_for_systems
 from rashomon.harness.runs.campaign import CampaignRunner, seeds_of_search
 from rashomon.harness.runs.campaign_junit import record_load_error, starting
 from rashomon.harness.runs.campaign_results import CampaignResults
@@ -31,12 +36,14 @@ from rashomon.harness.runs.client_check import ClientCheck, ClientVerdict
 from rashomon.harness.runs.harness_log import only_to_files
 from rashomon.harness.sources import importable
 from rashomon.harness.spec.run import MAX_PROGRAM_REPLICAS, RunSpec
-from rashomon.harness.yaml_document import DocumentError
+from rashomon.harness.yaml_document import DocumentError, explain
 
 _log = logging.getLogger(__name__)
 
 Campaign = str | PathLike[str] | Mapping[str, Any]
 ClusterName = Literal["local", "docker", "simulated"]
+runner_notices: list[str] = []
+"""What a command would have said about the runner container. The pytest plugin prints it in its summary."""
 
 
 def run(
@@ -198,7 +205,28 @@ def _plain(value: Any) -> Any:
 
 
 def run_cases(cases: Sequence[RunSpec], directory: Path, results: Path) -> CampaignResults:
-    """Check the machine and the clients, and then run the cases."""
+    """Check the machine and the clients, and then run the cases, in the runner container if they need it."""
+    __tracebackhide__ = True  # for pytest
+    with public_errors():
+        names = [case.system.name for case in cases]
+        if runner := runner_for_systems(names, [directory, results], runner_notices.append):
+            from rashomon.harness.runner.calls import call
+
+            return call(runner, partial(_run_in_runner, cases, directory, results))
+    return _run_here(cases, directory, results)
+
+
+def _run_in_runner(cases: Sequence[RunSpec], directory: Path, results: Path) -> CampaignResults:
+    try:
+        with importable(directory):
+            for case in cases:
+                check_case(case)  # a Mac cannot know which faults the engine's kernel supports
+    except ValidationError as error:
+        raise MissingAbility(str(explain(error, RunSpec)[0])) from None
+    return _run_here(cases, directory, results)
+
+
+def _run_here(cases: Sequence[RunSpec], directory: Path, results: Path) -> CampaignResults:
     interrupt = threading.Event()
     with public_errors(), importable(directory), only_to_files():
         results = results.absolute()

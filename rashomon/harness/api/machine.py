@@ -9,8 +9,6 @@ from __future__ import annotations
 
 import logging
 import math
-import os
-import socket
 import threading
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
@@ -23,18 +21,16 @@ from rashomon.harness.api.cleanup_guard import cleanup_guard
 from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.campaign.validate import check_fit, check_scenario
 from rashomon.harness.clusters.cleanup import clean_up
-from rashomon.harness.clusters.hosts.docker.context import engine_address
 from rashomon.harness.clusters.records import waiting_lock
 from rashomon.harness.errors import MissingAbility, RunFailed
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.compose_system import ComposeSystem
 from rashomon.harness.systems.system import System
 from rashomon.harness.yaml_document import explain
 
 _log = logging.getLogger(__name__)
 
-_DOCKER_ADVICE = "start it, or install Docker"
-_PROBE_SECONDS = 30.0
 _threads_with_containers: set[int] = set()
 
 
@@ -45,47 +41,29 @@ def require_abilities(cases: Sequence[RunSpec]) -> None:
     check_requirements(cases)
     real = [case for case in cases if not case.cluster_kind.has_virtual_time]
     systems = [make_system(case.system.name) for case in real]
-    if any(case.cluster_kind.needs_docker for case in real):
-        _require_docker(own_containers=True)
-    elif any(system.needs_docker for system in systems):
-        _require_docker(own_containers=False)
+    _require_docker(real, systems)
     for case, system in zip(real, systems, strict=True):
         if case.cluster_kind.runs_on_this_machine:
             _require_namespaces(case, system)
 
 
-def _require_docker(own_containers: bool) -> None:
+def _require_docker(cases: Sequence[RunSpec], systems: Sequence[System]) -> None:
+    has_own_containers = any(case.cluster_kind.needs_docker for case in cases)
+    projects = {system.compose_path.parent for system in systems if isinstance(system, ComposeSystem)}
+    if not has_own_containers and not projects:
+        return
+    from rashomon.harness.clusters import placement  # the Docker SDK is slow to import
     from rashomon.harness.clusters.hosts.docker import compose
-    from rashomon.harness.clusters.hosts.docker.engine import Engine  # the Docker SDK is slow to import
 
     try:
-        _probe_docker_socket()
-        with Engine(_DOCKER_ADVICE) as engine:
-            if not own_containers:
-                engine.require_this_machine()
-        compose.compose_command()
-        if own_containers:
+        if has_own_containers:
+            placement.open_engine().close()
+            compose.compose_command()
             compose.compose_file()
+        for directory in projects:
+            placement.require_direct_placement(directory)
     except ClusterError as error:
         raise MissingAbility(str(error)) from None
-
-
-def _probe_docker_socket() -> None:
-    """Raise `ClusterError` if nothing listens on the engine's Unix socket.
-
-    The Docker SDK would leak its socket in that case, and the `ResourceWarning` would fail an unrelated test.
-    """
-    address = engine_address()
-    scheme, _, path = {**os.environ, **address.variables}["DOCKER_HOST"].partition("://")
-    if scheme == "unix":
-        with socket.socket(socket.AF_UNIX) as probe:
-            probe.settimeout(_PROBE_SECONDS)
-            try:
-                probe.connect(path)
-            except OSError as error:
-                raise ClusterError(
-                    f"{address.name} does not respond ({error.strerror or error}): {_DOCKER_ADVICE}"
-                ) from error
 
 
 def _require_namespaces(case: RunSpec, system: System) -> None:

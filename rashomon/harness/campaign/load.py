@@ -475,13 +475,19 @@ def names_external_system(path: Path) -> bool:
 
     Raises `BadInput` if the file is not valid YAML.
     """
-    data = _read_campaign_or_system(path)
+    is_description = _is_description(_read_campaign_or_system(path))
+    return is_description or not all(source_of(name).is_python_class for name in system_names(path))
+
+
+def system_names(path: Path) -> list[str]:
+    """Return the systems of a campaign file, without validating it. A system description names itself."""
+    if _is_description(data := _read_campaign_or_system(path)):
+        return [str(path.resolve())]
     cases = data.get("cases")
     entries = [entry for entry in [data, *(cases if isinstance(cases, list) else ())] if isinstance(entry, dict)]
     named = [_locate_systems(entry, path.parent).get("systems") for entry in entries]
     items = [item for systems in named for item in (systems if isinstance(systems, list) else [systems])]
-    names = [next(iter(item), "") if isinstance(item, dict) else item for item in items]
-    return _is_description(data) or not all(source_of(str(name)).is_python_class for name in names)
+    return [str(next(iter(item), "") if isinstance(item, dict) else item) for item in items]
 
 
 def _is_description(data: Mapping[str, Any]) -> bool:

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import copy
 import logging
 import os
 import sys
 import traceback
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
+from functools import partial
 from importlib import import_module
 from typing import Any, NoReturn
 
@@ -121,7 +123,20 @@ class _Group(click.Group):
         if args and args[0] not in COMMANDS and not args[0].startswith("-"):
             unknown = f"{unknown_name('command', args[0], COMMANDS)}; `rashomon --help` lists them"
             _fail(str(renamed(args[0], COMMANDS) or unknown), EXIT_BAD_INPUT)
-        return super().resolve_command(context, args)
+        name, command, others = super().resolve_command(context, args)
+        if name and command and (callback := command.callback):
+            command = copy.copy(command)
+            command.callback = partial(_execute, name, callback, list(args))
+        return name, command, others
+
+
+def _execute(name: str, callback: Callable[..., Any], arguments: list[str], /, **parameters: Any) -> Any:
+    """Execute a command whose arguments have been parsed, either in this process or in the runner container."""
+    from rashomon.harness.cli.hand_over import hand_over, runner_for
+
+    if runner := runner_for(name, parameters):
+        hand_over(runner, arguments)
+    return callback(**parameters)
 
 
 class _NoticePrinter(logging.Handler):

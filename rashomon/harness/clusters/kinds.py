@@ -77,8 +77,10 @@ def processes_in_namespaces(replicas: int, system: System, detached: bool = Fals
 def services(replicas: int, system: System, detached: bool = False) -> RealCluster:
     from rashomon.harness.clusters.hosts.compose_services import Services
     from rashomon.harness.clusters.networks.between_containers import NamespacesOfServices
+    from rashomon.harness.clusters.placement import require_direct_placement
 
     assert isinstance(system, ComposeSystem)
+    require_direct_placement(system.compose_path.parent)
     children = Children(system, replicas, detached)
     host = Services(replicas, children, system)
     network = NamespacesOfServices(replica_names(replicas), host, children)

@@ -14,6 +14,7 @@ from rashomon.faults.cluster import ClusterError
 from rashomon.faults.scripts import ScriptResult
 from rashomon.harness.clusters.replicas import ReplicaSet
 from rashomon.harness.clusters.waiting import WaitNotices, run_steps
+from rashomon.harness.in_runner import install_advice, is_in_runner
 from rashomon.harness.systems.place import Place, Programs
 
 _POLL_SECONDS = 0.02
@@ -43,6 +44,7 @@ class ClusterScripts:
         result = run_steps(self._run("setup", place, programs, self._replicas.ready_seconds))
         if result.exit_code != 0 and not result.is_interrupted:
             advice = ", or raise `ready_seconds`" * (result.exit_code is None)
+            advice += f". If it needs a program that the runner container lacks, {install_advice()}" * is_in_runner()
             raise ClusterError(f"`setup` of {self._replicas.system.title_for_people} {result}: fix the script{advice}")
 
     def wait_until_ready(self) -> None:

@@ -96,11 +96,15 @@ class ComposeService:
         """The image's name without its tag, such as `bitnami/redis`."""
         return without_tag(str(self.keys.get("image") or ""))
 
+    @property
+    def stages(self) -> list[tuple[str, str]]:
+        """The base and the name of each stage of the Dockerfile."""
+        return re.findall(r"^FROM +(?:--\S+ +)*(\S+)(?: +AS +(\S+))?", self.dockerfile, re.IGNORECASE | re.MULTILINE)
+
     @cached_property
     def base_image(self) -> str:
         """The image, with its tag, that the service runs or that its Dockerfile extends."""
-        stages = re.findall(r"^FROM +(?:--\S+ +)*(\S+)(?: +AS +(\S+))?", self.dockerfile, re.IGNORECASE | re.MULTILINE)
-        if not stages:
+        if not (stages := self.stages):
             return str(self.keys.get("image") or "")
         image = as_mapping(self.keys.get("build")).get("target") or stages[-1][1] or stages[-1][0]
         for base, stage in reversed(stages):
@@ -267,9 +271,9 @@ class Project:
         self.variables = Variables(path.parent, overrides or {})
         self.problems: list[str] = []
         """A sentence for each part that could not be read."""
-        self._documents: dict[Path, Document] = {}
+        self.documents: dict[Path, Document] = {}
         self._files: dict[tuple[Path, Variables], dict[str, Any]] = {}
-        self._secrets: dict[str, tuple[Path, Variables, dict[str, Any]]] = {}
+        self.secrets: dict[str, tuple[Path, Variables, dict[str, Any]]] = {}
         """The definition of each secret, with the directory and the variables of its file."""
         self._content_variables: dict[tuple[str, str], tuple[Variables, str]] = {}
         name = as_mapping(self._document(path).data).get("name") or path.resolve().parent.name.lower()
@@ -294,9 +298,9 @@ class Project:
 
         A value that is written in the compose file too, such as `postgres`, is not private.
         """
-        for name in self._secrets:
+        for name in self.secrets:
             self.secret(name)
-        text = "".join(document.text for document in self._documents.values())
+        text = "".join(document.text for document in self.documents.values())
         return [
             (origin.variable or "secret", value)
             for value, origin in self.variables.origins.items()
@@ -315,7 +319,7 @@ class Project:
 
     def secret(self, path: str) -> str | None:
         """Return the content of the Compose secret that a container finds at `path`, or None if it is unknown."""
-        directory, variables, secret = self._secrets.get(
+        directory, variables, secret = self.secrets.get(
             path.removeprefix("/run/secrets/"), (Path(), self.variables, {})
         )
         if "environment" in secret:
@@ -325,9 +329,9 @@ class Project:
         return value or None
 
     def _document(self, path: Path) -> Document:
-        if path not in self._documents:
-            self._documents[path] = read_document(path, kind=ComposeDocument)
-        return self._documents[path]
+        if path not in self.documents:
+            self.documents[path] = read_document(path, kind=ComposeDocument)
+        return self.documents[path]
 
     def _file(self, path: Path, variables: Variables) -> dict[str, Any]:
         if (path, variables) not in self._files:
@@ -349,7 +353,7 @@ class Project:
                     entry if isinstance(entry, dict) else {"path": entry}, directory, variables, parents
                 )
             for name, secret in as_mapping(file.get("secrets")).items():
-                self._secrets[name] = directory, variables, as_mapping(secret)
+                self.secrets[name] = directory, variables, as_mapping(secret)
             for kind in ("configs", "secrets"):
                 for name, definition in as_mapping(file.get(kind)).items():
                     if variable := as_mapping(definition).get("environment"):

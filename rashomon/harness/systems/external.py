@@ -42,6 +42,7 @@ from rashomon.faults.cluster import CLIENT, ClusterError
 from rashomon.harness.checkers.isolation.settings import level_of_setting
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import PACKAGE_DIRECTORY
+from rashomon.harness.in_runner import install_advice, is_in_runner
 from rashomon.harness.spec.run import RunSpec, assign_parts
 from rashomon.harness.systems.assertion import problem_of_assertions
 from rashomon.harness.systems.client_class import ClientClass
@@ -225,6 +226,7 @@ class ExternalSystem(System):
     def how_to_install(self) -> str:
         """Advice on installing the software that the system lacks, to append to an error message. May be empty."""
         missing = describe_missing((self.path.stem, software) for software in self.required_software())
+        missing = missing or (install_advice("pip install PACKAGE") if is_in_runner() else "")
         return missing and f"; {missing}"
 
     @property
@@ -314,7 +316,7 @@ class ExternalSystem(System):
     @property
     def _python(self) -> str:
         """The Python interpreter that has the client's libraries."""
-        return self.description.python or sys.executable
+        return sys.executable if is_in_runner() else self.description.python or sys.executable
 
     @property
     def client_command(self) -> list[str]:

@@ -14,6 +14,7 @@ from string import Template
 from typing import Literal, NamedTuple
 
 from rashomon.harness.errors import MissingAbility
+from rashomon.harness.in_runner import install_advice, is_in_runner
 
 
 class Software(NamedTuple):
@@ -130,6 +131,9 @@ def describe_missing(needs: Iterable[tuple[str, Software]]) -> str:
     if not users_by_software:
         return ""
     listed = ", ".join(f"{software.name} (for {' and '.join(users)})" for software, users in users_by_software.items())
+    if is_in_runner():  # which has every program that Rashomon needs
+        packages = [software.argument for software in users_by_software]
+        return f"not installed: {listed}; {install_advice(shlex.join(['pip', 'install', *packages]))}"
     platform = " on Debian or Ubuntu" if any(software.installer == "apt" for software in users_by_software) else ""
     return f"not installed: {listed}. To install{platform}: {_install_command([*users_by_software])}"
 

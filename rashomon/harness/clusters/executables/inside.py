@@ -130,7 +130,7 @@ def enter(network: int, namespace: int) -> None:
     """Enter a network namespace of `wire.py`. An unprivileged process first enters the user namespace that owns it."""
     with contextlib.ExitStack() as files:
         network_file = files.enter_context(Path(f"/proc/{network}/fd/{namespace}").open())
-        if os.geteuid() != 0:
+        if os.geteuid() != 0 and not Path(f"/proc/{network}/ns/user").samefile("/proc/self/ns/user"):
             user_file = files.enter_context(Path(f"/proc/{network}/ns/user").open())
             _check(_libc.setns(user_file.fileno(), _CLONE_NEWUSER), "cannot enter the user namespace")
         _check(_libc.setns(network_file.fileno(), _CLONE_NEWNET), "cannot enter the network namespace")

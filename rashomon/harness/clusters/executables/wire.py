@@ -571,7 +571,8 @@ def open_device(address: str, name: bytes = b"eth0", netmask: str = "255.255.255
 def run(network: PacketForwarder) -> NoReturn:
     """Create the network, and serve until standard input ends."""
     try:
-        if os.geteuid() != 0:
+        # Root can create network namespaces anyway, and so can the user in the runner container, who has capabilities.
+        if os.geteuid() != 0 and _libc.unshare(CLONE_NEWNET) != 0:
             _become_root_of_own_namespace()
         network.create()
     except OSError as error:

@@ -37,6 +37,7 @@ from rashomon.harness.clusters.records import ClusterRecord, records
 from rashomon.harness.clusters.shifted_clocks import ShiftedClocks
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.files import PACKAGE_DIRECTORY
+from rashomon.harness.in_runner import is_in_runner, runner_facts
 from rashomon.harness.systems.compose_file import ComposeFile, Instance
 from rashomon.harness.systems.compose_system import IMAGE, ComposeSystem
 from rashomon.harness.systems.death import last_line
@@ -117,7 +118,6 @@ class Services(Host):
     def open(self) -> None:
         self._children.open()
         self._engine = Engine("start it")
-        self._engine.require_this_machine()
         file = self._system.read_compose_file(self.place(Place("n1", "", 0, 0)).shared)
         if (count := file.replica_count) < self._replica_count:
             raise ClusterError(f"{self._system.path} has {count} replicas, not {self._replica_count}")
@@ -467,22 +467,25 @@ def _has_other_project(record: ClusterRecord, project: str) -> bool:
     return "compose_project" in record.facts and record.name != project
 
 
+def machine_directories() -> list[str]:
+    """Return the paths that a container has to mount in order to run `PYTHON`."""
+    python = sys.base_prefix, os.path.realpath(sys.base_prefix)  # `PYTHON` is resolved, but its libraries may not be
+    paths = ["/usr", "/lib", "/lib64", "/etc/ld.so.cache", "/nix", *python, str(_CODE)]
+    return [path for path in dict.fromkeys(paths) if Path(path).exists()]
+
+
 def _network_holder(directory: Path, image: str, replica: str) -> dict[str, Any]:
     """Return the compose definition of the helper service that keeps a replica's network alive while the replica is
-    down. The service mounts this machine's Python installation, so its image can be empty.
+    down. The service mounts this machine's Python, so its image can be empty. In the runner, it has the runner's image.
     """
-    python = sys.base_prefix, os.path.realpath(sys.base_prefix)  # `PYTHON` is resolved, but its libraries may not be
-    machine = ["/usr", "/lib", "/lib64", "/etc/ld.so.cache", "/nix", *python, str(_CODE)]
+    machine = [] if is_in_runner() else machine_directories()
     return {
-        "image": image,
+        **({key: runner_facts()[key] for key in ("image", "platform")} if is_in_runner() else {"image": image}),
         "entrypoint": [*PYTHON, "hold", replica],
         "command": [],
         "user": "0",
         "working_dir": str(directory),
-        "volumes": [
-            *(f"{path}:{path}:ro" for path in dict.fromkeys(machine) if Path(path).exists()),
-            f"{directory}:{directory}",
-        ],
+        "volumes": [*(f"{path}:{path}:ro" for path in machine), f"{directory}:{directory}"],
         "cap_add": ["NET_ADMIN"],
         "devices": ["/dev/net/tun"],
         "security_opt": ["label=disable"],

@@ -14,6 +14,7 @@ from rashomon.harness.clusters.call_connection import why_no_call_server
 from rashomon.harness.clusters.interception import launcher
 from rashomon.harness.clusters.interception.interceptor import RECORDS
 from rashomon.harness.files import PACKAGE_DIRECTORY
+from rashomon.harness.in_runner import is_in_runner
 from rashomon.harness.systems.interception import Interception
 
 Definition = dict[str, Any]
@@ -89,5 +90,5 @@ def add_interceptor(holder: Definition, name: str, need: Interception) -> None:
     holder["cap_add"] = [*holder["cap_add"], "SYS_PTRACE"]
     mounted = [Path(volume.partition(":")[0]) for volume in holder["volumes"]]
     holder["volumes"] = [*holder["volumes"], str(RECORDS)]
-    if strace and not any(strace.is_relative_to(path) for path in mounted):
+    if strace and not is_in_runner() and not any(strace.is_relative_to(path) for path in mounted):
         holder["volumes"].append(f"{strace}:{strace}:ro")

@@ -64,6 +64,7 @@ import importlib.util
 import inspect
 import json
 import linecache
+import os
 import random
 import re
 import runpy
@@ -562,10 +563,8 @@ def main() -> None:
     try:
         client_class = load_class(name)
     except ModuleNotFoundError as error:
-        print(
-            f"{name}: {error}, in {sys.executable}: install it there, or choose another interpreter with the `python:` key",
-            file=sys.stderr,
-        )
+        advice = f", in {sys.executable}: install it there, or choose another interpreter with the `python:` key"
+        print(f"{name}: {error}{'' if 'RASHOMON_IN_RUNNER' in os.environ else advice}", file=sys.stderr)
         sys.exit(127)  # as a shell does for a missing program
     except (Exception, SystemExit) as error:
         sys.exit(f"{name} cannot be imported: {type(error).__name__}: {error}")

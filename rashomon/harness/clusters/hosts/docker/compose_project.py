@@ -20,6 +20,7 @@ from pathlib import Path, PurePosixPath
 from typing import Any, NamedTuple
 
 from rashomon.faults.cluster import ClusterError
+from rashomon.harness.in_runner import engine_path
 from rashomon.harness.systems.compose_file import ComposeFile, Instance, Service
 
 NETWORK_SUFFIX = "-network"
@@ -220,6 +221,21 @@ def exists(path: Path) -> bool:
         return True
 
 
+def with_engine_paths(project: Mapping[str, Any], sources: Mapping[str, str]) -> dict[str, Any]:
+    """Return a copy of a project whose bind mounts have the paths at which the engine finds them. See `engine_path`."""
+    project = copy.deepcopy(dict(project))
+    for service in project["services"].values():
+        for index, volume in enumerate(service.get("volumes", ())):
+            if isinstance(volume, dict):
+                volume |= {"source": engine_path(volume["source"], sources)} if volume.get("source") else {}
+            elif ":" in volume:
+                source, _, rest = volume.partition(":")
+                service["volumes"][index] = f"{engine_path(source, sources)}:{rest}"
+    for entry in (*project.get("secrets", {}).values(), *project.get("configs", {}).values()):
+        entry |= {"file": engine_path(entry["file"], sources)} if "file" in entry else {}
+    return project
+
+
 def copy_mounted_files(service: Service, file: ComposeFile, copies: Path) -> None:
     """Replace the writable bind mounts of the user's single files by mounts of copies below `copies`."""
     for index, volume in enumerate(service["volumes"]):
@@ -260,8 +276,11 @@ def _written_path(volume: Any, file: ComposeFile) -> tuple[Path | None, str]:
 def _has_user_data(path: Path, file: ComposeFile) -> bool:
     if file.shared is not None and path.is_relative_to(file.shared):
         return False
-    if path.is_relative_to(file.path.parent):
-        return True
+    return path.is_relative_to(file.path.parent) or is_users_path(path)
+
+
+def is_users_path(path: Path) -> bool:
+    """Return whether a path outside a project's directory has files of the user, as opposed to those of the machine."""
     is_whole_tree = path in (Path("/tmp"), Path("/var"), Path.home(), *Path.home().parents)
     if is_whole_tree or any(map(path.is_relative_to, _SYSTEM_DIRECTORIES)):
         return False

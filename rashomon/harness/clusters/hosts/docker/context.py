@@ -24,6 +24,12 @@ class EngineAddress(NamedTuple):
     variables: dict[str, str]
     """The environment variables that make other programs use this engine."""
 
+    @property
+    def socket_path(self) -> str:
+        """The path of the engine's Unix socket. Empty if the engine is reached in another way."""
+        scheme, _, path = {**os.environ, **self.variables}["DOCKER_HOST"].partition("://")
+        return path if scheme == "unix" else ""
+
 
 def engine_address() -> EngineAddress:
     """Return the address of the engine that `docker` uses. Raises `ClusterError` if the selected Docker context does

@@ -4,26 +4,28 @@ from __future__ import annotations
 
 import contextlib
 import os
-import platform
+import re
 import tarfile
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from functools import partial
+from functools import cached_property, partial
+from http import HTTPStatus
 from pathlib import Path
 from typing import IO, Any, Self
 
 import docker
 import requests
 from docker.errors import APIError, DockerException, NotFound
-from docker.types import Mount
+from docker.types import LogConfig, Mount
 
 from rashomon.faults.cluster import ClusterError, ReplicaState
 from rashomon.faults.parallel import in_parallel
 from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.hosts.docker.context import engine_address
 from rashomon.harness.errors import root_cause_message
+from rashomon.harness.in_runner import engine_path, is_in_runner, runner_facts
 from rashomon.harness.systems.death import last_lines
 from rashomon.harness.systems.redact import redact
 
@@ -103,17 +105,78 @@ class Engine:
     def close(self) -> None:
         self._client.close()
 
-    def require_this_machine(self) -> None:
-        """Raise `ClusterError` unless containers can mount this machine's Python, and pass descriptors to its processes."""
-        with _as_cluster_error("the engine's kernel could not be looked up"):
-            facts = self._client.info()
-        system, kernel = facts.get("OperatingSystem"), facts.get("KernelVersion")
-        if kernel != platform.release() or system == "Docker Desktop":  # on WSL 2, it shares only the kernel
-            raise ClusterError(
-                "a Compose project needs a Docker engine that runs on this machine's own Linux kernel, but this engine "
-                f"({system}, Linux {kernel}) runs in a virtual machine or on another host: install Docker Engine for "
-                "Linux, or run Rashomon where the engine runs"
-            )
+    @cached_property
+    def facts(self) -> Mapping[str, Any]:
+        """The output of `docker info`."""
+        with _as_cluster_error("the engine's settings could not be looked up"):
+            return dict(self._client.info())
+
+    @property
+    def platform(self) -> str:
+        """The platform of the engine's own images, such as `linux/arm64`."""
+        with _as_cluster_error("the engine's version could not be looked up"):
+            return f"linux/{self._client.version()['Arch']}"
+
+    @cached_property
+    def own_mounts(self) -> dict[str, str]:
+        """If this process runs in a container of the engine, the engine's path for each mount point of that container."""
+        if is_in_runner():
+            return dict(runner_facts()["sources"])
+        with contextlib.suppress(OSError, DockerException):  # other systems have no /proc
+            if own := re.search(rb"containers/([0-9a-f]{64})/\S*hostname ", Path("/proc/self/mountinfo").read_bytes()):
+                mounts = self._client.api.inspect_container(own[1].decode())["Mounts"]
+                return {mount["Destination"]: mount["Source"] for mount in mounts if mount.get("Source")}
+        return {}
+
+    def sees(self, path: str) -> bool:
+        """Return whether a container can mount a path."""
+        try:
+            self.probe([path])
+        except ClusterError:
+            return False
+        return True
+
+    def probe(self, paths: Sequence[str], command: Sequence[str] = ()) -> str:
+        """Create a container that has only these paths. Runs the command in it, if there is one, and returns its output."""
+        mounts = [Mount(path, path, type="bind", read_only=True) for path in paths]
+        with _as_cluster_error("a container could not be run"), contextlib.ExitStack() as stack:
+            container = self._client.containers.create(
+                self.empty_image(), [*command] or ["nothing"], mounts=mounts, network_mode="none",
+                security_opt=["label=disable"], log_config=LogConfig(type="json-file"),
+            )  # fmt: skip
+            stack.callback(container.remove, force=True)
+            if not command:
+                return ""
+            container.start()
+            container.wait()
+            return bytes(container.logs()).decode("utf-8", "replace")
+
+    def create_volume(self, name: str) -> str:
+        """Create a volume unless it exists, and return the engine's path of its directory."""
+        with _as_cluster_error(f"the volume {name} could not be created"):
+            return str(self._client.api.create_volume(name)["Mountpoint"])
+
+    def is_running(self, name: str) -> bool:
+        with _as_cluster_error(f"the container {name} could not be inspected"), contextlib.suppress(NotFound):
+            return bool(self._client.api.inspect_container(name)["State"]["Running"])
+        return False
+
+    def start_named(self, name: str, **settings: Any) -> bool:
+        """Create and start a container that is removed when it exits. `settings` are those of the SDK's `containers.create`.
+
+        Another process may do the same at the same time. Returns False if a predecessor is still being removed.
+        """
+        with _as_cluster_error(f"the container {name} could not be started"):
+            try:
+                with contextlib.suppress(NotFound):
+                    self._client.api.start(name)
+                    return True
+                self._client.containers.create(name=name, auto_remove=True, **settings).start()
+            except APIError as error:
+                if error.status_code == HTTPStatus.CONFLICT:
+                    return False
+                raise
+        return True
 
     def image_config(self, name: str) -> Mapping[str, Any] | None:
         """Return the settings of an image, such as `Entrypoint` and `Volumes`, or None if it is not on this machine."""
@@ -222,7 +285,10 @@ class Engine:
 
     def read_directory(self, directory: Path, project: str, archive: IO[bytes]) -> None:
         """Write a tar archive of a directory of this machine, through a container of the project that never runs."""
-        api, mount = self._client.api, Mount("/source", str(directory), "bind", read_only=True)
+        api, mount = (
+            self._client.api,
+            Mount("/source", engine_path(str(directory), self.own_mounts), "bind", read_only=True),
+        )
         labels, settings = {PROJECT: project, SERVICE: "copy"}, api.create_host_config(mounts=[mount])
         with _as_cluster_error(f"{directory} could not be copied for the test"):
             reader = api.create_container(self.empty_image(), ["none"], labels=labels, host_config=settings)["Id"]

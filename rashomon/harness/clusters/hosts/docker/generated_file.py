@@ -16,10 +16,12 @@ from rashomon.harness.clusters.hosts.docker.compose_project import (
     name_volumes,
     separate_project,
     upgrade_service,
+    with_engine_paths,
 )
 from rashomon.harness.clusters.hosts.docker.engine import Engine
 from rashomon.harness.clusters.hosts.docker.start_steps import inline_files, reject_unsupported_keys
 from rashomon.harness.clusters.interception.services import Interceptors
+from rashomon.harness.in_runner import is_in_runner
 from rashomon.harness.systems.compose_file import ComposeFile, Instance, Service
 
 
@@ -83,4 +85,5 @@ class GeneratedFile:
         self._save()
 
     def _save(self) -> None:
-        self.path.write_text(json.dumps(self._project, default=str), "utf-8")
+        project = with_engine_paths(self._project, self.engine.own_mounts) if is_in_runner() else self._project
+        self.path.write_text(json.dumps(project, default=str), "utf-8")

@@ -1,0 +1,149 @@
+"""Repeats a command in the runner container if it concerns a Compose project that cannot run directly on this machine.
+
+The runner's modules are imported only for such a command, because the Docker SDK is slow to import.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import sys
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import asdict
+from functools import partial
+from importlib import import_module
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from rashomon.faults.cluster import ClusterError
+from rashomon.faults.cluster_kinds import CLUSTER_KINDS
+from rashomon.harness.errors import BadInput
+from rashomon.harness.history.values import visible
+from rashomon.harness.in_runner import is_in_runner
+
+if TYPE_CHECKING:
+    from rashomon.harness.runner.container import Runner
+
+_STARTING = ("run", "explore", "replay", "check-client", "isolation", "up")
+_BY_HAND = ("status", "fault", "heal", "exec", "logs", "down")
+
+
+def runner_for(command: str, parameters: Mapping[str, Any]) -> Runner | None:
+    """Return the runner that has to execute a command, or None if this process does."""
+    kind = CLUSTER_KINDS.get(parameters.get("cluster") or "")
+    if is_in_runner() or parameters.get("dry_run") or (kind and not kind.runs_on_this_machine):
+        return None
+    if command in _BY_HAND:
+        return _runner_of_cluster()
+    return _runner_for_start(command, parameters) if command in _STARTING else None
+
+
+def hand_over(runner: Runner, arguments: list[str]) -> None:
+    """Repeat a command line in the runner, and raise its `SystemExit`."""
+    from rashomon.harness.runner.calls import call
+
+    command = arguments[0]
+    if command == "up":
+        _note_file().write_text(json.dumps(asdict(runner)), "utf-8")
+    sys.stdout.flush()
+    try:
+        call(runner, partial(_repeat, arguments), reads_input=command == "exec")
+    except SystemExit as ending:
+        if command == "down" and not ending.code:
+            _note_file().unlink(missing_ok=True)
+        raise
+
+
+def _repeat(arguments: list[str]) -> None:
+    import_module("rashomon.harness.cli.main").main(arguments, prog_name="rashomon")
+
+
+def _runner_for_start(command: str, parameters: Mapping[str, Any]) -> Runner | None:
+    from rashomon.harness.cli.json_output import json_output
+    from rashomon.harness.runner.choice import runner_for_systems
+
+    if command == "up" and _note_file().exists():
+        if _has_cluster(earlier := _read_note(_note_file())):
+            return earlier  # which says that a cluster is already up
+        _note_file().unlink()
+    files = [parameters.get("campaign"), os.environ.get("GITHUB_STEP_SUMMARY")]
+    directories = [parameters.get("results"), parameters.get("run_directory")]
+    directories += [Path(file).parent for file in files if file]
+    try:
+        return runner_for_systems(_system_names(parameters), filter(None, directories), _say)
+    except BaseException:
+        with json_output(command, bool(parameters.get("print_json"))):
+            raise
+
+
+def _system_names(parameters: Mapping[str, Any]) -> Sequence[str]:
+    from rashomon.harness.campaign.load import locate_system, system_names
+
+    with suppress(BadInput):  # the command reports it
+        if "campaign" in parameters:
+            return system_names(parameters["campaign"])
+        if "system" in parameters:
+            return [locate_system(parameters["system"], Path())]
+        from rashomon.harness.runs.replay import read_spec
+
+        return [read_spec(parameters["run_directory"]).system.name]
+    return []
+
+
+def _say(sentence: str) -> None:
+    click.echo(visible(sentence if sentence.startswith(" ") else f"rashomon: {sentence}"), err=True)
+
+
+# Clusters of `rashomon up`. A note for each directory says in which runner the directory's cluster was started.
+
+
+def _note_file() -> Path:
+    from rashomon.harness.clusters.records import current_directory, state_directory
+
+    return state_directory() / f"runner-{hashlib.sha256(os.fsencode(current_directory())).hexdigest()[:16]}.json"
+
+
+def _read_note(file: Path) -> Runner:
+    from rashomon.harness.runner.container import Runner
+
+    return Runner(**json.loads(file.read_bytes()))
+
+
+def _runner_of_cluster() -> Runner | None:
+    """Return the runner with the cluster of this directory, or else with the only cluster. Returns None if the command
+    refers to a cluster of this machine.
+    """
+    from rashomon.harness.clusters.records import current_directory, records
+
+    own, folders = _note_file(), [record.folder for record in records() if record.owner is None]
+    if current_directory() in folders:
+        return None
+    if own.exists():
+        return _read_note(own)
+    notes = [] if folders else [_read_note(file) for file in own.parent.glob("runner-*.json")]
+    runners = list({runner.name: runner for runner in notes if _has_cluster(runner)}.values())
+    if len(runners) > 1:
+        raise BadInput(
+            "no cluster was started in this directory, and there are several elsewhere: run the command in the "
+            "directory of the cluster that you mean"
+        )
+    return runners[0] if runners else None
+
+
+def _has_cluster(runner: Runner) -> bool:
+    from rashomon.harness.clusters.placement import open_engine
+    from rashomon.harness.runner.calls import call
+
+    with suppress(ClusterError), open_engine() as engine:
+        return engine.is_running(runner.name) and call(runner, _is_cluster_up)
+    return False
+
+
+def _is_cluster_up() -> bool:
+    from rashomon.harness.clusters.records import find_detached
+
+    return find_detached("local") is not None

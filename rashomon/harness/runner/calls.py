@@ -1,0 +1,144 @@
+"""Calls a function in the runner as if it ran in this process, with the same user, directory, variables and terminal.
+
+Arguments and variables travel through the standard input of `docker exec`, so no secret appears in a command line or in
+`docker inspect`. That input also closes if this process is killed, which ends the call. `agent.py` is the other end.
+"""
+
+from __future__ import annotations
+
+import os
+import pickle
+import re
+import subprocess
+import tempfile
+import termios
+import threading
+import tty
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import IO, Any, TypeVar, cast
+
+from rashomon.faults.cluster import ClusterError
+from rashomon.harness.runner.agent import CallRequest, send
+from rashomon.harness.runner.container import AGENT, Runner
+from rashomon.harness.systems.death import last_line
+
+_OF_THIS_MACHINE = re.compile(
+    r"PATH|TMPDIR|TEMP|TMP|VIRTUAL_ENV|PYTHON(HOME|PYCACHEPREFIX|EXECUTABLE)|__PYVENV_LAUNCHER__|(LD|DYLD|XDG|BUILDX)_.*"
+    r"|DOCKER_(HOST|CONTEXT|CONFIG|CERT_PATH|TLS.*)|SSL_CERT_.*|(REQUESTS|CURL)_CA_BUNDLE|SSH_AUTH_SOCK|LC_ALL"
+)
+"""The variables that are not passed on, because they name programs, files and services that the runner lacks."""
+_ATTEMPTS = 3
+"""A call does not start if the idle runner stops at the same time."""
+_POLL_SECONDS = 0.05
+_Value = TypeVar("_Value")
+
+
+def call(runner: Runner, function: Callable[[], _Value], reads_input: bool = False) -> _Value:
+    """Call a picklable function in the runner. Returns its result, or raises its exception or `ClusterError`."""
+    request = _request(runner, function, reads_input)
+    for _ in range(_ATTEMPTS):
+        runner.start()
+        with tempfile.TemporaryFile() as errors:
+            received = _exchange(runner, request, errors, reads_input)
+            errors.seek(0)
+            problem = last_line(errors.read().decode("utf-8", "replace"))
+        if "started" in received:
+            break
+    exit_code, outcome = received.get("ended", (None, b""))
+    if not outcome:
+        cause = problem or ("it was stopped" if exit_code is None else f"exit code {exit_code}")
+        raise ClusterError(f"the command ended unexpectedly in the runner container {runner.name} ({cause}): repeat it")
+    result, error = pickle.loads(outcome)
+    if error is not None:
+        raise error
+    return cast(_Value, result)
+
+
+def _request(runner: Runner, function: Callable[[], object], reads_input: bool) -> CallRequest:
+    os.umask(umask := os.umask(0o077))
+    zone = Path("/etc/localtime")
+    return CallRequest(
+        call=pickle.dumps(function),
+        runner=runner.name,
+        environment={name: value for name, value in os.environ.items() if not _OF_THIS_MACHINE.fullmatch(name)},
+        directory=str(Path.cwd()),
+        umask=umask,
+        user=(os.getuid(), os.getgid(), os.getgroups()),
+        owners={path: Path(path).stat().st_uid for path in runner.mounts if Path(path).exists()},
+        time_zone=zone.read_bytes() if zone.is_file() else b"",
+        terminals=list(filter(os.isatty, (0, 1, 2) if reads_input else (1, 2))),
+        size=_terminal_size(),
+        has_one_output=os.path.sameopenfile(1, 2),
+    )
+
+
+def _terminal_size() -> tuple[int, int]:
+    return next((termios.tcgetwinsize(number) for number in (1, 2) if os.isatty(number)), (0, 0))
+
+
+def _exchange(runner: Runner, request: CallRequest, errors: IO[bytes], reads_input: bool) -> dict[str, Any]:
+    """Run the relay in the runner until it ends. Returns its messages, other than output."""
+    process = subprocess.Popen(
+        ["docker", "exec", "--interactive", runner.name, *AGENT, "relay"],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=errors,
+        start_new_session=True,  # Ctrl-C must not end this process
+    )
+    assert process.stdin and process.stdout
+    messages, size = process.stdin, request["size"]
+
+    def tell(kind: str, content: Any = None) -> None:
+        with suppress(OSError, ValueError):  # the call has ended
+            send(messages, kind, content)
+
+    def forward_input() -> None:
+        while data := os.read(0, 4096):
+            tell("input", data)
+        tell("input", b"")
+
+    with ExitStack() as stack:
+        stack.enter_context(suppress(BrokenPipeError))
+        stack.enter_context(process)
+        received = stack.enter_context(ThreadPoolExecutor(1)).submit(_receive, process.stdout)
+        stack.callback(messages.close)
+        tell("request", request)
+        if reads_input:
+            stack.enter_context(_raw_terminal({0, 1} <= {*request["terminals"]}))
+            threading.Thread(target=forward_input, daemon=True).start()
+        while not received.done():
+            try:
+                wait([received], _POLL_SECONDS)
+                if size != (size := _terminal_size()):
+                    tell("size", size)
+            except KeyboardInterrupt:
+                tell("interrupt")
+    return received.result()
+
+
+def _receive(stream: IO[bytes]) -> dict[str, Any]:
+    received: dict[str, Any] = {}
+    with suppress(EOFError, pickle.UnpicklingError, ValueError):  # `docker exec` may print its errors here
+        while "ended" not in received:
+            kind, content = pickle.load(stream)
+            if isinstance(kind, str):
+                received[kind] = content
+            else:
+                with suppress(OSError), open(kind, "wb", closefd=False) as output:  # a closed pipe does not stop a test
+                    output.write(content)
+    return received
+
+
+@contextmanager
+def _raw_terminal(is_needed: bool) -> Iterator[None]:
+    """Within the block, pass on each key at once, including Ctrl-C."""
+    with ExitStack() as stack:
+        if is_needed:
+            stack.callback(termios.tcsetattr, 0, termios.TCSADRAIN, before := termios.tcgetattr(0))
+            tty.setraw(0)
+            input_flags, _, *others = termios.tcgetattr(0)
+            termios.tcsetattr(0, termios.TCSADRAIN, [input_flags, before[tty.OFLAG], *others])
+        yield

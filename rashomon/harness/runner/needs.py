@@ -1,0 +1,74 @@
+"""Finds what the runner needs for a Compose project: the user's files, the project's images, and Python packages."""
+
+from __future__ import annotations
+
+import ast
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from importlib import metadata
+from pathlib import Path
+
+from rashomon.harness.clusters.hosts.docker.compose_project import is_users_path
+from rashomon.harness.errors import BadInput
+from rashomon.harness.systems.compose_format import ComposeService, Project, as_list, as_mapping
+from rashomon.harness.systems.compose_system import ComposeSystem
+from rashomon.harness.systems.software import DRIVERS
+
+
+class Needs:
+    """The needs of some Compose projects. Errors in their files are left to the command in the runner."""
+
+    def __init__(self, systems: Sequence[ComposeSystem]) -> None:
+        self.paths: set[Path] = set()
+        self.images: set[str] = set()
+        modules: set[str] = set()
+        for system in systems:
+            self.paths |= {system.path.parent, system.compose_path.parent}
+            if client := system.client_class:
+                self.paths.add(client.path.parent)
+                modules.update(_imported_packages(client.path, client.path.parent, set()))
+            with suppress(BadInput):
+                project = Project(system.compose_path, system.description.replicas, system.option_variables)
+                self.paths.update(path for path in _named_paths(project) if is_users_path(path) and path.exists())
+                for service in project.services.values():
+                    self.images.update(_pulled_images(service) if service.is_active else ())
+        self.packages = sorted(_requirements(modules - sys.stdlib_module_names - {"rashomon"}))
+        """The requirements, for pip, of the clients' libraries that are installed on this machine."""
+
+
+def _named_paths(project: Project) -> set[Path]:
+    named: list[str | Path] = [path.parent for path in project.documents]
+    named += [directory / str(secret.get("file", "")) for directory, _, secret in project.secrets.values()]
+    for keys in (service.keys for service in project.services.values()):
+        named += [mount["source"] for mount in keys["volumes"]]
+        named += [*as_list(keys.get("env_file")), as_mapping(keys.get("build")).get("context", "")]
+    return {Path(name).expanduser() for name in map(str, named) if name.startswith(("/", "~/"))}
+
+
+def _pulled_images(service: ComposeService) -> set[str]:
+    """Return the images that a service runs, or that its Dockerfile extends."""
+    bases = {base for base, _ in service.stages} - {name for _, name in service.stages}
+    return (bases if "build" in service.keys else {service.base_image}) - {"", "scratch"}
+
+
+def _imported_packages(file: Path, directory: Path, seen: set[Path]) -> Iterator[str]:
+    """Yield the packages that a file imports, also through the user's own modules in `directory`."""
+    seen.add(file)
+    with suppress(OSError, SyntaxError, ValueError):
+        for node in ast.walk(ast.parse(file.read_bytes())):
+            names = [alias.name for alias in node.names] if isinstance(node, ast.Import) else []
+            names += [node.module or ""] if isinstance(node, ast.ImportFrom) and not node.level else []
+            for package in (name.partition(".")[0] for name in names):
+                own_files = {*directory.glob(f"{package}.py"), *directory.glob(f"{package}/**/*.py")}
+                yield from [package] * (not own_files)
+                for own_file in own_files - seen:
+                    yield from _imported_packages(own_file, directory, seen)
+
+
+def _requirements(modules: set[str]) -> Iterator[str]:
+    distributions = metadata.packages_distributions() if modules else {}  # slow
+    for module in modules:
+        for name in distributions.get(module, ()):
+            if metadata.distribution(name).read_text("direct_url.json") is None:  # otherwise it is not from an index
+                yield f"{DRIVERS[module].argument if module in DRIVERS else name}=={metadata.version(name)}"
