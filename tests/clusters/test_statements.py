@@ -59,6 +59,29 @@ def test_a_message_is_named_without_its_values(data, text):
     assert "secret" not in repr(read(data))
 
 
+def test_a_message_of_any_length_is_assigned_to_its_protocol():
+    for length in range(20, 400):
+        sql, reader = b"SELECT a FROM b".ljust(length), StatementReader()
+        reader.read_request(postgresql(b"P", b"s1", sql) + SYNC)
+        bind = postgresql(b"B", b"", b"s1", b"7" * length) + postgresql(b"E", b"") + SYNC
+        for data in (postgresql(b"Q", sql), bind, mysql(b"\x03" + sql)):
+            assert reader.read_request(data).text == "SELECT FROM b", data
+        mongodb = struct.pack("<4I", length, length - 1, 0, 2013).ljust(length, b"x")
+        assert read(mongodb)[::4] == ("", False), mongodb
+
+
+@pytest.mark.parametrize(
+    ("sql", "writes"),
+    [
+        (b"SELECT pg_advisory_xact_lock(1)", True),
+        (b"SELECT GET_LOCK ('a', 1)", True),
+        (b"SELECT is_locked FROM a", False),
+    ],
+)
+def test_taking_a_lock_counts_as_a_write(sql, writes):
+    assert read(postgresql(b"Q", sql)).writes == writes
+
+
 def test_a_prepared_statement_of_postgresql_is_named_when_it_is_executed():
     reader = StatementReader()
     assert reader.read_request(postgresql(b"P", b"s1", b"SELECT n FROM stock FOR UPDATE") + SYNC).is_routine

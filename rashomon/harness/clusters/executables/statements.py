@@ -42,7 +42,7 @@ _TABLE = re.compile(
     r"\b(?:FROM|INTO|JOIN|(?<!FOR )(?<!KEY )(?<!DO )UPDATE)\s+(?:ONLY\s+)?(?:\w+\.)?([A-Z_]\w{0,62})\b(?!\))",
     re.IGNORECASE | re.ASCII,
 )
-_WRITES = re.compile(r"\b(INSERT|UPDATE|DELETE|REPLACE|MERGE|CALL|LOCK|FOR SHARE)\b|_lock", re.IGNORECASE)
+_WRITES = re.compile(r"\b(INSERT|UPDATE|DELETE|REPLACE|MERGE|CALL|LOCK|FOR SHARE)\b|_lock\w* ?\(", re.IGNORECASE)
 
 
 class Statement(NamedTuple):
@@ -81,9 +81,9 @@ class StatementReader:
             return Statement(line, _checksum(line), ("",), request[1] not in ("GET", "HEAD"))
         if command := _REDIS_COMMAND.match(text):
             return _read_redis(command, text)
-        if int.from_bytes(data[:4], "little") == len(data):  # MongoDB, whose first byte can be any letter
+        if _is_mongodb(data):
             statements = [_unrecognized(len(data))]
-        elif _is_mysql(data):
+        elif _is_mysql(data) and not _is_postgresql(text):
             statements = list(self._read_mysql(text))
         elif _POSTGRESQL_START.match(text) or text.startswith(_TLS_HANDSHAKE):
             statements = []
@@ -134,6 +134,19 @@ class StatementReader:
 def gets_no_response(data: bytes) -> bool:
     """Return whether a message only closes a prepared statement of MySQL. The next request follows at once."""
     return len(data) == 9 and data.startswith(f"\x05\0\0\0{_CLOSE}".encode())
+
+
+def _is_mongodb(data: bytes) -> bool:
+    """Return whether the data begins with its own length, which can look like any letter, and has MongoDB's opcode."""
+    return int.from_bytes(data[:4], "little") == len(data) and data[13:16] == b"\x07\0\0"
+
+
+def _is_postgresql(text: str) -> bool:
+    """Return whether the data consists of whole messages of PostgreSQL. Their tags can look like lengths of MySQL."""
+    position = 0
+    while message := _POSTGRESQL_MESSAGE.match(text, position):
+        position += 1 + int.from_bytes(message[2].encode("latin-1"), "big")
+    return position == len(text)
 
 
 def _is_mysql(data: bytes) -> bool:
