@@ -2,9 +2,11 @@
 
     each action alone       learn its messages, its effect, and which fields are noise
     for each pair           both serial orders -- the likely holds -- repeat what looks wrong
+    then                    the possible holds
     if nothing was found    all other holds
 
-A hold is likely to show a race if the other request touches the same data as the messages before and after the hold.
+A hold can possibly show a race if the other request touches the same data as the messages before and after the hold. It is
+likely to do so before a write or a commit, because everything that the request has read until then can become stale.
 """
 
 from __future__ import annotations
@@ -12,6 +14,7 @@ from __future__ import annotations
 import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from typing import Literal
 
 from rashomon.harness.checkers.flows.causes import find_causes
 from rashomon.harness.checkers.flows.evidence import READING_METHODS
@@ -30,6 +33,8 @@ _MAX_OCCURRENCES = 4
 _PATIENCE_SECONDS = 0.4
 _IN_LOOP, _NO_TIME = "the statement is in a loop", "the time was up, and the requests share no data there"
 
+_Chance = Literal["likely", "possible", "unlikely"]
+
 
 class _OutOfTime(Exception):
     pass
@@ -44,6 +49,7 @@ class RaceFinder:
         self._replicas = replicas[0], replicas[1 % len(replicas)]
         self._options = options
         self._deadline = deadline
+        self._possible: list[Schedule] = []
         self._unlikely: list[Schedule] = []
         self._examined: set[Schedule] = set()
         self._left_out: dict[str, list[str]] = {}
@@ -61,13 +67,17 @@ class RaceFinder:
                 self._test(self._requests(untested[0]))
                 del untested[0]
             self._try(Schedule("serial", ()))  # a field that has changed slowly meanwhile is no effect of an action
+            while self._possible:
+                self._try_holds([self._possible[0]])
+                del self._possible[0]
             while self._unlikely and not self._has_finding():
                 self._try_holds([self._unlikely[0]])
                 del self._unlikely[0]
         except StepFailed as error:
             problem = str(error)
         except _OutOfTime:
-            if pairs := [" with ".join(pair) for pair in untested if pair in plan.pairs]:
+            remaining = [*untested, *(schedule.actions for schedule in self._possible)]
+            if pairs := [" with ".join(pair) for pair in plan.pairs if any({*rest} <= {*pair} for rest in remaining)]:
                 problem = f"the time was up before {join_names(pairs)} had been tested: allow more time, or list fewer `pairs`"
             elif self._unlikely:
                 self._left_out[_NO_TIME] = [schedule.hold_name for schedule in self._unlikely]
@@ -95,38 +105,42 @@ class RaceFinder:
         """Try the likely holds of a pair, or of an action alone, and note the other holds for later."""
         self._learn(orders := orders_of(requests))
         is_symmetric = len({request.action for request in requests}) == 1
-        likely_by_hold = dict(hold for order in orders[: 1 if is_symmetric else 2] for hold in self._holds(order))
-        named = [schedule for schedule in likely_by_hold if schedule.hold_name == self._options.hold]
+        chance_by_hold = dict(hold for order in orders[: 1 if is_symmetric else 2] for hold in self._holds(order))
+        named = [schedule for schedule in chance_by_hold if schedule.hold_name == self._options.hold]
         self._try_holds(named)
         if named and self._has_finding():
             return
-        others = [schedule for schedule in likely_by_hold if schedule not in named]
-        self._unlikely += [schedule for schedule in others if not likely_by_hold[schedule]]
-        self._try_holds([schedule for schedule in others if likely_by_hold[schedule]])
-        if len(requests) > 1 and (not likely_by_hold or any(map(self._writes_unseen, orders))):
+        others = [schedule for schedule in chance_by_hold if schedule not in named]
+        self._possible += [schedule for schedule in others if chance_by_hold[schedule] == "possible"]
+        self._unlikely += [schedule for schedule in others if chance_by_hold[schedule] == "unlikely"]
+        self._try_holds([schedule for schedule in others if chance_by_hold[schedule] == "likely"])
+        if len(requests) > 1 and (not chance_by_hold or any(map(self._writes_unseen, orders))):
             for _ in range(_TRIES_AT_ONCE):
                 if self._is_wrong(self._try(Schedule("at once", requests))):
                     break
             self._confirm()
 
-    def _holds(self, order: Order) -> Iterator[tuple[Schedule, bool]]:
-        """Yield each schedule that holds the first request of an order, and whether it is likely to show a race."""
+    def _holds(self, order: Order) -> Iterator[tuple[Schedule, _Chance]]:
+        """Yield each schedule that holds the first request of an order, and its chance to show a race."""
         messages = self._usual_messages(order)
         competing = {message for trial in self._model.serial[order[::-1]] for message in trial.messages_of(0)}
         competing |= {message for trial in self._model.serial[order] for message in trial.messages_of(1)}
         has_workers = self._runner.quiet_by_action[order[0].action].has_work
         has_workers = has_workers or len({(message.point.source, message.point.target) for message in messages}) > 1
         totals = Counter((message.point.target, message.point.text) for message in messages)
-        has_written = has_conflicted = has_uncommitted = False
+        has_written = has_conflicted = has_uncommitted = has_unpublished = False
         for message in messages:
             point, conflicts = message.point, message.conflicts_with(competing)
             schedule = Schedule("hold", order, point)
             if point.text and _MAX_OCCURRENCES < point.occurrence < totals[point.target, point.text]:
                 self._left_out.setdefault(_IN_LOOP, []).append(schedule.hold_name)
             elif len(order) > 1:
-                yield schedule, (has_conflicted and conflicts) or (has_uncommitted and not message.tables)
+                is_possible = (has_conflicted and conflicts) or (has_uncommitted and not message.tables)
+                yield schedule, _chance(is_possible, message.writes or not message.tables)
             elif has_written:
-                yield schedule, has_workers
+                is_commit = has_unpublished and not message.tables
+                yield schedule, _chance(has_workers and (is_commit or message.writes), is_commit)
+            has_unpublished = bool(message.tables) and (has_unpublished or message.writes)
             has_written, has_conflicted = has_written or message.writes, has_conflicted or conflicts
             has_uncommitted = bool(message.tables) and (has_uncommitted or (conflicts and message.writes))
 
@@ -191,3 +205,7 @@ class RaceFinder:
             schedules = {deviation.trial.schedule for deviation in cause.deviations}
             if cause.proof is None and len(schedules & self._examined) < _MAX_SCHEDULES_OF_CAUSE:
                 yield from (found for found in cause.deviations if found.trial.schedule not in self._examined)
+
+
+def _chance(is_possible: bool, is_likely: bool) -> _Chance:
+    return "unlikely" if not is_possible else "likely" if is_likely else "possible"
