@@ -21,7 +21,9 @@ def find_causes(model: SerialModel) -> list[RaceCause]:
     compared = (model.compare(trial) for trial in model.trials if trial.is_concurrent)
     causes: list[RaceCause] = []
     for deviation in sorted((found for found in compared if found and found.anomaly), key=_rank):
-        related = (cause for cause in causes if any(_are_related(deviation, known) for known in cause.deviations))
+        related = (
+            cause for cause in causes if any(_are_related(model, deviation, known) for known in cause.deviations)
+        )
         if cause := next(related, None):
             cause.deviations.append(deviation)
         else:
@@ -48,12 +50,14 @@ def _rank(deviation: Deviation) -> tuple[object, ...]:
     )
 
 
-def _are_related(first: Deviation, second: Deviation) -> bool:
+def _are_related(model: SerialModel, first: Deviation, second: Deviation) -> bool:
     """Return whether two trials damage the same field, with the same actions or with the same hold."""
     schedules = first.trial.schedule, second.trial.schedule
     shares_field = not set(first.fields).isdisjoint(second.fields)
     if sorted(schedules[0].actions) == sorted(schedules[1].actions):
-        return shares_field or not (first.fields and second.fields)
+        # With write skew, the same state differs from each serial order in another field.
+        is_same_state = model.state(first.trial) == model.state(second.trial)
+        return shares_field or is_same_state or not (first.fields and second.fields)
     return shares_field and schedules[0].hold_name == schedules[1].hold_name != ""
 
 
