@@ -133,10 +133,10 @@ def _held_by(value: Any, name: str, seen: set[int]) -> Iterator[tuple[str, Any]]
         return
     arguments = value.__code__.co_varnames[: value.__code__.co_argcount]
     defaults = value.__defaults__ or ()
-    with_defaults = dict(zip(arguments[len(arguments) - len(defaults) :], defaults, strict=True))
+    with_defaults = dict(zip(arguments[len(arguments) - len(defaults) :], defaults))  # noqa: B905 (for older Pythons)
     for argument, default in {**with_defaults, **(value.__kwdefaults__ or {})}.items():
         yield f"`{argument}`, a default of `{name}`", default
-    for variable, cell in zip(value.__code__.co_freevars, value.__closure__ or (), strict=True):
+    for variable, cell in zip(value.__code__.co_freevars, value.__closure__ or ()):  # noqa: B905 (for older Pythons)
         for held in gc.get_referents(cell):  # none if the variable has no value yet
             if isinstance(held, FunctionType):
                 yield from _held_by(held, name, seen)
