@@ -30,7 +30,8 @@ _SMALL = {
     "minimum_operations": 10,
     "clients": {"concurrency": 3, "rate_per_second": 40, "timeout_seconds": 0.5},
 }
-_SIMULATED = {**_SMALL, "cluster": "simulated", "duration_seconds": 4, "simulation": {"liveness_seconds": 0}}
+_NETWORK = {"liveness_seconds": 0, "delay_ms": 1}  # a search leaves a stated network as it is
+_SIMULATED = {**_SMALL, "cluster": "simulated", "duration_seconds": 4, "simulation": _NETWORK}
 _OPERATIONS = {
     "read": {"request": "GET /read/{key}", "result": ""},
     "write": {"request": "POST /write/{key}", "body": "{value}"},
@@ -216,7 +217,7 @@ def replay_changed_server(scene):
 
 
 def isolation(scene):
-    options = {"isolation": "serializable", "defect": scene.defect(scene.choose("read committed", "serializable"))}
+    options = {"isolation": "serializable", "defect": scene.defect(scene.choose("read committed", "repeatable read"))}
     description = {"run": "exec sleep 600", "client": f"{portable_store.__file__}:Database", "options": options}
     return scene.rashomon("isolation", scene.write("store.yaml", description), "--results", "results")
 

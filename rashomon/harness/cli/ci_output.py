@@ -162,6 +162,7 @@ def publish_junit(
         else:
             cases.append(case_of_tally(campaign, tally, command, directory, [*lines, *summary.notes]))
     with _warning_if_unwritable(directory / JUNIT_FILE):
+        directory.mkdir(parents=True, exist_ok=True)
         write_junit_file(directory, campaign, cases)
     return cases
 

@@ -19,7 +19,7 @@ from rashomon.harness.campaign.load import locate_system
 from rashomon.harness.cli.ci_output import publish, publish_junit
 from rashomon.harness.cli.terminal import LiveDisplay, console, plain_table, print_indented
 from rashomon.harness.errors import BadInput, RunFailed
-from rashomon.harness.outcome import ExecutedRun, Tally, conclude
+from rashomon.harness.outcome import CommandOutcome, ExecutedRun, Tally, conclude
 from rashomon.harness.report.job_summary import JobSummary, SummaryRow
 from rashomon.harness.runs.directories import campaign_directory
 from rashomon.harness.runs.real import create_cluster
@@ -70,6 +70,9 @@ def isolation_command(system: str, explain: bool, as_json: bool, results: Path |
     """
     name = locate_system(system, Path())
     database = _find_system(name)
+    directory = results and campaign_directory(results, "isolation")
+    if directory:  # a command that fails to start must not leave an old success behind
+        _publish(directory, short_name(name), [])
     require_software((short_name(name), software) for software in database.required_software())
     out = console()
     levels: list[LevelResult] = []
@@ -95,16 +98,24 @@ def isolation_command(system: str, explain: bool, as_json: bool, results: Path |
         _print(out, levels, interleavings.unsupported_steps)
         if explain:
             _print_interleavings(out)
-    outcome = conclude([_tally(level) for level in levels])
-    if results is not None:
-        summary = JobSummary(f"rashomon isolation {short_name(name)}", ("Level", "In the literature", "Inconclusive"))
-        for tested, tally in zip(levels, outcome.tallies, strict=True):
-            cells = tally.name, tested.literature if tested.found else "", tally.doubt or ""
-            summary.rows.append(SummaryRow(cells, tally.as_expected))
-        directory = campaign_directory(results, "isolation")
+    if directory:
+        _publish(directory, short_name(name), levels)
+    sys.exit(_conclude(levels).exit_code)
+
+
+def _conclude(levels: Sequence[LevelResult]) -> CommandOutcome:
+    return conclude([*map(_tally, levels)] or [Tally("all levels")])
+
+
+def _publish(directory: Path, name: str, levels: Sequence[LevelResult]) -> None:
+    outcome = _conclude(levels)
+    summary = JobSummary(f"rashomon isolation {name}", ("Level", "In the literature", "Inconclusive"))
+    for level, tally in zip(levels, outcome.tallies, strict=False):
+        cells = tally.name, level.literature if level.found else "", tally.doubt or ""
+        summary.rows.append(SummaryRow(cells, tally.as_expected))
+    if levels:
         publish(summary, outcome, directory, {}, success="conclusive")
-        publish_junit(summary, outcome, directory, short_name(name), "isolation")
-    sys.exit(outcome.exit_code)
+    publish_junit(summary, outcome, directory, name, "isolation")
 
 
 def _tally(level: LevelResult) -> Tally:
