@@ -39,6 +39,7 @@ from rashomon.harness.sources import source_of
 from rashomon.harness.spec.run import MAX_PROGRAM_REPLICAS, RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.text import counted
+from rashomon.harness.workloads import WORKLOADS
 
 
 @click.command("run")
@@ -159,6 +160,8 @@ def _is_external(case: RunSpec) -> bool:
 
 def _print_next_steps(out: Console, campaign: Path, cases: Sequence[RunSpec]) -> None:
     """Explain that a few valid runs prove little about the user's system, and print a command that searches further."""
+    if all(WORKLOADS[case.workload.name].runs_flows and not case.nemesis.streams for case in cases):
+        return  # their schedules do not depend on the seed
     seed = max(case.seed for case in cases) + 1
     out.print(
         f"{counted(len(cases), 'run')} without a violation {'proves' if len(cases) == 1 else 'prove'} little, because many "
