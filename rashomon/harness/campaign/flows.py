@@ -6,7 +6,8 @@ from rashomon.harness.sources import short_name
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.assertion import problem_of_place
 from rashomon.harness.systems.system import System
-from rashomon.harness.workloads.flows import FlowsOptions
+from rashomon.harness.text import join_names
+from rashomon.harness.workloads.flows import STEP_FAULTS, FlowsOptions
 from rashomon.node.registry import unknown_name
 
 _DURATION_SECONDS = 600.0
@@ -15,7 +16,7 @@ _TIMEOUT_SECONDS = 10.0
 
 
 def complete_flows(case: RunSpec, is_duration_stated: bool) -> RunSpec:
-    """Fill in the defaults of a case whose trials take the place of clients, faults and final reads."""
+    """Fill in the defaults of a case whose trials take the place of clients and final reads."""
     timeout = {} if "timeout_seconds" in case.clients.model_fields_set else {"timeout_seconds": _TIMEOUT_SECONDS}
     return case.model_copy(
         update={
@@ -36,9 +37,16 @@ def problem_of_flows(case: RunSpec, system: System) -> str | None:
         return f"{name} has no flows: this workload needs a system description with `flows` under `http`"
     if case.cluster_kind.is_simulated:
         return "flows need real time: use `cluster: local`"
-    for key, value in (("faults", case.nemesis.streams), ("scenario", case.scenario), ("require", case.require)):
+    for key, value in (("scenario", case.scenario), ("require", case.require)):
         if value:
             return f"the workload `flows` chooses its own schedules: move `{key}` to a case with another workload"
+    for stream in case.nemesis.streams:
+        if other := next((choice.fault for choice in stream.choices if choice.fault not in STEP_FAULTS), None):
+            return f"the workload `flows` injects only {join_names(STEP_FAULTS)}: move {other} to a case with another workload"
+        if stream.trigger or stream.at_seconds:
+            return (
+                "the workload `flows` injects its faults at each step of a request: remove `trigger` and `at_seconds`"
+            )
     if case.checks.checkers and "flows" not in case.checks.checkers:
         return "only the checker `flows` can check this workload: add it to `checks.checkers`"
     if options.flow and options.flow not in flows:

@@ -12,13 +12,16 @@ from typing import Any, cast
 
 from rashomon.harness.checkers.flows.serial import SerialModel
 from rashomon.harness.clusters.cluster import RealCluster
+from rashomon.harness.engine.flow_faults import RequestInterrupter
 from rashomon.harness.engine.flow_steps import StepSender
 from rashomon.harness.engine.flow_traffic import FlowTraffic
 from rashomon.harness.engine.flow_trials import TrialContext, TrialRunner, TrialsStopped
+from rashomon.harness.engine.half_done import HalfDoneFinder
 from rashomon.harness.engine.phases import Phases, show_phase
 from rashomon.harness.engine.races import RaceFinder
+from rashomon.harness.engine.step_injector import StepInjector
 from rashomon.harness.history.flow_trials import FlowPlan, flow_event
-from rashomon.harness.systems.flow_description import Flow
+from rashomon.harness.systems.http_description import HttpDescription
 from rashomon.harness.workloads.flows import FlowsOptions
 
 
@@ -55,8 +58,22 @@ class FlowPhases(Phases):
         sender = StepSender(self._cluster, http, replicas[0], self._spec.clients.timeout_seconds, self._history.now)
         traffic = FlowTraffic(self._cluster, self._history.now, self._sleep)
         prefix = f"u{secrets.randbelow(10)}{secrets.token_hex(3)}"
-        context = TrialContext(sender, traffic, self._history, self.clients.outcomes, pool, self._sleep, prefix)
-        plans = [_plan(name, flow, options, prefix) for name, flow in flows.items()]
+        spec, history = self._spec, self._history
+        faults = [choice for stream in spec.nemesis.streams for choice in stream.choices]
+        injector = StepInjector(self._cluster, self.nemesis, traffic.watch, history.now, spec.seed, release="reset")
+        interrupter = RequestInterrupter(faults, injector, sender, traffic, pool, self._stopped, self._sleep)
+        context = TrialContext(
+            sender,
+            traffic,
+            history,
+            self.clients.outcomes,
+            pool,
+            self._sleep,
+            prefix,
+            interrupter,
+            spec.recovery_seconds,
+        )
+        plans = [_plan(name, http, options, prefix, bool(faults)) for name in flows]
         for plan in plans:
             self._history.append(flow_event(plan))
         try:
@@ -64,8 +81,9 @@ class FlowPhases(Phases):
                 traffic.learn_background()
                 for number, plan in enumerate(plans):
                     end = time.monotonic() + (self._deadline - time.monotonic()) / (len(plans) - number)
-                    runner = TrialRunner(flows[plan.flow], SerialModel(plan), context)
-                    self._history.append(flow_event(RaceFinder(runner, replicas, options, end).run()))
+                    runner = TrialRunner(flows[plan.flow], SerialModel(plan), context, end)
+                    finder = (HalfDoneFinder if faults else RaceFinder)(runner, replicas, options)
+                    history.append(flow_event(finder.run()))
         except TrialsStopped:
             pass
 
@@ -74,7 +92,11 @@ class FlowPhases(Phases):
             raise TrialsStopped
 
 
-def _plan(name: str, flow: Flow, options: FlowsOptions, prefix: str) -> FlowPlan:
+def _plan(name: str, http: HttpDescription, options: FlowsOptions, prefix: str, has_faults: bool) -> FlowPlan:
+    flow = http.flows[name]
     pairs = (tuple(options.pair),) if options.pair else flow.all_pairs
     methods = {action: request.method for action, request in flow.actions.items()}
-    return FlowPlan(name, prefix, pairs, methods, tuple(flow.ignore))
+    if has_faults:
+        pairs = tuple((action,) for action in dict.fromkeys(options.pair or flow.actions))
+    until = {observer: step.until for observer, step in flow.observe.items() if step.until}
+    return FlowPlan(name, prefix, pairs, methods, tuple(flow.ignore), tuple(http.not_done), until)

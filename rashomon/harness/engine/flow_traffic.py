@@ -57,18 +57,23 @@ class FlowTraffic:
         tables = ((exchange.link.target, table) for exchange in writes for table in exchange.statement.tables)
         return max((self._polls.get(table, 0.0) for table in tables), default=0.0)
 
-    def restart(self, hold: HoldPoint | None = None) -> None:
-        """Deliver a held message, and begin a new list. The message at `hold` will be held."""
+    def restart(self, hold: HoldPoint | None = None, part: str = "request") -> None:
+        """Deliver a held message, and begin a new list. This part of the exchange at `hold` will be held."""
         holds = []
         if hold is not None:
             links = self._cluster.network.conditions()
             chosen = [link for link in links if ends_of(self._services, link) == (hold.source, hold.target)]
-            holds.append(Hold(chosen, "request", hold.text, hold.occurrence))
+            holds.append(Hold(chosen, part, hold.text, hold.occurrence))
         self._began = self._now()
         self.watch.restart(*holds, background=self._background)
 
     def seen(self, disarm: bool = False) -> list[SeenExchange]:
         return [exchange for exchange in self.watch.exchanges(disarm) if exchange.link.source != CLIENT]
+
+    def client_request(self) -> HoldPoint | None:
+        """Return the last request of a client, if one has passed the packet forwarder."""
+        sent = (exchange for exchange in reversed(self.watch.exchanges()) if exchange.link.source == CLIENT)
+        return next((HoldPoint(*ends_of(self._services, last.link), last.text, 1) for last in sent), None)
 
     def foreground(self, seen: Sequence[SeenExchange]) -> list[SeenExchange]:
         """Leave out all polls. `seen` has those that share a connection with other messages."""

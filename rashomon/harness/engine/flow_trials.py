@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import math
 import threading
+import time
 from collections import defaultdict
 from collections.abc import Callable
 from concurrent.futures import Executor, Future
@@ -10,23 +12,42 @@ from dataclasses import dataclass, field
 from functools import partial
 from itertools import count
 
-from rashomon.harness.checkers.flows.serial import SerialModel
+from rashomon.harness.checkers.flows.causes import are_related, find_causes
+from rashomon.harness.checkers.flows.jobs import job_states
+from rashomon.harness.checkers.flows.serial import SerialModel, is_success
+from rashomon.harness.engine.flow_faults import RequestInterrupter
 from rashomon.harness.engine.flow_holds import RequestHolder
 from rashomon.harness.engine.flow_steps import StepFailed, StepSender, TrialSteps
 from rashomon.harness.engine.flow_traffic import FlowTraffic, QuietPeriod
 from rashomon.harness.engine.runtime import History
-from rashomon.harness.history.flow_trials import TRIAL, ActionResponse, FlowTrial, Schedule, TrialResult, as_json
+from rashomon.harness.history.flow_trials import (
+    TRIAL,
+    ActionResponse,
+    FlowTrial,
+    HoldPoint,
+    Schedule,
+    TrialResult,
+    as_json,
+)
 from rashomon.harness.systems.flow_description import Flow
+from rashomon.harness.text import join_names, shorten
 from rashomon.harness.workloads.outcome_counts import OutcomeCounts
 from rashomon.node.protocol import Outcome
 
 _OBSERVE_AGAIN_SECONDS = 0.25
 _PENDING_SECONDS = 3.0
 """How long a request that got no response may take to finish or to be rolled back."""
+_NEW_JOB_SECONDS = 3.0
+"""How long a job may take to appear after the response."""
+_MAX_JOB_QUIET_SECONDS = 10.0
 
 
 class TrialsStopped(Exception):
     """The run is ending."""
+
+
+class OutOfTime(Exception):
+    """The time of a flow is up. A message says what was still undecided."""
 
 
 @dataclass
@@ -42,19 +63,29 @@ class TrialContext:
     sleep: Callable[[float], None]
     """Waits, and raises `TrialsStopped` if the run is ending."""
     prefix: str
+    interrupter: RequestInterrupter
+    recovery_seconds: float
     numbers: count[int] = field(default_factory=count)
     process: int = 0
 
 
 class TrialRunner:
-    """Runs the trials of one flow, and adds them to the history and to `model`."""
+    """Runs the trials of one flow, and adds them to the history and to `model`.
 
-    def __init__(self, flow: Flow, model: SerialModel, context: TrialContext) -> None:
+    No trial begins or keeps waiting after `deadline`, which is a time of `time.monotonic`.
+    """
+
+    def __init__(self, flow: Flow, model: SerialModel, context: TrialContext, deadline: float = math.inf) -> None:
         self.model = model
+        self.context = context
+        self.client_requests: dict[str, HoldPoint | None] = {}
+        """The client's own message, for each action that uses `{request_id}` and can therefore be sent again."""
+        self._deadline = deadline
+        self._has_job: dict[str, bool] = {}
+        """Whether each action, when sent alone, leads to a final state of `until`."""
         self.quiet_by_action = defaultdict[str, QuietPeriod](lambda: QuietPeriod(context.traffic, flow.quiet_seconds))
         self._setup_quiet = QuietPeriod(context.traffic, flow.quiet_seconds)
         self._flow = flow
-        self._context = context
         self._holder = RequestHolder(context.traffic, context.history.now, context.sleep)
 
     def run(self, schedule: Schedule, patience_seconds: float = 0.0) -> FlowTrial:
@@ -63,8 +94,8 @@ class TrialRunner:
         With `patience_seconds`, a serial trial waits that long before it observes. Any other trial repeats its observers for
         that long while the state is not allowed.
         """
-        context = self._context
-        context.sleep(0.0)
+        context = self.context
+        self.pause(0.0)
         event = {"process": context.process, "f": TRIAL, "key": self.model.plan.flow, "value": as_json(schedule)}
         event["replica"] = context.sender.first_replica
         invoked = context.history.append({"type": "invoke", **event})
@@ -74,8 +105,11 @@ class TrialRunner:
             steps = context.sender.begin(self._flow, f"{context.prefix}{next(context.numbers):05}")
             self._set_up(steps)
             trial = FlowTrial(invoked["index"], schedule, self._send(schedule, steps))
-            self._observe(trial, steps, patience_seconds)
-        except (StepFailed, TrialsStopped) as error:
+            if trial.result.overlap == "interrupted":
+                self._observe_recovery(trial, steps)
+            else:
+                self._observe(trial, steps, patience_seconds)
+        except (StepFailed, TrialsStopped, OutOfTime) as error:
             context.history.append({"type": "info", **event, "error": str(error) or "the run ended"})
             context.process += 1
             raise
@@ -84,15 +118,21 @@ class TrialRunner:
         self.model.add(trial)
         return trial
 
+    def pause(self, seconds: float, undecided: str = "") -> None:
+        """Wait. Raises `OutOfTime` with the message `undecided` if the deadline passes."""
+        self.context.sleep(max(0.0, min(seconds, self._deadline - time.monotonic())))
+        if time.monotonic() >= self._deadline:
+            raise OutOfTime(undecided)
+
     def _set_up(self, steps: TrialSteps) -> None:
-        self._context.traffic.restart()
+        self.context.traffic.restart()
         steps.set_up()
         if self._flow.setup:
-            self._setup_quiet.wait(self._context.history.now())
+            self._setup_quiet.wait(self.context.history.now())
 
     def _send(self, schedule: Schedule, steps: TrialSteps) -> TrialResult:
         """Send the requests, and wait for the work that follows them."""
-        context, traffic, result = self._context, self._context.traffic, TrialResult(steps.unique, [], [], {})
+        context, traffic, result = self.context, self.context.traffic, TrialResult(steps.unique, [], [], {})
         if schedule.kind in ("warm-up", "serial"):
             for index, request in enumerate(schedule.requests):
                 traffic.restart()
@@ -102,11 +142,19 @@ class TrialRunner:
                     raise StepFailed(
                         f"{request.action} got no response although it ran alone ({response.body}): {advice}"
                     )
+                if context.sender.http.uses_request_id(self._flow.actions[request.action]):
+                    self.client_requests[request.action] = traffic.client_request()
                 seen = self.quiet_by_action[request.action].wait(response.ended)
                 causes = [index if traffic.time_of(exchange) <= response.ended else None for exchange in seen]
                 result.messages += traffic.messages(seen, causes)
             return result
         quiet_seconds = max(self.quiet_by_action[action].seconds for action in schedule.actions)
+        if schedule.fault:
+            give_up = context.history.now() + round(
+                min(context.recovery_seconds, self._deadline - time.monotonic()) * 1e9
+            )
+            is_resendable = schedule.actions[0] in self.client_requests
+            return context.interrupter.run(schedule, steps, quiet_seconds, is_resendable, give_up)
         if schedule.hold is None:
             traffic.restart()
             barrier = threading.Barrier(len(schedule.requests))
@@ -125,14 +173,65 @@ class TrialRunner:
         return result
 
     def _observe(self, trial: FlowTrial, steps: TrialSteps, patience_seconds: float) -> None:
-        context = self._context
+        context = self.context
         context.traffic.restart()
         if any(response.status is None for response in trial.result.responses):
             patience_seconds = max(patience_seconds, _PENDING_SECONDS)
         deadline = context.history.now() + patience_seconds * 1e9
         if not trial.is_concurrent:
-            context.sleep(patience_seconds)
+            self.pause(patience_seconds)
         trial.result.state = steps.observe()
+        if self.model.plan.until:
+            self._wait_for_jobs(trial, steps)
         while context.history.now() < deadline and (deviation := self.model.compare(trial)) and deviation.fields:
             context.sleep(_OBSERVE_AGAIN_SECONDS)
             trial.result.state = steps.observe()
+
+    def _wait_for_jobs(self, trial: FlowTrial, steps: TrialSteps) -> None:
+        """Repeat the observers until the jobs that the actions have started are in a final state."""
+        context, schedule, responses = self.context, trial.schedule, trial.result.responses
+        done = [action for action, sent in zip(schedule.actions, responses, strict=True) if is_success(sent.status)]
+        if not any(self._has_job.get(action, True) for action in done):
+            return
+        began, waited = context.history.now(), 0.0
+        while not (jobs := job_states(self.model.plan, trial)) or not all(job.is_final for job in jobs):
+            if waited >= (context.recovery_seconds if jobs else _NEW_JOB_SECONDS):
+                break
+            self.pause(_OBSERVE_AGAIN_SECONDS)
+            trial.result.state, waited = steps.observe(), (context.history.now() - began) / 1e9
+        pending = sorted(job.value for job in jobs if not job.is_final)
+        if schedule.kind == "serial" and pending:
+            raise StepFailed(
+                f"a job was still {shorten(pending[0], 40)} {context.recovery_seconds:g} s after {join_names(done)}, without "
+                "any fault: add that state to `until`, or raise `recovery_seconds`"
+            )
+        if len(done) == 1 and done[0] not in self._has_job:
+            self._has_job[done[0]] = bool(jobs) and not pending
+            if self._has_job[done[0]]:  # later trials must see all messages of the worker
+                self.quiet_by_action[done[0]].seconds += min(waited, _MAX_JOB_QUIET_SECONDS)
+
+    def _observe_recovery(self, trial: FlowTrial, steps: TrialSteps) -> None:
+        """Repeat the observers until the state is allowed and stable, or `recovery_seconds` are over.
+
+        A state that belongs to a confirmed finding only has to be stable.
+        """
+        context, model, result = self.context, self.model, trial.result
+        known = [cause.proof for cause in find_causes(model) if cause.proof is not None]
+        seconds = max(_OBSERVE_AGAIN_SECONDS, self.quiet_by_action[trial.schedule.actions[0]].seconds)
+        deadline, previous = context.history.now() + context.recovery_seconds * 1e9, None
+        while True:
+            context.traffic.restart()
+            is_last = context.history.now() >= deadline
+            try:
+                result.state = steps.observe()
+            except StepFailed as error:
+                if is_last:
+                    raise StepFailed(f"after the fault `{trial.schedule.hold_name}`, {error}") from None
+                previous = None
+            else:
+                is_stable, previous = model.state(trial) == previous, model.state(trial)
+                result.settled = result.settled if is_stable else context.history.now()
+                found = model.compare(trial)
+                if is_last or (is_stable and (not found or any(are_related(model, found, proof) for proof in known))):
+                    return
+            self.pause(seconds, f"the recovery from `{trial.schedule.hold_name}`")

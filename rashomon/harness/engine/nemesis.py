@@ -69,6 +69,8 @@ class Nemesis(InjectionListener):
         """Guards the fields below."""
         self._descriptions: dict[int, str] = {}
         """Descriptions of the active injections, by number."""
+        self.verified: set[int] = set()
+        """The numbers of the injections whose effect was measured."""
         self._when_injected: dict[int, Callable[[], object]] = {}
         self._running = 0
         self._finished = 0
@@ -200,7 +202,8 @@ class Nemesis(InjectionListener):
                 return
             attempt = FaultAttempt(planned, fault)
             self._describe(planned, f"{planned.fault}: being injected")
-            yield from self._injector.inject(attempt, until, cause)
+            if (yield from self._injector.inject(attempt, until, cause)).evidence.effective:
+                self.verified.add(planned.number)
             self._record_step("inject", planned)
             yield from self._wait_for("heal", planned, until)
             yield from self._injector.heal(attempt)

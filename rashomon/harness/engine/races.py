@@ -11,7 +11,6 @@ likely to do so before a write or a commit, because everything that the request 
 
 from __future__ import annotations
 
-import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Literal
@@ -20,7 +19,7 @@ from rashomon.harness.checkers.flows.causes import find_causes
 from rashomon.harness.checkers.flows.evidence import READING_METHODS
 from rashomon.harness.checkers.flows.serial import REPETITIONS, Deviation, Order, orders_of
 from rashomon.harness.engine.flow_steps import StepFailed
-from rashomon.harness.engine.flow_trials import TrialRunner
+from rashomon.harness.engine.flow_trials import OutOfTime, TrialRunner
 from rashomon.harness.history.flow_trials import FlowEnd, FlowTrial, PlannedRequest, Schedule, TrialMessage
 from rashomon.harness.text import join_names
 from rashomon.harness.workloads.flows import FlowsOptions
@@ -28,27 +27,24 @@ from rashomon.harness.workloads.flows import FlowsOptions
 _TRIES_AT_ONCE = 40
 _TRIES_TO_REPEAT = 3
 _MAX_SCHEDULES_OF_CAUSE = 3
-_MAX_OCCURRENCES = 4
+MAX_OCCURRENCES = 4
 """A statement in a loop is held in its first rounds and in the last one."""
 _PATIENCE_SECONDS = 0.4
-_IN_LOOP, _NO_TIME = "the statement is in a loop", "the time was up, and the requests share no data there"
+IN_LOOP, _NO_TIME = "the statement is in a loop", "the time was up, and the requests share no data there"
 
 _Chance = Literal["likely", "possible", "unlikely"]
 
 
-class _OutOfTime(Exception):
-    pass
 
 
 class RaceFinder:
-    """Runs the trials of one flow. No trial begins after `deadline`, which is a time of `time.monotonic`."""
+    """Runs the trials of one flow."""
 
-    def __init__(self, runner: TrialRunner, replicas: Sequence[str], options: FlowsOptions, deadline: float) -> None:
+    def __init__(self, runner: TrialRunner, replicas: Sequence[str], options: FlowsOptions) -> None:
         self._runner = runner
         self._model = runner.model
         self._replicas = replicas[0], replicas[1 % len(replicas)]
         self._options = options
-        self._deadline = deadline
         self._possible: list[Schedule] = []
         self._unlikely: list[Schedule] = []
         self._examined: set[Schedule] = set()
@@ -75,7 +71,7 @@ class RaceFinder:
                 del self._unlikely[0]
         except StepFailed as error:
             problem = str(error)
-        except _OutOfTime:
+        except OutOfTime:
             remaining = [*untested, *(schedule.actions for schedule in self._possible)]
             if pairs := [" with ".join(pair) for pair in plan.pairs if any({*rest} <= {*pair} for rest in remaining)]:
                 problem = f"the time was up before {join_names(pairs)} had been tested: allow more time, or list fewer `pairs`"
@@ -87,8 +83,6 @@ class RaceFinder:
         return tuple(map(PlannedRequest, actions, self._replicas))
 
     def _try(self, schedule: Schedule, patience_seconds: float = 0.0) -> FlowTrial:
-        if time.monotonic() >= self._deadline:
-            raise _OutOfTime
         return self._runner.run(schedule, patience_seconds)
 
     def _learn(self, orders: Sequence[Order], times: int = REPETITIONS) -> None:
@@ -132,8 +126,8 @@ class RaceFinder:
         for message in messages:
             point, conflicts = message.point, message.conflicts_with(competing)
             schedule = Schedule("hold", order, point)
-            if point.text and _MAX_OCCURRENCES < point.occurrence < totals[point.target, point.text]:
-                self._left_out.setdefault(_IN_LOOP, []).append(schedule.hold_name)
+            if point.text and MAX_OCCURRENCES < point.occurrence < totals[point.target, point.text]:
+                self._left_out.setdefault(IN_LOOP, []).append(schedule.hold_name)
             elif len(order) > 1:
                 is_possible = (has_conflicted and conflicts) or (has_uncommitted and not message.tables)
                 yield schedule, _chance(is_possible, message.writes or not message.tables)
@@ -187,14 +181,16 @@ class RaceFinder:
                 continue
             # A field that depends on the time must get the chance to differ in a serial trial too.
             responses = trial.result.responses
-            seconds = (max(response.ended for response in responses) - responses[0].began) / 1e9
+            seconds = (
+                max(trial.result.settled, *(response.ended for response in responses)) - responses[0].began
+            ) / 1e9
             for order in self._model.relevant_orders(trial):
                 self._try(Schedule("serial", order), max(_PATIENCE_SECONDS, seconds))
             if not self._is_wrong(trial):
                 continue
             has_repeated = False
             for tries in range(
-                1, max(_TRIES_TO_REPEAT if trial.schedule.hold else 2 * _TRIES_AT_ONCE, self._options.repetitions)
+                1, max(_TRIES_TO_REPEAT if trial.schedule.hold_name else 2 * _TRIES_AT_ONCE, self._options.repetitions)
             ):
                 has_repeated |= self._is_wrong(self._try(trial.schedule, _PATIENCE_SECONDS))
                 if has_repeated and tries + 1 >= self._options.repetitions:

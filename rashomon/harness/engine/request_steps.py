@@ -9,27 +9,20 @@ numbers of the messages. Afterwards, the run continues like any other (see `phas
 
 from __future__ import annotations
 
-import random
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import closing
-from dataclasses import replace
 from functools import partial
 
-from rashomon.faults.cluster import ClusterError, Link, NetworkError
-from rashomon.faults.context import FaultContext
-from rashomon.faults.fault import Evidence, Fault, FaultOptions, Injection
-from rashomon.faults.probing import expect_ok, measure_links
-from rashomon.faults.schedule import PlannedInjection, subseed
+from rashomon.faults.cluster import ClusterError, NetworkError
 from rashomon.faults.services import services_of
 from rashomon.harness.checkers.run.fault_evidence import never_triggered
 from rashomon.harness.clusters.cluster import RealCluster
-from rashomon.harness.clusters.networks.exchange_watch import ExchangeWatch, Hold, SeenExchange
+from rashomon.harness.clusters.networks.exchange_watch import Hold, SeenExchange
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.exchanges import between, by_service, ends_of, retried_by
-from rashomon.harness.engine.injector import Cause
 from rashomon.harness.engine.phases import Phases, show_phase
-from rashomon.harness.fault_catalog import fault_traits
+from rashomon.harness.engine.step_injector import StepInjector
 from rashomon.harness.history.request_steps import Exchange, TriedStep, describe_step, describe_target, watched_request
 from rashomon.harness.spec.run import FaultChoice, FaultStream, Trigger
 from rashomon.harness.workloads.client_process import ClientProcess, Task, Wait
@@ -253,50 +246,8 @@ class RequestStepPhases(Phases):
     def _inject(
         self, choice: FaultChoice, trigger: Trigger, exchange: Exchange | None, seen: Sequence[SeenExchange]
     ) -> Task[None]:
-        """Inject and heal a fault. If its target is a service, it hits the instance that took part in `seen`."""
-        options, now = dict(choice.options), self._history.now()
-        instances = self._services.resolve(options.get("target", ""))
-        if hit := next((end for message in seen for end in message.link if end in instances), None):
-            options["target"] = hit
-        seed = subseed(self._spec.seed, "step", len(self.nemesis.plan))
-        planned = PlannedInjection(now / 1e9, now / 1e9 + choice.for_seconds, choice.fault, options, 0, seed)
-        if exchange is not None and fault_traits(choice.fault).loses_step == trigger.step:
-            hangs = options.get("connection") == "hang"
-            description = describe_step(choice.fault, options, trigger.step, exchange)
-            fault = _LostMessage(choice.fault, self._watch, seen[0].link, description, hangs)
-            planned = planned if hangs else replace(planned, until_seconds=planned.at_seconds)
-            yield from self.nemesis.inject_after(planned, None, fault)
-            return
-        event = "the client's acknowledgment" if exchange is None else f"the {trigger.step} {exchange} was held back"
-        deliver = partial(self._watch.release, "deliver")
-        yield from self.nemesis.inject_after(planned, Cause(event, now, self._cluster), when_injected=deliver)
-        deliver()  # in case the injection has failed
-
-
-class _LostMessage(Fault):
-    """Takes the place of `reset` or `lose-response` at a step, and loses only the message that is held back."""
-
-    def __init__(self, name: str, watch: ExchangeWatch, link: Link, description: str, hangs: bool) -> None:
-        super().__init__(FaultOptions())
-        self._injection = Injection(name, 0, (), description, (link,))
-        self._watch = watch
-        self._hangs = hangs
-        self._lost_bytes = 0
-
-    def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
-        self._lost_bytes = self._watch.release("hang" if self._hangs else "reset")
-        return replace(self._injection, number=number)
-
-    def verify(self, context: FaultContext, injection: Injection) -> Evidence:
-        measurement = {"link": str(injection.links[0]), "lost_bytes": self._lost_bytes}
-        return Evidence(self._lost_bytes > 0, f"{self._lost_bytes:,} bytes were not delivered", [measurement])
-
-    def heal(self, context: FaultContext, injection: Injection) -> None:
-        self._watch.release("reset")
-
-    def verify_healed(self, context: FaultContext, injection: Injection) -> Evidence:
-        measurements = measure_links(context, injection.links, injection.number, lambda link: expect_ok(), faulty=False)
-        return measurements.evidence("{} links let pings through again")
+        injector = StepInjector(self._cluster, self.nemesis, self._watch, self._history.now, self._spec.seed)
+        return injector.inject(choice, trigger.step, exchange, seen)
 
 
 def _wait(seconds: float) -> Task[None]:

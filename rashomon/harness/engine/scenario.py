@@ -15,6 +15,7 @@ from functools import partial
 from rashomon.faults.schedule import PlannedInjection, plan_injections
 from rashomon.harness.engine.ordering import StepOrder
 from rashomon.harness.spec.run import RunSpec, ScenarioOperation, ScenarioSpec
+from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, Task, Wait
 from rashomon.harness.workloads.pacing import client_of
 from rashomon.node.machine import Operation
@@ -25,6 +26,8 @@ NumberedOperations = Sequence[tuple[int, ScenarioOperation]]
 
 def planned_injections(spec: RunSpec) -> list[PlannedInjection]:
     """Return the run's fault injections in time order. They come from its scenario, or are generated from its seed."""
+    if WORKLOADS[spec.workload.name].runs_flows:
+        return []  # the trials inject the faults at their steps
     if spec.scenario is None:
         return plan_injections(spec.nemesis.streams, spec.duration_seconds, spec.seed)
     faults = sorted(spec.scenario.faults, key=lambda fault: fault.at_seconds)

@@ -22,9 +22,10 @@ from rashomon.harness.history.request_steps import name_of
 TRIAL = "trial"
 _BEGINS, _ENDS = "flow begins", "flow ends"
 
-Overlap = Literal["ran", "blocked", "never started", "missed", "abandoned", "lease expired"]
+Overlap = Literal["ran", "blocked", "never started", "missed", "abandoned", "lease expired", "interrupted", "no effect"]
 """What happened during a hold. The other request `ran` to its end, was `blocked` on its way, or `never started`. Or the
 hold does not count: the message was not sent (`missed`), its sender did not wait for it (`abandoned`), or a lease expired.
+A fault has `interrupted` the request, or its measurement showed `no effect`.
 """
 
 
@@ -50,13 +51,27 @@ class HoldPoint(Struct, frozen=True):
         return self.text + f" #{self.occurrence}" * (self.occurrence > 1)
 
 
+class StepFault(Struct, frozen=True):
+    """A fault at a step of a request."""
+
+    name: str
+    step: Literal["request", "response", "acknowledgment"]
+    """The part of the held message before whose arrival the fault strikes. No message is held after the acknowledgment."""
+    service: str
+    """The sender of the message, or the service that the fault hits after the acknowledgment."""
+    is_background: bool = False
+    """Whether the step follows the response."""
+    power: bool = False
+
+
 class Schedule(Struct, frozen=True, omit_defaults=True):
     """The way in which a trial sends its requests."""
 
-    kind: Literal["warm-up", "serial", "hold", "at once"]
+    kind: Literal["warm-up", "serial", "hold", "at once", "fault"]
     requests: tuple[PlannedRequest, ...]
     hold: HoldPoint | None = None
     """The message before which the first request is held."""
+    fault: StepFault | None = None
 
     @property
     def actions(self) -> tuple[str, ...]:
@@ -65,6 +80,9 @@ class Schedule(Struct, frozen=True, omit_defaults=True):
     @property
     def hold_name(self) -> str:
         """The hold as the workload's option `hold` names it."""
+        if fault := self.fault:
+            step = f"{'before' if fault.step == 'request' else 'after'} {self.hold or 'the acknowledgment'}"
+            return f"{self.actions[0]}: {fault.name} {name_of(fault.service)} {step}"
         return f"{self.actions[0]} before {self.hold}" if self.hold else ""
 
 
@@ -116,7 +134,11 @@ class TrialResult(Struct, omit_defaults=True):
     state: dict[str, ObservedValue]
     overlap: Overlap | None = None
     released: int | None = None
-    """When the held message was delivered."""
+    """When the held message was delivered or lost."""
+    earlier_attempts: list[ActionResponse] = []
+    """The responses after which the request was sent again."""
+    settled: int = 0
+    """When the observers first saw the final `state`, if a fault made them wait."""
 
 
 class FlowTrial(NamedTuple):
@@ -129,7 +151,7 @@ class FlowTrial(NamedTuple):
     @property
     def is_concurrent(self) -> bool:
         """Whether the trial tested something that no serial order tests."""
-        return self.schedule.kind == "at once" or self.result.overlap in ("ran", "blocked")
+        return self.schedule.kind == "at once" or self.result.overlap in ("ran", "blocked", "interrupted")
 
     def messages_of(self, request: int) -> list[TrialMessage]:
         return [message for message in self.result.messages if message.request == request]
@@ -146,6 +168,10 @@ class FlowPlan(Struct, frozen=True):
     methods: dict[str, str]
     """The HTTP method of each action."""
     ignore: tuple[str, ...] = ()
+    not_done: tuple[int, ...] = ()
+    """The statuses which guarantee that a request had no effect."""
+    until: dict[str, dict[str, list[Any]]] = {}
+    """The final states of background work, by observer and path."""
 
 
 class FlowEnd(Struct, frozen=True):

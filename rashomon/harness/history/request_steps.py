@@ -102,15 +102,20 @@ def find_steps(history: Iterable[Event]) -> tuple[list[Exchange], list[TriedStep
     return exchanges, steps
 
 
-def describe_step(fault: str, options: Mapping[str, Any], step: str | None, exchange: Exchange | None) -> str:
-    """Describe a fault at a step, as in "db's response to api's 4th message (`COMMIT`) was lost"."""
+def describe_step(
+    fault: str, options: Mapping[str, Any], step: str | None, exchange: Exchange | None, name: str = ""
+) -> str:
+    """Describe a fault at a step, as in "db's response to api's 4th message (`COMMIT`) was lost".
+
+    `name` replaces the words for the message.
+    """
     traits, target = recorded_fault_traits(fault), describe_target(options)
     effect = f"{target} {'lost power' if options.get('power') else traits.outage_phrase or f'had the fault {fault}'}"
     if exchange is None:
         return f"{effect} just after the client's acknowledgment"
     caller, callee = name_of(exchange.source), name_of(exchange.target)
     owner = "its" if target == caller and traits.loses_step != step else f"{caller}'s"
-    message = f"{owner} {exchange.message}"
+    message = f"{owner} {name or exchange.message}"
     message = f"{message} to {callee}" if step == "request" else f"{callee}'s response to {message}"
     return f"{message} was lost" if traits.loses_step == step else f"{effect} before {message} arrived"
 

@@ -15,8 +15,25 @@ from rashomon.harness.systems.http_request import HttpRequest, ValueSource, chec
 from rashomon.harness.yaml_document import validation_error
 from rashomon.node.registry import unknown_name
 
+_FinalValue = str | int | float | bool
+_FinalValues = Annotated[
+    list[_FinalValue], Field(min_length=1), BeforeValidator(lambda given: given if isinstance(given, list) else [given])
+]
 
-class CommandStep(ServiceCommand):
+
+class _Observer(BaseModel):
+    until: dict[str, _FinalValues] = Field(
+        default={},
+        description="In `observe`, the final states of the work that follows a response, such as "
+        '`{status: [COMPLETED, FAILED]}`. Each key is a path in the JSON, or `""` for the whole output.',
+    )
+
+
+class RequestStep(_Observer, HttpRequest):
+    """A request in `setup` or `observe`."""
+
+
+class CommandStep(_Observer, ServiceCommand):
     """A command in a service, for what the API cannot create or show."""
 
     run: str | list[str] = Field(
@@ -51,10 +68,10 @@ def _parse_step(step: Any) -> Any:
     if not isinstance(step, dict):
         raise validation_error("a step is a mapping with `request` or `run`, such as {request: GET /orders}")
     is_command = "request" not in step and bool({"run", "service"} & step.keys())
-    return (CommandStep if is_command else HttpRequest).model_validate(step)
+    return (CommandStep if is_command else RequestStep).model_validate(step)
 
 
-FlowStep = Annotated[HttpRequest | CommandStep, BeforeValidator(_parse_step)]
+FlowStep = Annotated[RequestStep | CommandStep, BeforeValidator(_parse_step)]
 
 
 class Flow(BaseModel):
@@ -111,6 +128,11 @@ class Flow(BaseModel):
             for action in pair:
                 if action not in self.actions:
                     raise validation_error(unknown_name("action", action, self.actions), "pairs", number)
+        for number, first_step in enumerate(self.setup):
+            if first_step.until:
+                raise validation_error(
+                    "only an observer can have `until`: move it to `observe`", "setup", number, "until"
+                )
         saved = {"unique", *(name for step in self.setup for name in step.save)}
         for place, step in self.steps():
             if step.save and place[0] != "setup":

@@ -10,6 +10,9 @@ from rashomon.harness.history.flow_trials import TRIAL
 from rashomon.harness.workloads.workload import Workload, WorkloadOptions
 from rashomon.node.machine import Operation
 
+STEP_FAULTS = ("lose-response", "reset", "kill")
+"""The faults that a case can inject at the steps of its actions."""
+
 
 class FlowsOptions(WorkloadOptions):
     flow: str = Field(default="", description="The only flow to test. By default, all flows share the run's time.")
@@ -20,17 +23,18 @@ class FlowsOptions(WorkloadOptions):
     )
     hold: str = Field(
         default="",
-        description="The hold of `pair` to try first, such as `redeem before UPDATE coupons`. The other holds are tried "
-        "only if it shows no race, or no longer exists.",
+        description="The hold of `pair` to try first, such as `redeem before UPDATE coupons`, or with faults "
+        "`order: kill api after COMMIT`. The other holds are tried only if it shows no anomaly, or no longer exists.",
     )
     repetitions: int = Field(
-        default=2, ge=2, le=1000, description="How often a schedule that shows a race is run, at least."
+        default=2, ge=2, le=1000, description="How often a schedule that shows an anomaly is run, at least."
     )
 
 
 class FlowsWorkload(Workload):
     """Runs the `flows` of an `http` description, and holds each action before each of its messages while another one runs.
 
+    A case with `faults` instead injects them at each step of each action.
     The run ends when all schedules have been tried, or after `duration_seconds`, which defaults to ten minutes.
     """
 

@@ -22,7 +22,7 @@ def find_causes(model: SerialModel) -> list[RaceCause]:
     causes: list[RaceCause] = []
     for deviation in sorted((found for found in compared if found and found.anomaly), key=_rank):
         related = (
-            cause for cause in causes if any(_are_related(model, deviation, known) for known in cause.deviations)
+            cause for cause in causes if any(are_related(model, deviation, known) for known in cause.deviations)
         )
         if cause := next(related, None):
             cause.deviations.append(deviation)
@@ -50,9 +50,11 @@ def _rank(deviation: Deviation) -> tuple[object, ...]:
     )
 
 
-def _are_related(model: SerialModel, first: Deviation, second: Deviation) -> bool:
+def are_related(model: SerialModel, first: Deviation, second: Deviation) -> bool:
     """Return whether two trials damage the same field, with the same actions or with the same hold."""
     schedules = first.trial.schedule, second.trial.schedule
+    if len({schedule.fault and schedule.fault.is_background for schedule in schedules}) > 1:
+        return False  # a request and its worker need separate fixes
     shares_field = not set(first.fields).isdisjoint(second.fields)
     if sorted(schedules[0].actions) == sorted(schedules[1].actions):
         # With write skew, the same state differs from each serial order in another field.

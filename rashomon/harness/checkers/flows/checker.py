@@ -14,8 +14,10 @@ from __future__ import annotations
 import json
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from itertools import takewhile
 from typing import Any
 
+from rashomon.faults.cluster import CLIENT
 from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.flows.causes import RaceCause, find_causes
 from rashomon.harness.checkers.flows.evidence import REASON_BY_OVERLAP, problems_of_flow
@@ -26,6 +28,7 @@ from rashomon.harness.checkers.run.conditions import OPERATIONS_WORKED
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.flow_trials import FlowTrial, HoldPoint, RecordedFlow, TrialMessage, find_flows
+from rashomon.harness.history.request_steps import Exchange, describe_step
 from rashomon.harness.history.values import single_line
 from rashomon.harness.text import counted, join_names, list_first, shorten
 
@@ -41,7 +44,8 @@ class FlowsChecker(Checker):
     """Checks that concurrent requests leave the state and the statuses that the same requests leave one at a time.
 
     Fields that differ between repeated serial trials are ignored. A request that got a 5xx, no response, or a 4xx that no
-    serial order gave, must have happened completely or not at all.
+    serial order gave, must have happened completely or not at all. After a fault at one of its steps, a request
+    must have happened once if it succeeded, not at all if its status is in `not_done`, and otherwise either.
     """
 
     name = "flows"
@@ -105,6 +109,11 @@ def _add_statistics(statistics: dict[str, Any], flow: RecordedFlow, model: Seria
 def _summary(flows: Sequence[RecordedFlow], statistics: dict[str, Any]) -> str:
     pairs = sum(len(flow.plan.pairs) for flow in flows)
     parts = [f"{counted(statistics['schedules'], 'schedule')} of {counted(pairs, 'pair')} ended like a serial order"]
+    if interrupted := [trial.schedule for flow in flows for trial in flow.trials if trial.schedule.fault]:
+        faults = counted(statistics["schedules"], "fault")
+        parts = [f"{faults} at the steps of {counted(pairs, 'action')} left no request half done"]
+        if all(schedule.hold is None or schedule.hold.source == CLIENT for schedule in interrupted):
+            parts.append("no message between services could be held, so no fault struck within a request")
     at_once = [trial for flow in flows for trial in flow.trials if trial.schedule.kind == "at once"]
     if at_once:
         names = _listed(list(dict.fromkeys(" and ".join(trial.schedule.actions) for trial in at_once)))
@@ -131,14 +140,17 @@ def _finding(model: SerialModel, cause: RaceCause, proof: Deviation, races: list
     where = {"flow": model.plan.flow, "pair": list(pair), "hold": schedule.hold_name}
     trials = {"trial": proof.trial.index, "serial_trial": proof.closest.index, "shown": shown, "tried": tried}
     races.append({**where, **trials, "rows": [list(row) for row in rows]})
+    if schedule.fault:
+        heading = [f"Half-done request: {pair[0]}.", _describe_fault(model, proof.trial)]
+        rows = _rows_of_allowed_states(model, proof)
+    else:
+        other = pair[1] if len(pair) > 1 else "its background work"
+        heading = [f"Race between {pair[0]} and {other}.", _describe_schedule(cause, proof.trial)]
+        rows = [(name, seen, f"one at a time: {serial}") for name, seen, serial in rows]
     name_width, value_width = (max(len(row[column]) for row in rows[:_MAX_ROWS]) for column in (0, 1))
     lines = [
-        f"Race between {pair[0]} and {pair[1] if len(pair) > 1 else 'its background work'}.",
-        _describe_schedule(cause, proof.trial),
-        *(
-            f"  {name:{name_width}}   {seen:{value_width}}   one at a time: {serial}"
-            for name, seen, serial in rows[:_MAX_ROWS]
-        ),
+        *heading,
+        *(f"  {name:{name_width}}   {seen:{value_width}}   {serial}" for name, seen, serial in rows[:_MAX_ROWS]),
         *[f"  and {len(rows) - _MAX_ROWS:,} more fields"] * (len(rows) > _MAX_ROWS),
         f"This schedule showed it in {shown} of {counted(tried, 'trial')}.",
     ]
@@ -170,6 +182,45 @@ def _describe_schedule(cause: RaceCause, trial: FlowTrial) -> str:
     return f"{other} {verb} between {owner} {_quoted(start.point)} and its {_quoted(schedule.hold)}{blocked}."
 
 
+def _describe_fault(model: SerialModel, trial: FlowTrial) -> str:
+    """Say what the fault did, between which writes, and whether the request was sent again."""
+    fault, point = trial.schedule.fault, trial.schedule.hold
+    assert fault is not None
+    exchange = Exchange(point.source, point.target, point.text, point.occurrence) if point else None
+    options, message = {"target": fault.service, "power": fault.power}, _quoted(point) if point else ""
+    text = describe_step(fault.name, options, fault.step, exchange, message) + "."
+    if point and point.source != CLIENT:
+        earlier = takewhile(lambda message: not message.is_held, trial.result.messages)
+        writes = [message.point for message in earlier if message.writes and message.point.source == point.source]
+        text += f" The previous write was {_quoted(writes[-1])}." if writes else ""
+    return text + " The client sent the request again with the same ID." * bool(trial.result.earlier_attempts)
+
+
+def _rows_of_allowed_states(model: SerialModel, deviation: Deviation) -> list[Row]:
+    """Return the rows of an interrupted request. Their last column has the values of each allowed state."""
+    trial = deviation.trial
+    serials = {"once" if order else "not at all": model.serial[order][-1] for order in model.allowed_orders(trial)}
+    others = (path for serial in serials.values() for path in model.differences(trial, serial)[:_MAX_LISTED])
+    fields = tuple(dict.fromkeys([*deviation.fields, *others]))
+    tables = [
+        _rows(model, deviation._replace(closest=serial, fields=fields), as_text=False) for serial in serials.values()
+    ]
+    rows = [
+        (
+            row[0][0],
+            row[0][1],
+            ", ".join(f"{label}: {value}" for label, (_, _, value) in zip(serials, row, strict=True)),
+        )
+        for row in zip(*tables, strict=True)
+    ]
+    attempts = [*trial.result.earlier_attempts[:_MAX_LISTED], *trial.result.responses]
+    usual = _statuses(model.serial[trial.schedule.requests][-1], trial.schedule.actions)
+    return [
+        ("responses", ", ".join(str(attempt.status or "none") for attempt in attempts), f"once: {usual}"),
+        *rows[1:],
+    ]
+
+
 def _before_hold(trial: FlowTrial) -> list[TrialMessage]:
     messages = trial.messages_of(0)
     return messages[: next(index for index, message in enumerate(messages) if message.is_held)]
@@ -179,14 +230,14 @@ def _quoted(point: HoldPoint) -> str:
     return f"`{point}`" if point.text else str(point)
 
 
-def _rows(model: SerialModel, deviation: Deviation) -> list[Row]:
+def _rows(model: SerialModel, deviation: Deviation, as_text: bool = True) -> list[Row]:
     """Return the statuses of the responses, and then the fields that differ from the closest serial trial."""
     trials = deviation.trial, deviation.closest
     actions = deviation.trial.schedule.actions
     rows = {"responses": [_statuses(trial, actions) for trial in trials]}
     for path in deviation.fields:
         bodies = [trial.result.state[path[0]].body for trial in trials]
-        is_text = all(isinstance(body, str) and len(body) <= _MAX_VALUE_LENGTH for body in bodies)
+        is_text = as_text and all(isinstance(body, str) and len(body) <= _MAX_VALUE_LENGTH for body in bodies)
         if is_text and path[-1] != STATUS and path not in model.noise.counters:
             rows[path[0]] = [json.dumps(body, ensure_ascii=False) for body in bodies]
         else:

@@ -6,6 +6,7 @@ import json
 from collections import Counter
 from collections.abc import Iterator
 
+from rashomon.harness.checkers.flows.jobs import job_states
 from rashomon.harness.checkers.flows.serial import SerialModel, is_success, responses_of
 from rashomon.harness.history.flow_trials import FlowTrial, Overlap
 from rashomon.harness.text import join_names, shorten
@@ -14,6 +15,7 @@ READING_METHODS = ("GET", "HEAD", "OPTIONS")
 REASON_BY_OVERLAP: dict[Overlap | None, str] = {
     "never started": "the second request could not start while the first was held",
     "missed": "the request did not send the message again",
+    "no effect": "the effect of the fault could not be measured",
     "abandoned": "the application did not wait for the held message",
     "lease expired": "a lease in Redis could have expired during the hold",
 }
@@ -51,6 +53,11 @@ def problems_of_flow(model: SerialModel) -> Iterator[str]:
         if model.plan.methods[action] not in READING_METHODS and not has_visible_effect(model, action):
             noise = f" (ignored as noise: {shorten(', '.join(model.noise.ignored), 150)})" * bool(model.noise.ignored)
             yield f"the observers see no effect of {action}{noise}: add an observer that shows what it changes"
+    jobs = {job for trial in model.trials_of(model.serial) for job in job_states(model.plan, trial)}
+    for observer in model.plan.until:
+        if not any(job.is_final and job.observer == observer for job in jobs):
+            seen = shorten(", ".join(sorted(job.value for job in jobs if job.observer == observer)), 120) or "nothing"
+            yield f"the observer {observer} never showed a final state (its `until` selected {seen}): fix its `until`"
     for pair in model.plan.pairs:
         trials = [trial for trial in model.trials if sorted(trial.schedule.actions) == sorted(pair)]
         if not any(trial.is_concurrent for trial in trials):

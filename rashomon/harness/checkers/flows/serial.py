@@ -9,6 +9,7 @@ from itertools import permutations
 from typing import NamedTuple
 
 from rashomon.harness.checkers.flows.fields import FieldPath, Fields, Noise, SeenFields, fields_of
+from rashomon.harness.checkers.flows.jobs import job_states
 from rashomon.harness.history.flow_trials import FlowPlan, FlowTrial, PlannedRequest
 
 WRONG_STATE, WRONG_STATUS, HALF_DONE = "wrong state", "wrong status", "half-done request"
@@ -69,6 +70,8 @@ class SerialModel:
 
     def relevant_orders(self, trial: FlowTrial) -> list[Order]:
         """Return the serial orders that `compare` needs for a trial."""
+        if trial.schedule.fault:
+            return [trial.schedule.requests, ()]
         failed = {index for index, response in enumerate(trial.result.responses) if not is_success(response.status)}
         return orders_of(trial.schedule.requests, optional=failed)
 
@@ -81,6 +84,8 @@ class SerialModel:
         return self._deviations[trial.index]
 
     def _compare(self, trial: FlowTrial) -> Deviation | None:
+        if trial.schedule.fault:
+            return self._compare_interrupted(trial)
         state, aborted = self.state(trial), self._aborted(trial)
         candidates = self.trials_of(orders_of(trial.schedule.requests, optional=aborted))
         statuses = _statuses(trial, without=aborted)
@@ -88,9 +93,7 @@ class SerialModel:
         if not same_state and state in map(self.state, self.trials_of(self.relevant_orders(trial))):
             return Deviation(WRONG_STATUS, trial, candidates[0])  # a request was refused without a reason
         if not same_state:
-            differences = [
-                Deviation(None, trial, serial, _differences(state, self.state(serial))) for serial in candidates
-            ]
+            differences = [Deviation(None, trial, serial, self.differences(trial, serial)) for serial in candidates]
             closest = min(differences, key=lambda found: (len(found.fields), not statuses <= _statuses(found.closest)))
             return closest._replace(anomaly=HALF_DONE if aborted else WRONG_STATE)
         matching = [serial for serial in same_state if statuses <= _statuses(serial)]
@@ -106,6 +109,31 @@ class SerialModel:
         if not aborted and self._bodies(trial) not in map(self._bodies, matching):
             return Deviation(None, trial, matching[0], note="the body of a response differed")
         return None
+
+    def allowed_orders(self, trial: FlowTrial) -> list[Order]:
+        """Return the orders "once" and "not at all", as far as the responses to an interrupted request allow them."""
+        once, (last,) = trial.schedule.requests, trial.result.responses
+        if last.status in self.plan.not_done:
+            is_refused = all(attempt.status in self.plan.not_done for attempt in trial.result.earlier_attempts)
+            return [()] if is_refused else [once, ()]
+        # A redirect can also lead to an error page.
+        successes = {*range(200, 300), *(status for _, status, _ in responses_of(self.trials_of([once])))}
+        return [once] if is_success(last.status) and last.status in successes else [once, ()]
+
+    def _compare_interrupted(self, trial: FlowTrial) -> Deviation | None:
+        state, candidates = self.state(trial), self.trials_of(self.allowed_orders(trial))
+        if state in map(self.state, candidates):
+            return None
+        jobs = job_states(self.plan, trial)
+        usual = {job for serial in self.trials_of(self.relevant_orders(trial)) for job in job_states(self.plan, serial)}
+        if jobs - usual and all(job.is_final for job in jobs):
+            return None  # no serial trial shows what a job leaves behind when it ends in this way
+        differences = (Deviation(HALF_DONE, trial, serial, self.differences(trial, serial)) for serial in candidates)
+        return min(differences, key=lambda found: len(found.fields))
+
+    def differences(self, trial: FlowTrial, serial: FlowTrial) -> tuple[FieldPath, ...]:
+        first, second = self.state(trial), self.state(serial)
+        return tuple(path for path in first | second if first.get(path) != second.get(path))
 
     def trials_of(self, orders: Iterable[Order]) -> list[FlowTrial]:
         return [trial for order in orders for trial in self.serial.get(order, ())]
@@ -167,7 +195,3 @@ def _statuses(trial: FlowTrial, without: Collection[int] = ()) -> Counter[tuple[
     """Count the statuses by action. Two requests of the same action are interchangeable."""
     responses = enumerate(responses_of([trial]))
     return Counter((request.action, status) for index, (request, status, _) in responses if index not in without)
-
-
-def _differences(first: Fields, second: Fields) -> tuple[FieldPath, ...]:
-    return tuple(path for path in first | second if first.get(path) != second.get(path))

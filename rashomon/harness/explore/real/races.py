@@ -1,22 +1,25 @@
-"""Runs each flow of an application once, and turns each of its races into a finding that repeats the schedule."""
+"""Runs each flow of an application without and with faults, and turns each anomaly into a finding that repeats its schedule."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import product
+from typing import Any
 
 from rashomon.harness.checkers.flows.checker import FlowsChecker
 from rashomon.harness.explore.real.state import Purpose, RealFinding, SearchState, Version
-from rashomon.harness.explore.real.subject import Subject
+from rashomon.harness.explore.real.subject import FaultItem, Subject, why_impossible
 from rashomon.harness.explore.real.trials import FlowFinding, RunOutcome, Trial
 from rashomon.harness.run_result import RunResult
-from rashomon.harness.workloads.flows import FlowsWorkload
+from rashomon.harness.workloads.flows import STEP_FAULTS, FlowsWorkload
 
+_DOWN_SECONDS = 0.2
 _MAX_SECONDS = 3600
 """The limit of a flow's run if the search has no time limit."""
 
 
 class RaceSearch:
-    """The `TargetedSearch` for races between the actions of a flow. A run confirms its findings itself."""
+    """The `TargetedSearch` for races and half-done requests. A run confirms its findings itself."""
 
     purposes: tuple[Purpose, ...] = ("flow",)
 
@@ -27,10 +30,14 @@ class RaceSearch:
         """The runs without a verdict, which the next invocation tries again."""
 
     def trials(self) -> Iterator[Trial]:
-        for number, subject in enumerate(self._subjects):
+        for has_faults, (number, subject) in product((False, True), enumerate(self._subjects)):
             for options in subject.flow_options:
-                entry = {"duration_seconds": _MAX_SECONDS, **subject.with_flow(options, self._state.seed)}
-                trial = Trial("flow", number, entry, " ".join(["the flow", options["flow"], *options.get("pair", ())]))
+                faults = {"at each step": _step_faults(subject, options)} if has_faults else "none"
+                if faults == {"at each step": []}:
+                    continue
+                entry = {"duration_seconds": _MAX_SECONDS, **subject.with_flow(options, self._state.seed, faults)}
+                words = ["the flow", options["flow"], *options.get("pair", ()), *["with faults"] * has_faults]
+                trial = Trial("flow", number, entry, " ".join(words))
                 if trial.shape_key not in (*self._state.flow_runs, *self._undecided):
                     yield trial
 
@@ -42,7 +49,7 @@ class RaceSearch:
         subject, finding = self._subjects[trial.subject], None
         for found in outcome.flow_findings:
             options = {**trial.entry["workloads"][FlowsWorkload.name], **found.options}
-            best = Version(entry=subject.with_flow(options, self._state.seed))
+            best = Version(entry=subject.with_flow(options, self._state.seed, trial.entry["faults"]))
             finding = RealFinding(
                 subject=trial.subject,
                 anomalies=[found.anomaly],
@@ -53,6 +60,16 @@ class RaceSearch:
             )
             self._state.findings.append(finding)
         return finding
+
+
+def _step_faults(subject: Subject, flow_options: Mapping[str, Any]) -> list[FaultItem]:
+    """Return the faults for the steps of a flow that both the campaign and the system allow."""
+    items = [
+        {fault: {"for_seconds": _DOWN_SECONDS, **options}}
+        for fault in (STEP_FAULTS if subject.explore.triggers != {} else ())
+        for options in subject.declared_options(fault) or [{}] * bool(subject.allowed(fault, {}))
+    ]
+    return [item for item in items if not why_impossible(subject.with_flow(flow_options, 1, {"one": [item]}))]
 
 
 def flow_findings(result: RunResult) -> list[FlowFinding]:

@@ -107,7 +107,7 @@ class Subject:
         except BadInput:
             return self.cases[0].replicas
 
-    def with_flow(self, options: Mapping[str, Any], seed: int) -> Entry:
+    def with_flow(self, options: Mapping[str, Any], seed: int, faults: Any = "none") -> Entry:
         """Return a run of the workload `flows` with these options."""
         return {
             "systems": named(self.cases[0].system.name, self.system_options),
@@ -115,7 +115,7 @@ class Subject:
             "replicas": self.replicas[0],
             **self.fixed_keys,
             "seeds": seed,
-            "faults": "none",
+            "faults": faults,
         }
 
     def as_written(self, case: RunSpec, seed: int) -> Entry:
