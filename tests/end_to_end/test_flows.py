@@ -61,7 +61,9 @@ def run_with_sqlite(trial, fixed=False, replicas=1, **changes):
 
 
 def test_a_race_is_found_saved_and_repeated_and_its_campaign_passes_after_the_fix(trial, databases):
-    code, output = execute(trial, "explore", {"systems": POSTGRESQL, "workloads": {"flows": {"flow": "coupons"}}})
+    code, output = execute(
+        trial, "explore", {"systems": POSTGRESQL, "workloads": {"flows": {"flow": "coupons"}}, "faults": "none"}
+    )
     assert code == 1, output
     for line in (
         "finding 1: race between redeem and redeem",

@@ -40,13 +40,19 @@ def test_flows_are_the_default_workload_without_operations(tmp_path):
 @pytest.mark.slow
 def test_a_search_runs_the_flows_before_the_faults(tmp_path):
     subjects = subjects_of(describe(tmp_path, operations=RECORDS))
-    assert [trial.purpose for trial in Search(subjects, new_state(subjects, 1)).targeted_trials()] == ["flow", "step"]
+    assert [trial.purpose for trial in Search(subjects, new_state(subjects, 1)).targeted_trials()] == [
+        "flow",
+        "flow",
+        "step",
+    ]
 
 
 @pytest.mark.parametrize(
     ("changes", "problem"),
     [
         ({"setup": []}, "unknown placeholder {coupon}"),
+        ({"setup": [{"request": "POST /a", "until": {"a": 1}}]}, "only an observer can have `until`"),
+        ({"observe": {"job": {"request": "GET /a", "until": {"status": []}}}}, "until"),
         ({"setup": ["POST /coupons"]}, "a step is a mapping"),
         ({"setup": [{"request": "POST /a", "sav": {}}]}, "sav"),
         ({"setup": [{"run": "a", "save": {"unique": ""}}]}, "'unique' is a built-in placeholder"),
@@ -69,7 +75,8 @@ def test_a_wrong_flow_is_rejected(tmp_path, changes, problem):
 @pytest.mark.parametrize(
     ("keys", "problem"),
     [
-        ({"faults": "kill"}, "move `faults`"),
+        ({"faults": "pause"}, "injects only lose-response, reset and kill"),
+        ({"faults": [{"kill": {"at_seconds": [1]}}]}, "remove `trigger` and `at_seconds`"),
         ({"cluster": "simulated"}, "flows need real time"),
         ({"checks": {"checkers": ["liveness"]}}, "only the checker `flows`"),
         ({"workloads": {"flows": {"flow": "coupon"}}}, "did you mean 'coupons'"),

@@ -193,7 +193,7 @@ def _describe_fault(model: SerialModel, trial: FlowTrial) -> str:
         earlier = takewhile(lambda message: not message.is_held, trial.result.messages)
         writes = [message.point for message in earlier if message.writes and message.point.source == point.source]
         text += f" The previous write was {_quoted(writes[-1])}." if writes else ""
-    return text + " The client sent the request again with the same ID." * bool(trial.result.earlier_attempts)
+    return text + " The client resent the request." * bool(trial.result.earlier_attempts)
 
 
 def _rows_of_allowed_states(model: SerialModel, deviation: Deviation) -> list[Row]:
