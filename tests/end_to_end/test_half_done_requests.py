@@ -49,7 +49,7 @@ def test_a_lost_response_between_two_transactions_leaves_a_payment_half_done(tri
 @pytest.mark.parametrize(
     ("flow", "lines"),
     [
-        ("payments", ["`COMMIT` was lost. The previous write was `UPDATE accounts`.", "once: 1, not at all: 0"]),
+        ("payments", ["n1's `COMMIT` was lost. The previous write was `UPDATE accounts`.", "once: 1, not at all: 0"]),
         ("exports", ["n2's `COMMIT` was lost. The previous write was `UPDATE jobs`.", '"RUNNING"   once: "COMPLETED"']),
         ("mails", ["n1's `LPUSH` to n3 was lost. The previous write was `INSERT INTO jobs`.", '"QUEUED"']),
     ],

@@ -11,7 +11,7 @@ again, so that no wrong state is blamed on the next fault.
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from enum import IntEnum
 from itertools import count
@@ -76,13 +76,18 @@ class HalfDoneFinder(RaceFinder):
         messages = self._messages_with_workers(order)
         totals = Counter((message.point.source, message.point.target, message.point.text) for message in messages)
         services = [end for message in messages for end in (message.point.target, message.point.source)]
-        services += [interrupter.service_of(order[0].replica)]
+        services.append(server := interrupter.service_of(order[0].replica))
+        workers = {message.point.source for message in messages if message.request is None} - {server}
+
+        def is_background(message: TrialMessage) -> bool:
+            return message.request is None or message.point.source in workers
+
         for name, power in dict.fromkeys(
             (choice.fault, bool(choice.options.get("power"))) for choice in interrupter.choices
         ):
             lost = fault_traits(name).loses_step
             steps: list[tuple[StepFault, HoldPoint | None, _Rank]] = [
-                (StepFault(name, step, message.point.source, message.request is None, power), message.point, rank)
+                (StepFault(name, step, message.point.source, is_background(message), power), message.point, rank)
                 for message, rank in _ranked(messages)
                 for step in ("response", "request")
                 if step == lost or (not lost and (step == "response" or rank == _Rank.COMMIT))
@@ -90,7 +95,7 @@ class HalfDoneFinder(RaceFinder):
             if lost == "response" and (sent := self._runner.client_requests.get(order[0].action)):
                 steps.append((StepFault(name, "response", sent.source), sent, _Rank.COMMIT))
             for service in () if lost else dict.fromkeys(services):
-                steps.append((StepFault(name, "acknowledgment", service, True, power), None, _Rank.COMMIT))
+                steps.append((StepFault(name, "acknowledgment", service, power=power), None, _Rank.COMMIT))
             for fault, point, rank in steps:
                 schedule = Schedule("fault", order, point, fault)
                 if interrupter.choice_for(fault, point) is None:
@@ -147,17 +152,17 @@ def _renumbered(messages: Sequence[TrialMessage]) -> Iterator[TrialMessage]:
 
 
 def _ranked(messages: Sequence[TrialMessage]) -> Iterator[tuple[TrialMessage, _Rank]]:
-    has_written: dict[tuple[str, str], bool] = {}
-    """Whether the open transaction between two services has written anything."""
-    for message in messages:
-        ends, text = (message.point.source, message.point.target), message.point.text
-        if text in ("BEGIN", "START TRANSACTION", "MULTI"):
-            has_written[ends] = False
-            yield message, _Rank.READ
-        elif text in ("COMMIT", "ROLLBACK", "EXEC"):
-            yield message, _Rank.COMMIT if has_written.pop(ends, True) else _Rank.READ
-        elif message.writes and ends in has_written:
-            has_written[ends] = True
-            yield message, _Rank.WRITE
-        else:
-            yield message, _Rank.COMMIT if message.writes else _Rank.READ
+    """Rank each message. A transaction is recognized by its end, because its `BEGIN` may be implicit or look like a poll."""
+    ranks = [_Rank.COMMIT if message.writes else _Rank.READ for message in messages]
+    open_writes = defaultdict[tuple[str, str], list[int]](list)
+    for index, message in enumerate(messages):
+        writes, text = open_writes[message.point.source, message.point.target], message.point.text
+        if text in ("COMMIT", "ROLLBACK", "EXEC"):
+            ranks[index] = _Rank.COMMIT if writes else _Rank.READ
+            for write in writes:
+                ranks[write] = _Rank.WRITE
+        if text in ("BEGIN", "START TRANSACTION", "MULTI", "COMMIT", "ROLLBACK", "EXEC"):
+            writes.clear()
+        elif message.writes:
+            writes.append(index)
+    return zip(messages, ranks, strict=True)

@@ -60,7 +60,7 @@ class StepFault(Struct, frozen=True):
     service: str
     """The sender of the message, or the service that the fault hits after the acknowledgment."""
     is_background: bool = False
-    """Whether the step follows the response."""
+    """Whether a worker sends the message."""
     power: bool = False
 
 

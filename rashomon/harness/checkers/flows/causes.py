@@ -45,6 +45,7 @@ def _rank(deviation: Deviation) -> tuple[object, ...]:
         len(trial.schedule.requests),
         severity,
         trial.result.overlap != "ran",
+        trial.schedule.hold is None,
         not (held and held.writes),
         trial.index,
     )
@@ -53,7 +54,7 @@ def _rank(deviation: Deviation) -> tuple[object, ...]:
 def are_related(model: SerialModel, first: Deviation, second: Deviation) -> bool:
     """Return whether two trials damage the same field, with the same actions or with the same hold."""
     schedules = first.trial.schedule, second.trial.schedule
-    if len({schedule.fault and schedule.fault.is_background for schedule in schedules}) > 1:
+    if len({schedule.fault.is_background for schedule in schedules if schedule.fault and schedule.hold}) > 1:
         return False  # a request and its worker need separate fixes
     shares_field = not set(first.fields).isdisjoint(second.fields)
     if sorted(schedules[0].actions) == sorted(schedules[1].actions):
