@@ -213,10 +213,12 @@ class TrialRunner:
     def _observe_recovery(self, trial: FlowTrial, steps: TrialSteps) -> None:
         """Repeat the observers until the state is allowed and stable, or `recovery_seconds` are over.
 
-        A state that belongs to a confirmed finding only has to be stable.
+        A state that another schedule has already confirmed as a finding only has to be stable.
         """
         context, model, result = self.context, self.model, trial.result
-        known = [cause.proof for cause in find_causes(model) if cause.proof is not None]
+        known = [
+            cause.proof for cause in find_causes(model) if cause.proof and cause.proof.trial.schedule != trial.schedule
+        ]
         seconds = max(_OBSERVE_AGAIN_SECONDS, self.quiet_by_action[trial.schedule.actions[0]].seconds)
         deadline, previous = context.history.now() + context.recovery_seconds * 1e9, None
         while True:

@@ -30,6 +30,8 @@ from rashomon.harness.history.flow_trials import FlowEnd, FlowTrial, HoldPoint, 
 _RETRY_SECONDS = 0.1
 _MIN_RETRIES = 3
 """Each connection in a pool may fail once after a fault."""
+_MAX_COMMITS = 12
+"""More commits with the same text are taken for a loop, of which only the first rounds and the last one are tried."""
 _NO_TIME = "the time was up, and the message changes no data"
 
 
@@ -74,7 +76,7 @@ class HalfDoneFinder(RaceFinder):
         """Yield each schedule that the campaign's faults allow, with the rank of its step and whether it needs a restart."""
         interrupter = self._runner.context.interrupter
         messages = self._messages_with_workers(order)
-        totals = Counter((message.point.source, message.point.target, message.point.text) for message in messages)
+        totals = Counter(replace(message.point, occurrence=1) for message in messages)
         services = [end for message in messages for end in (message.point.target, message.point.source)]
         services.append(server := interrupter.service_of(order[0].replica))
         workers = {message.point.source for message in messages if message.request is None} - {server}
@@ -100,11 +102,8 @@ class HalfDoneFinder(RaceFinder):
                 schedule = Schedule("fault", order, point, fault)
                 if interrupter.choice_for(fault, point) is None:
                     continue
-                if (
-                    point
-                    and point.text
-                    and MAX_OCCURRENCES < point.occurrence < totals[point.source, point.target, point.text]
-                ):
+                limit = _MAX_COMMITS if rank == _Rank.COMMIT else MAX_OCCURRENCES
+                if point and point.text and limit < point.occurrence < totals[replace(point, occurrence=1)]:
                     self._left_out.setdefault(IN_LOOP, []).append(schedule.hold_name)
                 else:
                     yield schedule, (rank, not lost)

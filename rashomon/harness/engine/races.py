@@ -35,8 +35,6 @@ IN_LOOP, _NO_TIME = "the statement is in a loop", "the time was up, and the requ
 _Chance = Literal["likely", "possible", "unlikely"]
 
 
-
-
 class RaceFinder:
     """Runs the trials of one flow."""
 

@@ -21,9 +21,7 @@ def find_causes(model: SerialModel) -> list[RaceCause]:
     compared = (model.compare(trial) for trial in model.trials if trial.is_concurrent)
     causes: list[RaceCause] = []
     for deviation in sorted((found for found in compared if found and found.anomaly), key=_rank):
-        related = (
-            cause for cause in causes if any(are_related(model, deviation, known) for known in cause.deviations)
-        )
+        related = (cause for cause in causes if any(are_related(model, deviation, known) for known in cause.deviations))
         if cause := next(related, None):
             cause.deviations.append(deviation)
         else:
