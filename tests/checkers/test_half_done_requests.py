@@ -58,7 +58,16 @@ def check(statuses, state, overlap="interrupted", times=2, finals=("COMPLETED", 
 def test_a_half_done_request_is_explained_by_its_step_and_by_the_allowed_states():
     (finding,) = check((None, 500), HALF).findings
     assert finding.anomaly == "half-done request"
-    assert finding.sentence == snapshot()
+    assert finding.sentence == snapshot("""\
+Half-done request: order.
+api was killed before db's response to its `COMMIT` arrived. The previous write was `INSERT INTO orders`. The client resent the request.
+  responses            none, 500   once: 201
+  shop.stock           4           once: 4, not at all: 5
+  shop.jobs (length)   0           once: 1, not at all: 0
+  shop.jobs.*.name     absent      once: "{unique}", not at all: absent
+  shop.jobs.*.status   absent      once: "COMPLETED", not at all: absent
+This schedule showed it in 2 of 2 trials.\
+""")
 
 
 @pytest.mark.parametrize(

@@ -52,7 +52,7 @@ def test_a_search_runs_the_flows_before_the_faults(tmp_path):
     [
         ({"setup": []}, "unknown placeholder {coupon}"),
         ({"setup": [{"request": "POST /a", "until": {"a": 1}}]}, "only an observer can have `until`"),
-        ({"observe": {"job": {"request": "GET /a", "until": {"status": []}}}}, "until"),
+        ({"observe": {"job": {"request": "GET /a", "until": {"status": []}}}}, "at least 1 item"),
         ({"setup": ["POST /coupons"]}, "a step is a mapping"),
         ({"setup": [{"request": "POST /a", "sav": {}}]}, "sav"),
         ({"setup": [{"run": "a", "save": {"unique": ""}}]}, "'unique' is a built-in placeholder"),

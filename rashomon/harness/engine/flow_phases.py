@@ -60,7 +60,7 @@ class FlowPhases(Phases):
         prefix = f"u{secrets.randbelow(10)}{secrets.token_hex(3)}"
         spec, history = self._spec, self._history
         faults = [choice for stream in spec.nemesis.streams for choice in stream.choices]
-        injector = StepInjector(self._cluster, self.nemesis, traffic.watch, history.now, spec.seed, release="reset")
+        injector = StepInjector(self._cluster, self.nemesis, traffic.watch, history.now, spec.seed, delivers=False)
         interrupter = RequestInterrupter(faults, injector, sender, traffic, pool, self._stopped, self._sleep)
         context = TrialContext(
             sender,

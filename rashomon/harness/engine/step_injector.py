@@ -6,7 +6,6 @@ import random
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Literal
 
 from rashomon.faults.cluster import Link
 from rashomon.faults.context import FaultContext
@@ -31,8 +30,8 @@ class StepInjector:
     watch: ExchangeWatch
     now: Callable[[], int]
     seed: int
-    release: Literal["deliver", "reset"] = "deliver"
-    """What happens to the held message once a fault that does not lose it is in effect."""
+    delivers: bool = True
+    """Whether the held message arrives once a fault such as `kill` is in effect. Otherwise its connection is reset."""
 
     def inject(
         self, choice: FaultChoice, step: str | None, exchange: Exchange | None, seen: Sequence[SeenExchange]
@@ -52,7 +51,7 @@ class StepInjector:
             yield from self.nemesis.inject_after(planned, None, fault)
             return
         event = "the client's acknowledgment" if exchange is None else f"the {step} {exchange} was held back"
-        release = partial(self.watch.release, self.release)
+        release = partial(self.watch.release, "deliver" if self.delivers else "reset")
         yield from self.nemesis.inject_after(planned, Cause(event, now, self.cluster), when_injected=release)
         release()  # in case the injection has failed
 
