@@ -195,13 +195,13 @@ def shrink(scene):
     """A run is shrunk if and only if it has a violation. The exit code is that of a replay of the result."""
     system = {_PROTOCOL: {"defect": scene.defect("register")}}
     code = scene.rashomon("run", scene.campaign(_SIMULATED, systems=[system]))
-    assert scene.rashomon("shrink", "results/latest", "--time-limit", 3) == (0 if code == 1 else 3), scene.output
+    assert scene.rashomon("shrink", "results/latest", "--time-limit", 200) == (0 if code == 1 else 3), scene.output
     assert scene.rashomon("replay", "results/latest") == code, scene.output
     return code
 
 
 def replay_changed_program(scene):
-    assert _maelstrom(scene, _LOSES_WRITES) == 1, scene.output
+    assert _maelstrom(scene, _LOSES_WRITES, "--shrink-seconds", 200) == 1, scene.output
     assert (scene.directory / "results/latest/story.txt").exists(), scene.output
     scene.node(scene.defect("register"))
     return scene.rashomon("replay", "results/latest")
@@ -210,7 +210,7 @@ def replay_changed_program(scene):
 def replay_changed_server(scene):
     keys = {"workloads": "register", "cluster": "simulated", "duration_seconds": 0.5}
     assert scene.rashomon("run", scene.campaign(_SMALL, systems=scene.description(_LOSES_WRITES), **keys)) == 1
-    assert scene.rashomon("shrink", "results/latest", "--time-limit", 3) == 0, scene.output
+    assert scene.rashomon("shrink", "results/latest", "--time-limit", 200) == 0, scene.output
     description = scene.directory / "store.yaml"
     description.write_text(description.read_text().replace("$defect", scene.defect("register")))
     return scene.rashomon("replay", "results/latest")

@@ -9,7 +9,7 @@ from rashomon.harness.systems.description import (
     Description,
 )
 from rashomon.harness.systems.executables.templates import strings_in, variables_in
-from rashomon.harness.systems.redact import redact
+from rashomon.harness.systems.redact import redact, reread_environment
 
 _CREDENTIAL = re.compile(r"pass|pw|secret|token|key|credential", re.IGNORECASE)
 """Matches the name of a field or variable whose value must be redacted, unlike the name of a user."""
@@ -20,6 +20,7 @@ def problem_of_headers(description: Description) -> str | None:
     http = description.http
     if http is None:
         return None
+    reread_environment()
     for headers in [http.headers, *(request.headers for request in http.requests())]:
         for header, text in headers.items():
             for name in variables_in(text):

@@ -29,6 +29,11 @@ _SECRET_FIELD = re.compile(r"passw|secret|token", re.IGNORECASE)
 def also_redact(variables: Iterable[tuple[str, str]]) -> None:
     """From now on, treat these names and values as if they were in this process's environment."""
     _added_variables.update(variables)
+    reread_environment()
+
+
+def reread_environment() -> None:
+    """Also redact the variables that were set since the environment was last read, for example by a fixture of a test."""
     _secrets.cache_clear()
 
 

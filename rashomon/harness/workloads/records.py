@@ -45,7 +45,7 @@ class RecordsWorkload(EventualWorkload):
 
     In the end, an acknowledged record must exist exactly once, a refused record never, and a record with an unknown outcome
     at most once. The final lists are repeated for up to `recovery_seconds` while a record is missing, with a few more
-    creates that show whether the list is [only a page](checkers.md#records). This workload finds
+    creates that show whether the list is [only a page](../concepts/verdicts.md#what-unknown-means). This workload finds
     lost and duplicated records, especially with the fault `lose-response` and `clients: {resend: true}`.
 
     A description needs the `http` operations `create` and `list`, which need no `{key}`, or a client class with the methods
