@@ -220,3 +220,16 @@ def test_noise_raises_no_alarm_and_hides_no_race(make_show):
 def test_ignore_names_more_fields(ignore, verdict):
     run = Run(lambda credits, unique: {"used": credits > 0, "meta": {"views": credits}}, ignore=ignore)
     assert run.repeated((200, 409), 2).verdict == verdict
+
+
+def test_a_finding_names_the_other_pairs_that_were_grouped_into_it():
+    run, requests = Run(), (REDEEM, PlannedRequest("withdraw", REDEEM.replica))
+    pairs = ("redeem", "redeem"), ("redeem", "withdraw")
+    run.events[0] = flow_event(FlowPlan("coupons", PREFIX, pairs, {"redeem": "POST", "withdraw": "DELETE"}, ()))
+    for order in (requests, requests[::-1]) * 2:
+        run.trial(Schedule("serial", order), (200, 200), 0)
+    run.hold((200, 200), 2).trial(Schedule("hold", requests, UPDATE), (200, 200), 1, "ran")
+    (finding,) = run.serial().hold((200, 200), 2).check().findings
+    assert finding.sentence.splitlines()[-1] == snapshot(
+        "The same hold also left a wrong state for redeem with withdraw: search again after the fix."
+    )

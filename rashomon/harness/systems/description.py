@@ -139,8 +139,8 @@ class Description(BaseModel):
     user: str = Field(
         default="",
         description="The user account that runs the programs, for servers that do not run as root, such as `postgres`. This "
-        "does not need root privileges. The programs see their directory as `/mnt`, which is also their `$HOME`. Allowed "
-        "only with `run`.",
+        "does not need root privileges. The programs see their directory as `/mnt`, which is also their `$HOME`. It "
+        "applies to all `kinds`, and must be able to read their programs. Not allowed with `compose` or `addresses`.",
     )
     python: str = Field(
         default="",

@@ -153,9 +153,17 @@ def _finding(model: SerialModel, cause: RaceCause, proof: Deviation, races: list
         *(f"  {name:{name_width}}   {seen:{value_width}}   {serial}" for name, seen, serial in rows[:_MAX_ROWS]),
         *[f"  and {len(rows) - _MAX_ROWS:,} more fields"] * (len(rows) > _MAX_ROWS),
         f"This schedule showed it in {shown} of {counted(tried, 'trial')}.",
+        *_describe_other_pairs(cause, proof.trial),
     ]
     ended = max(response.ended for response in proof.trial.result.responses)
     return Finding(FlowsChecker.name, str(proof.anomaly), "\n".join(lines), model.plan.flow, prefix_end=ended)
+
+
+def _describe_other_pairs(cause: RaceCause, trial: FlowTrial) -> Iterator[str]:
+    """Name the other pairs that were grouped into a finding, because only a fix can show that they have the same cause."""
+    pairs = dict.fromkeys(tuple(sorted(found.trial.schedule.actions)) for found in cause.deviations)
+    if others := [" with ".join(pair) for pair in pairs if pair != tuple(sorted(trial.schedule.actions))]:
+        yield f"The same hold also left a wrong state for {_listed(others)}: search again after the fix."
 
 
 def _describe_schedule(cause: RaceCause, trial: FlowTrial) -> str:
