@@ -158,6 +158,12 @@ def test_valid_is_earned():
     )
 
 
+def test_a_repeated_element_is_shown_as_the_length_of_its_array():
+    run = Run(lambda credits, unique: [{"user": "alice", "number": number} for number in range(credits)])
+    (race,) = run.repeated((200, 200), 2).statistics["races"]
+    assert [name for name, _, _ in race["rows"]] == ["responses", "coupon (length)", "coupon.*.number"]
+
+
 def noisy_json(rng):
     ids, everything = itertools.count(1), []
 
@@ -208,7 +214,19 @@ def growing_list(rng):
     return show
 
 
-@pytest.mark.parametrize("make_show", [noisy_json, noisy_text, accumulating, accumulating_in_list, growing_list])
+def growing_object(rng):
+    rows = {}
+
+    def show(credits, unique):
+        rows[str(uuid.UUID(int=rng.getrandbits(128)))] = {"code": unique, "credits": credits}
+        return dict(rows)
+
+    return show
+
+
+@pytest.mark.parametrize(
+    "make_show", [noisy_json, noisy_text, accumulating, accumulating_in_list, growing_list, growing_object]
+)
 def test_noise_raises_no_alarm_and_hides_no_race(make_show):
     print("seed", seed := 1)
     rng = random.Random(seed)
@@ -231,5 +249,5 @@ def test_a_finding_names_the_other_pairs_that_were_grouped_into_it():
     run.hold((200, 200), 2).trial(Schedule("hold", requests, UPDATE), (200, 200), 1, "ran")
     (finding,) = run.serial().hold((200, 200), 2).check().findings
     assert finding.sentence.splitlines()[-1] == snapshot(
-        "The same hold also left a wrong state for redeem with withdraw: search again after the fix."
+        "The same hold also showed an anomaly for redeem with withdraw: search again after the fix."
     )

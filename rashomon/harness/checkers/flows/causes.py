@@ -59,7 +59,13 @@ def are_related(model: SerialModel, first: Deviation, second: Deviation) -> bool
         # With write skew, the same state differs from each serial order in another field.
         is_same_state = model.state(first.trial) == model.state(second.trial)
         return shares_field or is_same_state or not (first.fields and second.fields)
-    return shares_field and schedules[0].hold_name == schedules[1].hold_name != ""
+    if schedules[0].hold_name == schedules[1].hold_name != "" and shares_field:
+        return True
+    # Actions that send the same statements, such as one request by two users, probably run the same code.
+    points = [[message.point for message in found.trial.messages_of(0)] for found in (first, second)]
+    is_same_code = points[0] == points[1] and all(point.text for point in points[0])
+    is_same_hold = schedules[0].hold == schedules[1].hold is not None and not any(each.fault for each in schedules)
+    return is_same_code and is_same_hold and (shares_field or not (first.fields or second.fields))
 
 
 def _is_confirmed(model: SerialModel, cause: RaceCause, deviation: Deviation) -> bool:

@@ -21,7 +21,7 @@ from rashomon.faults.cluster import CLIENT
 from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.flows.causes import RaceCause, find_causes
 from rashomon.harness.checkers.flows.evidence import REASON_BY_OVERLAP, problems_of_flow
-from rashomon.harness.checkers.flows.fields import STATUS, FieldPath, name_of_field
+from rashomon.harness.checkers.flows.fields import LENGTH, STATUS, FieldPath, name_of_field
 from rashomon.harness.checkers.flows.serial import Deviation, SerialModel
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.run.conditions import OPERATIONS_WORKED
@@ -133,7 +133,7 @@ def _listed(names: Sequence[str], limit: int = _MAX_LISTED) -> str:
 
 def _finding(model: SerialModel, cause: RaceCause, proof: Deviation, races: list[dict[str, Any]]) -> Finding:
     """Return the finding of a confirmed cause, and append its details to `races`."""
-    schedule, rows = proof.trial.schedule, _rows(model, proof)
+    schedule, rows = proof.trial.schedule, _rows(model, _without_repeated_elements(model, proof))
     pair = next((pair for pair in model.plan.pairs if sorted(pair) == sorted(schedule.actions)), schedule.actions)
     shown = sum(found.trial.schedule == schedule for found in cause.deviations)
     tried = sum(trial.schedule == schedule for trial in model.trials)
@@ -159,11 +159,24 @@ def _finding(model: SerialModel, cause: RaceCause, proof: Deviation, races: list
     return Finding(FlowsChecker.name, str(proof.anomaly), "\n".join(lines), model.plan.flow, prefix_end=ended)
 
 
+def _without_repeated_elements(model: SerialModel, deviation: Deviation) -> Deviation:
+    """Leave out the fields whose values are only repeated more or less often, because their array has another length."""
+    arrays = {(*path[:-1], "*") for path in deviation.fields if path[-1] == LENGTH}
+
+    def is_implied(path: FieldPath) -> bool:
+        seen, serial = (
+            {*map(repr, model.state(trial).get(path, ()))} for trial in (deviation.trial, deviation.closest)
+        )
+        return seen == serial and any(path[: len(array)] == array for array in arrays)
+
+    return deviation._replace(fields=tuple(path for path in deviation.fields if not is_implied(path)))
+
+
 def _describe_other_pairs(cause: RaceCause, trial: FlowTrial) -> Iterator[str]:
     """Name the other pairs that were grouped into a finding, because only a fix can show that they have the same cause."""
     pairs = dict.fromkeys(tuple(sorted(found.trial.schedule.actions)) for found in cause.deviations)
     if others := [" with ".join(pair) for pair in pairs if pair != tuple(sorted(trial.schedule.actions))]:
-        yield f"The same hold also left a wrong state for {_listed(others)}: search again after the fix."
+        yield f"The same hold also showed an anomaly for {_listed(others)}: search again after the fix."
 
 
 def _describe_schedule(cause: RaceCause, trial: FlowTrial) -> str:

@@ -37,7 +37,7 @@ class SeenFields(NamedTuple):
 
 
 def fields_of(name: str, status: int | None, body: Any, unique: str, prefix: str) -> Fields:
-    """Return the fields of one response. Elements of arrays that belong to earlier trials are left out."""
+    """Return the fields of one response. Elements that belong to earlier trials are left out, also those under an ID."""
 
     def is_foreign(element: Any) -> bool:
         text = json.dumps(element).lower()
@@ -51,8 +51,9 @@ def fields_of(name: str, status: int | None, body: Any, unique: str, prefix: str
             return
         if isinstance(value, dict):
             for key, child in value.items():
-                if not is_foreign(key):
-                    yield from walk(child, (*path, _general_key(masked(key))))
+                general = _general_key(masked(key))
+                if not is_foreign(key) and not (general == "#" and is_foreign(child)):
+                    yield from walk(child, (*path, general))
         elif isinstance(value, list):
             elements = [element for element in value if not is_foreign(element)]
             yield (*path, LENGTH), len(elements)
@@ -78,7 +79,7 @@ def fields_of(name: str, status: int | None, body: Any, unique: str, prefix: str
 
 def _general_key(key: str) -> str:
     """Return `#` for the key of an object that maps IDs to values."""
-    return key if _ORDINARY_KEY.fullmatch(key) and not key.isdecimal() else "#"
+    return key if _ORDINARY_KEY.fullmatch(key) and not key.isdecimal() and key != "<uuid>" else "#"
 
 
 def _is_unix_time(value: Any) -> bool:
