@@ -24,6 +24,9 @@ from rashomon.harness.history.flow_trials import FlowPlan, flow_event
 from rashomon.harness.systems.http_description import HttpDescription
 from rashomon.harness.workloads.flows import FlowsOptions
 
+_MIN_GRACE_SECONDS = 5.0
+"""A trial that is in progress at the deadline gets this long to finish, or a tenth of the run's time."""
+
 
 class FlowPhases(Phases):
     """The working phase lasts until all schedules have been tried, or `duration_seconds` are over."""
@@ -40,11 +43,12 @@ class FlowPhases(Phases):
         show_phase(self._progress, "working")
         began = time.monotonic()
         self._deadline = min(self._deadline, began + self._spec.duration_seconds)
+        grace_seconds = max(_MIN_GRACE_SECONDS, (self._deadline - began) / 10)
         with ThreadPoolExecutor(3, "trials") as pool:
             trials = pool.submit(self._run_flows, pool)
             try:
                 self._runtime.wait(self._deadline - began, trials.done, self._tick)
-                self._runtime.wait(math.inf, trials.done, lambda _: self._tick(0.0))
+                self._runtime.wait(grace_seconds, trials.done, lambda _: self._tick(0.0))
             finally:
                 self._stopped.set()
         self.seconds["work"] = round(time.monotonic() - began, 3)

@@ -21,6 +21,8 @@ _FIRST_QUIET_SECONDS = 0.3
 _MIN_QUIET_SECONDS = 0.015
 _WORKER_QUIET_SECONDS = 0.25
 _MAX_QUIET_SECONDS = 2.0
+_MAX_QUIET_SECONDS_FOR_READS = 0.4
+"""Work that only reads, such as that of a search indexer, is not worth a long wait in every trial."""
 _MAX_BUSY_SECONDS = 5.0
 
 
@@ -124,10 +126,12 @@ class QuietPeriod:
         polling_seconds = traffic.polling_seconds(traffic.seen())
         first_seconds = (_FIRST_QUIET_SECONDS + polling_seconds) * self._is_first
         seen, self._is_first = traffic.wait_for_silence(max(self.seconds, first_seconds)), False
-        times = [traffic.time_of(exchange) for exchange in traffic.foreground(seen) if exchange.statement.tables]
-        gaps = [(b - a) / 1e9 for a, b in pairwise([responded, *(sent for sent in times if sent > responded)])]
-        if gaps:
-            needed = max(_WORKER_QUIET_SECONDS + polling_seconds, min(1.5 * max(gaps), _MAX_QUIET_SECONDS))
+        work = [
+            sent for sent in traffic.foreground(seen) if sent.statement.tables and traffic.time_of(sent) > responded
+        ]
+        if gaps := [(b - a) / 1e9 for a, b in pairwise([responded, *map(traffic.time_of, work)])]:
+            limit = _MAX_QUIET_SECONDS if any(sent.statement.writes for sent in work) else _MAX_QUIET_SECONDS_FOR_READS
+            needed = max(_WORKER_QUIET_SECONDS + polling_seconds, min(1.5 * max(gaps), limit))
             was_too_short, self.has_work = max(self.seconds, first_seconds) < needed, True
             self.seconds = max(self.seconds, needed)
             if was_too_short:

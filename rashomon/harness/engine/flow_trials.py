@@ -184,7 +184,7 @@ class TrialRunner:
         if self.model.plan.until:
             self._wait_for_jobs(trial, steps)
         while context.history.now() < deadline and (deviation := self.model.compare(trial)) and deviation.fields:
-            context.sleep(_OBSERVE_AGAIN_SECONDS)
+            context.sleep(min(_OBSERVE_AGAIN_SECONDS, (deadline - context.history.now()) / 1e9))
             trial.result.state = steps.observe()
 
     def _wait_for_jobs(self, trial: FlowTrial, steps: TrialSteps) -> None:

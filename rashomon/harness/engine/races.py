@@ -149,7 +149,7 @@ class RaceFinder:
 
     def _try_holds(self, schedules: Sequence[Schedule]) -> None:
         for schedule in schedules:
-            if self._try(schedule).result.overlap == "missed":
+            if self._try(schedule).result.overlap in ("missed", "abandoned"):  # a worker's message may have been held
                 self._try(schedule)
         self._confirm()
 
@@ -182,8 +182,9 @@ class RaceFinder:
             seconds = (
                 max(trial.result.settled, *(response.ended for response in responses)) - responses[0].began
             ) / 1e9
-            for order in self._model.relevant_orders(trial):
-                self._try(Schedule("serial", order), max(_PATIENCE_SECONDS, seconds))
+            for number, order in enumerate(self._model.relevant_orders(trial)):
+                is_reordered = number > 0 and len(order) > 1  # the first order has given these requests their time
+                self._try(Schedule("serial", order), 0.0 if is_reordered else max(_PATIENCE_SECONDS, seconds))
             if not self._is_wrong(trial):
                 continue
             has_repeated = False
