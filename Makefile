@@ -57,6 +57,7 @@ test-false-alarms: $(VENV)/.dev  ## 1,000 runs of each correct protocol with eac
 test-systems: $(VENV)/.dev  ## all built-in system descriptions, as root on Debian or Ubuntu: ten minutes
 	@scripts/install-systems
 	@RASHOMON_ALL_SYSTEMS=1 $(BIN)/pytest -q tests/end_to_end/test_external_systems.py -k "builtin or known"
+	@RASHOMON_ALL_SYSTEMS=1 $(BIN)/pytest -q tests/end_to_end/test_textbook_races.py -k MariaDB
 
 lint: $(VENV)/.dev docs  ## ruff, mypy, the layers of packages, and the build of the manual
 	@$(BIN)/ruff check .

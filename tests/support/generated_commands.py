@@ -100,9 +100,9 @@ class Scene:
     def campaign(self, base, **keys):
         return self.write("test.yaml", {**base, **keys})
 
-    def description(self, defect):
+    def description(self, defect, flow=None):
         run = f'exec $PYTHON -IS {portable_store.__file__} http "$defect"'
-        http = {"port": 8000, "not_done": [503], "operations": _OPERATIONS}
+        http = {"port": 8000, "not_done": [503], **({"flows": {"jobs": flow}} if flow else {"operations": _OPERATIONS})}
         return self.write("store.yaml", {"run": run, "options": {"defect": defect}, "http": http})
 
     def node(self, defect):
@@ -180,6 +180,18 @@ def explore_real_options(scene):
     return scene.rashomon("explore", campaign, "--seed", scene.seed_that_tries_both_values(campaign, 2), "--runs", 2)
 
 
+def explore_flows(scene):
+    """The defect makes the action fail or the observer blind. A flow cannot see wrong values that are also wrong serially."""
+    defect = scene.defect("register")
+    scene.is_harmful = scene.is_harmful and not defect.startswith("invents")
+    flow = {
+        "actions": {"write": {"request": "POST /write/{unique}", "body": 1}},
+        "observe": {"value": {"request": "GET /read/{unique}"}},
+    }
+    campaign = {"replicas": 1, "faults": "none", "clients": {"timeout_seconds": 1}}
+    return scene.rashomon("explore", scene.campaign(campaign, systems=scene.description(defect, flow)), "--runs", 1)
+
+
 def _maelstrom(scene, defect, *flags):
     flags = ("--node-count", 1, "--concurrency", 2, "--time-limit", 5, "--rate", 20, "--seed", scene.seed, *flags)
     return scene.rashomon(
@@ -232,6 +244,7 @@ ENTRY_POINTS = (
     explore_real_workloads,
     explore_real_options,
     replay_changed_server,
+    explore_flows,
 )
 """The name of each function begins with the command that it tests."""
 

@@ -1,6 +1,6 @@
 """A small web application with one race in each of its features. The variable `fixed` repairs all of them.
 
-It keeps its data in the PostgreSQL and the Redis of the host `$REPLICAS_db`, or else in a local SQLite file.
+It keeps its data in the PostgreSQL or MariaDB and the Redis of the host `$REPLICAS_db`, or else in a local SQLite file.
 """
 
 import json
@@ -9,18 +9,22 @@ import sqlite3
 import threading
 import time
 import uuid
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from datetime import UTC, datetime
 from http.server import BaseHTTPRequestHandler, HTTPServer, ThreadingHTTPServer
 from queue import Empty, SimpleQueue
 
 FIXED, DATABASE = os.environ["fixed"] == "true", os.environ.get("REPLICAS_db")  # noqa: SIM112
-idle = SimpleQueue()
-if DATABASE:
-    import psycopg
+idle, local_lock = SimpleQueue(), threading.Lock()
+if os.environ.get("driver") == "pymysql":  # noqa: SIM112
+    import pymysql as driver
+
+    LOGIN = {"user": "root", "database": "test"}
+elif DATABASE:
+    import psycopg as driver
     import redis
 
-    cache = redis.Redis(DATABASE)
+    LOGIN, cache = {"user": "postgres", "prepare_threshold": 2}, redis.Redis(DATABASE)
 
 
 @contextmanager
@@ -33,10 +37,10 @@ def transaction():
     try:
         connection = idle.get_nowait()
     except Empty:
-        connection = psycopg.connect(host=DATABASE, user="postgres", prepare_threshold=2)
+        connection = driver.connect(host=DATABASE, **LOGIN)
 
     def execute(sql, *values):
-        cursor = connection.execute(sql, values)
+        (cursor := connection.cursor()).execute(sql, values)
         return cursor.fetchall() if cursor.description else []
 
     try:
@@ -85,6 +89,75 @@ def redeem_with_lease(name):
         return redeem(name, lock=False)
     finally:
         cache.delete(f"lock:{name}")
+
+
+def redeem_with_short_lock(name):
+    """The bug releases the lock in Redis before the commit."""
+    while not cache.set(f"lock:{name}", 1, nx=True, ex=30):
+        time.sleep(0.01)
+    with transaction() as sql:
+        ((uses,),) = sql("SELECT uses FROM coupons WHERE name = %s", name)
+        if uses:
+            sql("UPDATE coupons SET uses = %s WHERE name = %s", uses - 1, name)
+            sql("INSERT INTO credits VALUES (%s, %s)", str(uuid.uuid4()), name)
+        if not FIXED:
+            cache.delete(f"lock:{name}")
+    if FIXED:
+        cache.delete(f"lock:{name}")
+    return (200 if uses else 409), {}
+
+
+def redeem_with_local_lock(name):
+    """The bug relies on a lock that other replicas do not see."""
+    with local_lock:
+        return redeem(name)
+
+
+def top_up(name):
+    """The bug loses an update."""
+    with transaction() as sql:
+        ((uses,),) = sql("SELECT uses FROM coupons WHERE name = %s" + " FOR UPDATE" * FIXED, name)
+        sql("UPDATE coupons SET uses = %s WHERE name = %s", uses + 10, name)
+    return 200, {}
+
+
+def grant_once(name):
+    """The bug checks and then inserts. A row that does not exist cannot be locked, so the fix locks its name."""
+    with transaction() as sql:
+        if FIXED:
+            sql("SELECT pg_advisory_xact_lock(hashtext(%s))", name)
+        if sql("SELECT id FROM credits WHERE coupon = %s", name):
+            return 409, {}
+        sql("INSERT INTO credits VALUES (%s, %s)", str(uuid.uuid4()), name)
+    return 201, {}
+
+
+def retire(name, other):
+    """One of the two coupons must remain. Snapshot isolation allows write skew, and the fix retries serializably."""
+    while True:
+        with suppress(driver.errors.SerializationFailure), transaction() as sql:
+            sql(f"SET TRANSACTION ISOLATION LEVEL {'SERIALIZABLE' if FIXED else 'REPEATABLE READ'}")
+            if len(sql("SELECT 1 FROM coupons WHERE name IN (%s, %s) AND state = ''", name, other)) < 2:
+                return 409, {}
+            sql("UPDATE coupons SET state = 'retired' WHERE name = %s", name)
+            return 200, {}
+
+
+def show_cached(name):
+    """The bug lets a whole `expire` pass between the query and the refill of the cache."""
+    if (state := cache.get(f"state:{name}")) is not None:
+        return 200, {"state": state.decode()}
+    with transaction() as sql:
+        ((state,),) = sql("SELECT state FROM coupons WHERE name = %s" + " FOR SHARE" * FIXED, name)
+        cache.set(f"state:{name}", state, ex=300)
+    return 200, {"state": state}
+
+
+def expire(name):
+    with transaction() as sql:
+        sql("UPDATE coupons SET state = 'expired' WHERE name = %s", name)
+    cache.delete(f"state:{name}")
+    return 200, {}
 
 
 def claim(name):
@@ -146,10 +219,10 @@ class Handler(BaseHTTPRequestHandler):
 while True:
     try:
         with transaction() as sql:
-            sql("CREATE TABLE IF NOT EXISTS coupons (name text PRIMARY KEY, uses int, state text)")
+            sql("CREATE TABLE IF NOT EXISTS coupons (name varchar(80) PRIMARY KEY, uses int, state text)")
             sql("CREATE TABLE IF NOT EXISTS credits (id text, coupon text)")
         break
-    except psycopg.Error:  # the database is still starting
+    except driver.Error:  # the database is still starting
         time.sleep(0.1)
 if os.environ.get("worker") == "true":  # noqa: SIM112
     threading.Thread(target=work, daemon=True).start()

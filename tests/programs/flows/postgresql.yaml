@@ -38,17 +38,51 @@ http:
       actions:
         redeem: {request: "POST /redeem_with_lease/{coupon}"}
       observe: *observe
+    short locks:
+      setup: *setup
+      actions:
+        redeem: {request: "POST /redeem_with_short_lock/{coupon}"}
+      observe: *observe
+    local locks:
+      setup: *setup
+      actions:
+        redeem: {request: "POST /redeem_with_local_lock/{coupon}"}
+      observe: *observe
+    top-ups:
+      setup: *setup
+      actions:
+        top up: {request: "POST /top_up/{coupon}"}
+      observe: *observe
+    grants:
+      setup: *setup
+      actions:
+        grant: {request: "POST /grant_once/{coupon}"}
+        grant by mail: {request: "POST /grant_once/{coupon}", headers: {Channel: mail}}
+      observe: *observe
+    caches:
+      setup: *setup
+      actions:
+        expire: {request: "POST /expire/{coupon}"}
+        read: {request: "GET /show_cached/{coupon}"}
+      observe:
+        cached: {request: "GET /show_cached/{coupon}"}
     transfers:
-      setup:
+      setup: &two_coupons
         - {request: "POST /create/a{unique}"}
         - {request: "POST /create/b{unique}"}
       actions:
         there: {request: "POST /transfer/a{unique}/b{unique}"}
         back: {request: "POST /transfer/b{unique}/a{unique}"}
       pairs: [[there, back]]
-      observe:
+      observe: &observe_both
         a: {request: "GET /show/a{unique}"}
         b: {request: "GET /show/b{unique}"}
+    retirements:
+      setup: *two_coupons
+      actions:
+        retire a: {request: "POST /retire/a{unique}/b{unique}"}
+        retire b: {request: "POST /retire/b{unique}/a{unique}"}
+      observe: *observe_both
     recounts:
       setup: *setup
       actions:
