@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import re
 import resource
 from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 from click.testing import CliRunner, Result
 from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.cli import doctor
 from rashomon.harness.clusters.networks import wire_process
+from tests.support import ROOT
 from tests.support.snapshots import wording
 
 
@@ -29,6 +32,11 @@ def everything_works(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(doctor, "_ports", lambda: "enough")
     monkeypatch.setattr(doctor, "_docker", lambda: "the engine answers")
     monkeypatch.setattr(wire_process, "why_no_namespaces", lambda: None)
+    monkeypatch.setattr("rashomon.harness.clusters.placement.compose_placement", lambda: ("direct", ""))
+    monkeypatch.setattr("rashomon.harness.clusters.shifted_clocks.why_no_clock_shifts", lambda: None)
+    monkeypatch.setattr("rashomon.harness.clusters.disks.support.why_no_disk_errors", lambda: None)
+    monkeypatch.setattr("rashomon.harness.clusters.call_connection.why_no_call_server", lambda: None)
+    monkeypatch.setattr("rashomon.harness.simulator.programs.clock_choice.why_no_virtual_time", lambda: None)
     monkeypatch.setattr("rashomon.harness.clusters.power.why_no_tracing", lambda: None)
 
 
@@ -43,16 +51,16 @@ def test_a_machine_that_has_everything() -> None:
     for cluster in ("local", "docker", "simulated"):
         done = run("--cluster", cluster)
         assert done.exit_code == 0 and f"{cluster} clusters can run here" in done.output
-        assert "missing" not in done.output and len(done.output.splitlines()) <= 11
+        assert " no " not in done.output and len(done.output.splitlines()) <= 17
 
 
 def test_what_is_missing_counts_only_if_it_is_needed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(doctor, "_docker", fail("the Docker engine does not answer; start it"))
-    assert snapshot("unavailable  docker") in wording(run().output) and run().exit_code == 0
+    assert "docker clusters no" in " ".join(run().output.split()) and run().exit_code == 0
     done = run("--cluster", "docker")
     assert done.exit_code == 4
-    assert "missing  docker" in done.output and "start it" in done.output
-    assert snapshot("docker clusters can't run here yet: see docker") in wording(done.output)
+    assert "docker clusters no the Docker engine does not answer; start it" in " ".join(done.output.split())
+    assert snapshot("docker clusters can't run here yet: see docker clusters") in wording(done.output)
 
 
 @pytest.mark.parametrize(
@@ -71,19 +79,23 @@ def test_each_missing_prerequisite_comes_with_advice(
     assert done.exit_code == 4 and advice in wording(done.output)
 
 
-def test_few_open_files_and_forbidden_networks(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(resource, "getrlimit", lambda kind: (256, 8192))
-    monkeypatch.setattr(wire_process, "why_no_namespaces", lambda: "cannot make a namespace: Operation not permitted")
+@pytest.mark.parametrize(("hard", "code"), [(8192, 0), (resource.RLIM_INFINITY, 0), (256, 4)])
+def test_only_the_hard_limit_of_open_files_counts(monkeypatch: pytest.MonkeyPatch, hard: int, code: int) -> None:
+    """Runs raise the soft limit, which is 256 on macOS."""
+    monkeypatch.setattr(resource, "getrlimit", lambda kind: (256, hard))
     done = run()
-    assert done.exit_code == 4 and "ulimit -n 1024" in done.output
-    assert snapshot("Operation not permitted") in wording(done.output) and snapshot("see open files") in wording(
-        done.output
+    assert (done.exit_code, "limits.conf" in done.output) == (code, bool(code))
+
+
+@pytest.mark.parametrize("page", ["how-to/use-in-ci.md", "tutorial/run-in-ci.md"])
+def test_the_fix_for_ubuntu_is_printed_once_and_is_in_the_workflow(monkeypatch: pytest.MonkeyPatch, page: str) -> None:
+    workflow = yaml.safe_load(
+        re.search(r"```yaml\n(name: Fault.*?)```", (ROOT / "docs" / page).read_text(), re.DOTALL)[1]
     )
-
-
-@pytest.mark.slow
-def test_this_machine_can_be_examined(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.undo()
-    names = [check.name for check in doctor.examine("local", tmp_path / "results")]
-    assert names == ["memory", "disk", "open files", "ports", "docker", "networks", "strace", "virtual time", "drivers"]
-    assert not (tmp_path / "results").exists()
+    commands = [step.get("run", "") for step in workflow["jobs"]["rashomon"]["steps"]]
+    (fix,) = [command for command in commands if "sysctl" in command]
+    ubuntu, read_text = {"/proc/sys/kernel/apparmor_restrict_unprivileged_userns": "1\n"}, Path.read_text
+    monkeypatch.setattr(Path, "read_text", lambda path, *more: ubuntu.get(str(path)) or read_text(path, *more))
+    monkeypatch.setattr(wire_process, "why_no_namespaces", lambda: "not permitted")
+    done = run()
+    assert (done.exit_code, " ".join(done.output.split()).count(f"not permitted: run `{fix}`")) == (0, 1)

@@ -22,6 +22,7 @@ from rashomon.harness.cli.init import init_command
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.subject import subjects_of
+from tests.end_to_end.test_external_systems import skip_client_check
 from tests.support import ROOT
 from tests.support.platforms import like_macos
 from tests.support.ports import free_port
@@ -117,6 +118,9 @@ class TestMacOS:
             http = {"port": 8000, "operations": operations}
             description = {"addresses": [f"127.0.0.1:{server.server_port}"], "http": http}
             (mac.folder / "service.yaml").write_text(json.dumps(description))
+            prefix, mac.prefix = mac.prefix, []  # the commands keep this user
+            skip_client_check(mac, str(mac.folder / "service.yaml"))
+            mac.prefix = prefix
             try:
                 code, output = run_campaign(mac, "{systems: service.yaml, duration_seconds: 2, minimum_operations: 1}")
             finally:

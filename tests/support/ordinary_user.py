@@ -24,18 +24,21 @@ mount --bind /mnt/tun /dev/net/tun
 umount --lazy /mnt
 chown -R {NOBODY}:{NOBODY} $HOME
 cd $HOME
-exec setpriv --reuid {NOBODY} --regid {NOBODY} --clear-groups "$@"
+exec setpriv --reuid {NOBODY} --regid {NOBODY} --groups $GROUP "$@"
 """
 
 
-def as_ordinary_user(directory: Path) -> list[str]:
-    """Return a command prefix that drops root privileges. The command can write only to its home directory, `directory`."""
+def as_ordinary_user(directory: Path, group: int = NOBODY) -> list[str]:
+    """Return a command prefix that drops root privileges. The command can write only to its home directory, `directory`.
+
+    The user is also a member of `group`.
+    """
     if os.getuid() != 0:
         return []
     needed = [Path(sys.base_prefix), Path(sys.prefix), Path(rashomon.__file__).parents[1], directory]
     closed = {
         next((parent for parent in reversed(path.parents) if not parent.stat().st_mode & 1), None) for path in needed
     }
-    variables = {"NEEDED": needed, "CLOSED": filter(None, closed), "HOME": [directory]}
+    variables = {"NEEDED": needed, "CLOSED": filter(None, closed), "HOME": [directory], "GROUP": [group]}
     settings = [f"{name}={' '.join(map(str, paths))}" for name, paths in variables.items()]
     return ["env", *settings, "unshare", "--mount", "sh", "-euc", _SCRIPT, "sh"]

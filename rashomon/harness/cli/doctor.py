@@ -1,4 +1,4 @@
-"""`rashomon doctor`: checks this machine's prerequisites, and explains how to fix those that are missing."""
+"""`rashomon doctor`: shows which kinds of test work on this machine, and how to make the others work."""
 
 from __future__ import annotations
 
@@ -14,10 +14,9 @@ from rich.markup import escape
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
-from rashomon.harness.cli.options import results_option, usable_cores
+from rashomon.harness.cli.options import results_option
 from rashomon.harness.cli.terminal import console, plain_table
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED
-from rashomon.harness.text import counted
 
 _GIB = 1024**3
 _MIN_DISK_BYTES = 1 * _GIB
@@ -27,7 +26,7 @@ _PORTS = 36  # the number of ports that a cluster of five replicas needs
 
 
 class Prerequisite(NamedTuple):
-    """The result of checking one prerequisite of this machine, such as free memory or Docker."""
+    """A row of the table: a kind of test such as Compose projects, or a resource such as free memory."""
 
     name: str
     works: bool
@@ -42,7 +41,7 @@ class Prerequisite(NamedTuple):
               help="The kind of cluster that you want to use. The exit code says whether it can run here.")  # fmt: skip
 @results_option
 def doctor_command(cluster: str, results: Path) -> None:
-    """Check whether this machine can run clusters, and explain how to fix what is missing.
+    """Show which kinds of test work on this machine, and how to make the others work.
 
     The command does not start a cluster.
 
@@ -56,9 +55,10 @@ def doctor_command(cluster: str, results: Path) -> None:
     """
     prerequisites = list(examine(cluster, results))
     table = plain_table(show_header=False)
-    for prerequisite in prerequisites:
-        problem = "[bold red]missing[/]" if prerequisite.needed else "[yellow]unavailable[/]"
-        table.add_row("[green]ok[/]" if prerequisite.works else problem, prerequisite.name, escape(prerequisite.detail))
+    for index, (name, works, detail, needed) in enumerate(prerequisites):
+        is_repeated = index > 0 and not works and detail == prerequisites[index - 1].detail
+        state = "[green]yes[/]" if works else "[bold red]no[/]" if needed else "[yellow]no[/]"
+        table.add_row(name, state, "as above" if is_repeated else escape(detail))
     out = console()
     out.print(table)
     missing = [prerequisite.name for prerequisite in prerequisites if prerequisite.needed and not prerequisite.works]
@@ -70,29 +70,28 @@ def doctor_command(cluster: str, results: Path) -> None:
 
 
 def examine(cluster: str, results: Path) -> Iterator[Prerequisite]:
-    """Check the prerequisites of all kinds of cluster. `results` is the results directory, which need not exist yet."""
+    """Yield a row for each kind of test, and for each resource that is too scarce. The rows ask the same functions as
+    the runs do. `results` is the results directory, which need not exist yet.
+    """
     kind = CLUSTER_KINDS[cluster]
-    yield _processors_and_memory()
-    yield _disk(results)
-    yield _files(needed=not kind.has_virtual_time)
-    yield _attempt("ports", _ports, needed=kind.runs_on_this_machine)
-    yield _attempt("docker", _docker, needed=kind.needs_docker)
-    yield _networks()
-    yield _tracing()
-    yield _virtual_time()
+    yield _kind("simulations and `check`", None)
+    yield _attempt("local clusters", _ports, needed=kind.runs_on_this_machine)
+    yield from _local_processes()
+    yield from _virtual_time()
+    yield from _compose_projects()
+    yield _attempt("docker clusters", _docker, needed=kind.needs_docker)
+    yield _kind("running clusters, SQLite", None)
     yield _drivers()
+    resources = _memory(), _disk(results), _files(needed=not kind.has_virtual_time)
+    yield from (resource for resource in resources if not resource.works)
 
 
-def _processors_and_memory() -> Prerequisite:
-    cores = usable_cores()
+def _memory() -> Prerequisite:
     free = _free_memory()
-    detail = counted(cores, "processor core")
-    if free is None:
-        return Prerequisite("memory", True, f"{detail}; the free memory is unknown")
-    detail += f", {free / _GIB:.1f} GiB of memory free"
-    if free >= _MIN_MEMORY_BYTES:
-        return Prerequisite("memory", True, detail)
-    return Prerequisite("memory", False, f"{detail}: close other programs, or give the machine or container 1 GiB more")
+    if free is None or free >= _MIN_MEMORY_BYTES:
+        return Prerequisite("enough memory", True, "")
+    fix = "close other programs, or give the machine or container 1 GiB more"
+    return Prerequisite("enough memory", False, f"{free / _GIB:.1f} GiB free: {fix}")
 
 
 def _free_memory() -> int | None:
@@ -110,23 +109,19 @@ def _free_memory() -> int | None:
 def _disk(results: Path) -> Prerequisite:
     directory = next(parent for parent in (results.absolute(), *results.absolute().parents) if parent.is_dir())
     free = shutil.disk_usage(directory).free
-    detail = f"{free / _GIB:.1f} GiB free for {results}"
-    if free >= _MIN_DISK_BYTES:
-        return Prerequisite("disk", True, detail)
-    return Prerequisite("disk", False, f"{detail}: delete old runs there, or choose another directory with --results")
+    fix = "delete old runs there, or choose another directory with --results"
+    return Prerequisite(
+        "enough disk space", free >= _MIN_DISK_BYTES, f"{free / _GIB:.1f} GiB free for {results}: {fix}"
+    )
 
 
 def _files(needed: bool) -> Prerequisite:
     import resource  # not on Windows
 
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if soft == resource.RLIM_INFINITY:
-        return Prerequisite("open files", True, "no limit per process")
-    detail = f"{soft:,} per process"
-    if soft >= _MIN_OPEN_FILES:
-        return Prerequisite("open files", True, detail)
-    fix = f"ulimit -n {_MIN_OPEN_FILES}" if hard >= _MIN_OPEN_FILES else "raise `nofile` in /etc/security/limits.conf"
-    return Prerequisite("open files", False, f"only {detail}, too few for many clients: {fix}", needed)
+    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    can_raise = hard == resource.RLIM_INFINITY or hard >= _MIN_OPEN_FILES  # as every run does
+    fix = "raise `nofile` in /etc/security/limits.conf"
+    return Prerequisite("enough open files", can_raise, f"only {hard:,} per process: {fix}", needed)
 
 
 def _attempt(name: str, probe: Callable[[], str], needed: bool) -> Prerequisite:
@@ -140,10 +135,10 @@ def _attempt(name: str, probe: Callable[[], str], needed: bool) -> Prerequisite:
 
 
 def _ports() -> str:
-    from rashomon.harness.clusters.ports import FIRST, LAST, PortLease
+    from rashomon.harness.clusters.ports import PortLease
 
     PortLease(_PORTS).release()
-    return f"enough ports between {FIRST} and {LAST} are free for a cluster of five replicas"
+    return ""
 
 
 def _docker() -> str:
@@ -152,58 +147,57 @@ def _docker() -> str:
 
     with Engine() as engine:
         missing = [image for image in compose.images() if not engine.has_image(image)]
-    return "the Docker engine responds" + (f"; the first run pulls or builds {', '.join(missing)}" if missing else "")
+    return f"the first run pulls or builds {', '.join(missing)}" if missing else ""
 
 
-def _networks() -> Prerequisite:
+def _kind(name: str, problem: str | None, remark: str = "") -> Prerequisite:
+    """Return the row of a kind of test that does not affect the exit code."""
+    return Prerequisite(name, not problem, problem or remark, needed=False)
+
+
+def _local_processes() -> Iterator[Prerequisite]:
+    from rashomon.harness.clusters.capabilities import how_to_allow_namespaces
+    from rashomon.harness.clusters.disks.support import why_no_disk_errors
     from rashomon.harness.clusters.networks.wire_process import why_no_namespaces
-
-    problem = why_no_namespaces()
-    if problem is None:
-        return Prerequisite("networks", True, "each local replica can have its own network namespace", needed=False)
-    effect = "without network namespaces, proxies connect the replicas, and external systems cannot run"
-    return Prerequisite("networks", False, f"{problem}: {_network_advice(problem)}; {effect}", needed=False)
-
-
-def _tracing() -> Prerequisite:
     from rashomon.harness.clusters.power import why_no_tracing
+    from rashomon.harness.clusters.shifted_clocks import why_no_clock_shifts
 
-    problem = why_no_tracing()
-    feature = "simulate power loss for external systems"
-    detail = f"{problem}; strace is needed to {feature}" if problem else f"available to {feature}"
-    return Prerequisite("strace", problem is None, detail, needed=False)
+    reason = why_no_namespaces()
+    problem = reason and f"{reason}: {how_to_allow_namespaces()}"
+    yield _kind("packet faults", problem)
+    yield _kind("services with `run`", problem)
+    yield _kind("  clock faults", problem or why_no_clock_shifts())
+    yield _kind("  disk faults", problem or why_no_disk_errors())
+    yield _kind("  power loss", problem or why_no_tracing())
 
 
-def _virtual_time() -> Prerequisite:
+def _virtual_time() -> Iterator[Prerequisite]:
     from rashomon.harness.simulator.programs.clock_choice import why_no_virtual_time
 
-    problem = why_no_virtual_time()
-    detail = "can be simulated, replayed exactly and shrunk"
-    if problem:
-        detail = f"run in real time, without exact replay or shrinking, because {problem}"
-    return Prerequisite("virtual time", problem is None, f"servers and Maelstrom programs {detail}", needed=False)
+    reason = why_no_virtual_time()
+    yield _kind("services in virtual time", reason and f"{reason}: run them in real time, or on another machine")
+    yield _kind("Maelstrom programs", None, "in real time, without exact replay or shrinking" if reason else "")
+
+
+def _compose_projects() -> Iterator[Prerequisite]:
+    from rashomon.harness.clusters.call_connection import why_no_call_server, why_no_call_server_on
+    from rashomon.harness.clusters.placement import compose_placement, open_engine
+    from rashomon.harness.clusters.power import why_no_tracing
+
+    where, reason = compose_placement()
+    problem = reason if where == "nowhere" else None
+    yield _kind("Compose projects", problem, reason and f"in a runner container, because {reason}")
+    if where == "runner":  # its image has strace
+        with open_engine() as engine:
+            problem = why_no_call_server_on("Linux", engine.facts["Architecture"], engine.facts["KernelVersion"])
+    elif where == "direct":
+        problem = why_no_call_server()
+    yield _kind("  clock and disk faults", problem)
+    yield _kind("  power loss", problem or (why_no_tracing() if where == "direct" else None))
 
 
 def _drivers() -> Prerequisite:
     from rashomon.harness.systems.database import url_drivers
     from rashomon.harness.systems.software import describe_missing
 
-    problem = describe_missing(url_drivers())
-    return Prerequisite("drivers", not problem, problem or "installed for all kinds of database URL", needed=False)
-
-
-def _network_advice(problem: str) -> str:
-    if sys.platform != "linux":
-        return "use a Linux virtual machine"
-    if "/dev/net/tun" in problem:
-        return "sudo chmod 666 /dev/net/tun"
-    for setting, forbidden in (
-        ("kernel/apparmor_restrict_unprivileged_userns", "1"),
-        ("kernel/unprivileged_userns_clone", "0"),
-        ("user/max_user_namespaces", "0"),
-    ):
-        with suppress(OSError):
-            if Path("/proc/sys", setting).read_text().strip() == forbidden:
-                allowed = {"1": "0", "0": "1" if "clone" in setting else "10000"}[forbidden]
-                return f"sudo sysctl -w {setting.replace('/', '.')}={allowed}"
-    return "containers often forbid network namespaces"
+    return _kind("PostgreSQL and MySQL by URL", describe_missing(url_drivers()))

@@ -33,7 +33,7 @@ COMMANDS: Mapping[str, tuple[str, str]] = {
     "isolation": ("isolation:isolation_command", "Test which anomalies each isolation level of a database prevents."),
     "maelstrom": ("maelstrom.commands:maelstrom_command", "Test a program that speaks Maelstrom's protocol."),
     "selftest": ("selftest:selftest_command", "Test Rashomon itself: enable each seeded bug, and see if it is found."),
-    "doctor": ("doctor:doctor_command", "Check whether this machine can run clusters."),
+    "doctor": ("doctor:doctor_command", "Show which kinds of test work on this machine."),
     "serve": ("report:serve_command", "Browse, search and compare all results in a web browser."),
     "report": ("report:report_command", "Regenerate the HTML report of a run."),
     "compare": ("compare:compare_command", "Show two runs side by side, and mark where they diverge."),

@@ -112,10 +112,14 @@ class CallConnection:
 
 def why_no_call_server() -> str | None:
     """Return why a call server cannot work on this CPU or kernel and what is needed, or None."""
-    system, machine = platform.system(), platform.machine()
+    return why_no_call_server_on(platform.system(), platform.machine(), platform.release())
+
+
+def why_no_call_server_on(system: str, machine: str, release: str) -> str | None:
+    """Like `why_no_call_server`, for a machine that is described as by `uname`."""
     if (system, machine) != ("Linux", "x86_64") or sys.maxsize < 2**32:
         return f"this is {system} on {machine}: use Linux on x86-64 with a 64-bit Python"
-    version = tuple(map(int, re.findall(r"\d+", platform.release())[:2]))
+    version = tuple(map(int, re.findall(r"\d+", release)[:2]))
     if version < _OLDEST_KERNEL:
         return "the kernel is too old: use Linux {}.{} or later".format(*_OLDEST_KERNEL)
     return None

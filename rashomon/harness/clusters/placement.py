@@ -90,6 +90,9 @@ def open_engine() -> Engine:
             probe.settimeout(_PROBE_SECONDS)
             try:
                 probe.connect(address.socket_path)
+            except PermissionError as error:
+                fix = "run `sudo usermod -aG docker $USER`, and log in again"
+                raise ClusterError(f"you are not allowed to use {address.name}: {fix}") from error
             except OSError as error:
                 raise ClusterError(f"{address.name} does not respond ({error.strerror or error}): {ADVICE}") from error
     return Engine(ADVICE)

@@ -108,7 +108,7 @@ class TestMachineWithoutVirtualTime:
             run_node(tmp_path, faults="clock")
 
     def test_the_doctor_gives_the_reason(self) -> None:
-        prerequisite = doctor._virtual_time()
+        prerequisite = next(doctor._virtual_time())
         assert (prerequisite.works, prerequisite.needed) == (False, False) and "aarch64" in prerequisite.detail
 
 
