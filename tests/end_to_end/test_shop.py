@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import shutil
+import subprocess
+import sys
 import threading
 from pathlib import Path
 from typing import Any
@@ -10,6 +12,7 @@ from typing import Any
 import pytest
 import yaml
 
+from docs.tools.examples import CODE_BLOCK, matches
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.runs.run import NoProgress, run
 from tests.support.manual import DOCS, example
@@ -75,6 +78,52 @@ def test_a_retry_without_the_key_creates_an_order_twice(tmp_path: Path, monkeypa
     clients = {"concurrency": 2, "resend": True}
     results = run_shop(tmp_path, {"faults": [fault], "clients": clients, "duration_seconds": 5})
     assert {finding["anomaly"] for check in results["checks"] for finding in check["findings"]} == {"created twice"}
+
+
+REGRESSION_TEST = """
+import pytest
+
+@pytest.mark.campaign("regression.yaml")
+def test_coupons(rashomon_case):
+    rashomon_case.run().assert_as_expected()
+"""
+
+
+@needs_docker
+@pytest.mark.long
+def test_the_race_is_found_as_the_manual_shows_and_becomes_a_regression_test(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    require_networks()
+    shop = shutil.copytree(SHOP, tmp_path / "shop", ignore=shutil.ignore_patterns("results"))
+
+    def output_of(*command: str) -> str:
+        done = subprocess.run(
+            [sys.executable, "-m", *command], cwd=shop, capture_output=True, text=True, timeout=900, check=False
+        )
+        return done.stdout + done.stderr
+
+    monkeypatch.setenv("ADMIN_PASSWORD", "open-sesame")
+    monkeypatch.setenv("SHOP_BUG", "coupon-race")
+    output = output_of("rashomon", "explore", "coupons.yaml", "--runs", "1")
+    for page in (DOCS.parent / "README.md", DOCS / "tutorial" / "test-an-application.md"):
+        blocks = (block["text"] for block in CODE_BLOCK.finditer(page.read_text("utf-8")))
+        (shown,) = (text for text in blocks if "race between" in text)
+        assert matches(f"...{shown}...", output), output
+    stored = [path for path in (shop / "results").rglob("*") if path.is_file()]
+    assert not [path for path in stored if b"open-sesame" in path.read_bytes()]
+
+    (saved,) = shop.glob("results/coupons/*-explore/finding-*.yaml")
+    (shop / "regression.yaml").write_text(
+        yaml.safe_dump(yaml.safe_load(saved.read_text("utf-8")) | {"expect": "valid"})
+    )
+    (shop / "test_coupons.py").write_text(REGRESSION_TEST)
+    output = output_of("pytest", "-q", "--rashomon-no-skip", "test_coupons.py")
+    assert "1 failed" in output, output
+    assert "`SELECT FROM coupons` and its `UPDATE coupons`" in output, output
+    monkeypatch.delenv("SHOP_BUG")
+    output = output_of("pytest", "-q", "--rashomon-no-skip", "test_coupons.py")
+    assert "1 passed" in output, output
 
 
 @pytest.mark.parametrize("name", ["shop.yaml", "break-shop.yaml", "coupons.yaml"])

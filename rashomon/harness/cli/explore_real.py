@@ -373,7 +373,7 @@ def _print_outcome(
     out: Console, state: SearchState, trial: Trial, outcome: RunOutcome, finding: RealFinding | None
 ) -> None:
     verdict = f"[{VERDICT_STYLE.get(outcome.verdict, 'bold red')}]{outcome.verdict}[/]"
-    if trial.purpose in ("repetition", "reduction") and outcome.verdict == "violation":
+    if outcome.flow_findings or (trial.purpose in ("repetition", "reduction") and outcome.verdict == "violation"):
         out.print(f"  {verdict}: {escape(', '.join(outcome.anomalies))}")
     else:
         print_indented(out, f"  {verdict}: {escape(first_line(outcome.reason))}", "    ")
@@ -392,7 +392,7 @@ def _print_outcome(
     if not (trial.examines_finding or outcome.flow_findings) and outcome.verdict == "violation":
         new = f"[bold red]finding {len(state.findings)}[/]: {escape(', '.join(outcome.anomalies))}"
         out.print(f"    {new if finding else 'same as an earlier finding'}")
-    if outcome.verdict != "valid" and not trial.examines_finding:
+    if outcome.verdict != "valid" and not (trial.examines_finding or outcome.flow_findings):
         print_plain(out, f"    run: {outcome.folder}")
 
 
@@ -403,7 +403,6 @@ def _print_finding(out: Console, search: Search, number: int, directory: Path, c
         headline, _, details = finding.sentence.partition("\n")
         out.print(f"{title}: {escape(headline[:1].lower() + headline[1:].rstrip('.'))}")
         print_indented(out, f"  {escape(details)}", "  ")
-        print_plain(out, f"  anomaly: {anomalies}")
     else:
         out.print(f"{title}: {escape(anomalies)}")
         print_indented(out, f"  {escape(finding.sentence)}", "    ")

@@ -16,6 +16,7 @@ from typing import Any
 
 from rashomon.faults.cluster import CLIENT
 from rashomon.faults.traits import FaultTraits
+from rashomon.harness.checkers.flows.checker import FlowsChecker
 from rashomon.harness.checkers.run.conditions import Conditions
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.checkers.text.finding_lines import is_invariant
@@ -250,7 +251,7 @@ def headline(result: RunResult, causes: Causes, point: CheckedPoint | None = Non
     first = causes.findings[0]  # the report shows this finding below the headline, so the two must agree
     if cause := causes.describe_cause(first):
         return cause
-    if causes.has_steps:
+    if causes.has_steps or first.checker == FlowsChecker.name:
         return first.lines.headline.rstrip(".")
     if result.gone:
         return _first_clause(result.gone)

@@ -6,10 +6,14 @@ The checkers use the stricter `rashomon.harness.history.operations`.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
+import msgspec
+
 from rashomon.harness.history.events import HARNESS, NEMESIS, Event
+from rashomon.harness.history.flow_trials import TRIAL, Schedule, TrialResult
 from rashomon.harness.history.formats.jepsen import RETURNING
 from rashomon.harness.history.operations import TRANSACTION, TXN
 from rashomon.harness.history.values import show_steps
@@ -135,7 +139,7 @@ def _is_successful_read(operation: dict[str, Any]) -> bool:
 
 def _operation(process: str, invoked: Event, completed: Event | None) -> DisplayedOperation:
     last = completed or {}
-    steps = _steps(invoked, last)
+    value, result = _value_and_result(invoked, last)
     return DisplayedOperation(
         process=process,
         f=plain_text(invoked.get("f"), 60),
@@ -143,14 +147,40 @@ def _operation(process: str, invoked: Event, completed: Event | None) -> Display
         outcome=last.get("type", "info"),
         call=as_integer(invoked.get("time")) or 0,
         returned=as_integer(last.get("time")),
-        value=_value(invoked.get("value")) if steps is None else steps,
-        result=value_text(last["result"]) if steps is None and "result" in last else None,
+        value=value,
+        result=result,
         error=_optional(last.get("error"), 300),
         replica=_optional(last.get("replica", invoked.get("replica")), 200),
         index=as_integer(invoked.get("index")),
         attempts=as_integer(last.get("attempts")) or 1,
         first_replica=_optional(invoked.get("replica"), 200),
     )
+
+
+def _value_and_result(invoked: Event, completed: Event) -> tuple[str | None, str | None]:
+    if (steps := _steps(invoked, completed)) is not None:
+        return steps, None
+    if invoked.get("f") == TRIAL:
+        with suppress(msgspec.ValidationError):  # another tool's operation may have the same name
+            result = msgspec.convert(completed.get("result"), TrialResult | None)
+            schedule = msgspec.convert(invoked.get("value"), Schedule)
+            return describe_schedule(schedule), (result and describe_statuses(result)) or None
+    return _value(invoked.get("value")), value_text(completed["result"]) if "result" in completed else None
+
+
+def describe_schedule(schedule: Schedule) -> str:
+    """Describe a trial of a flow, as in `redeem held before COMMIT, while withdraw runs`."""
+    actions = schedule.actions
+    if schedule.hold is not None:
+        other = actions[1] if len(actions) > 1 else "background work"
+        text = f"{''.join(actions[:1])} held before {schedule.hold}, while {other} runs"
+    else:
+        text = f"{schedule.kind}: {', '.join(actions) or 'no action'}"
+    return plain_text(text, 300)
+
+
+def describe_statuses(result: TrialResult) -> str:
+    return ", ".join(str(response.status or "none") for response in result.responses)
 
 
 def _steps(invoked: Mapping[str, Any], completed: Mapping[str, Any]) -> str | None:

@@ -19,6 +19,7 @@ from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.operations import OperationCounts
 from rashomon.harness.report.fault_timeline import read_notes, replica_order
 from rashomon.harness.report.finding_picture import FindingView, read_findings
+from rashomon.harness.report.flow_summary import read_flows
 from rashomon.harness.report.headline import headline, read_causes, why_lost
 from rashomon.harness.report.log_lines import Entry, merge_with_events, read_log_lines
 from rashomon.harness.report.log_summary import warning_sentences
@@ -96,11 +97,11 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
     why = (result.kept and plain_text(result.kept.sentence, 2000)) or (
         _explain_first(run, findings[0]) if findings else ""
     )
-    script = scripts()
+    flows, script = read_flows(run, findings), scripts()
     html = render(
         "report.html",
         policy=policy(script),
-        style=style("base.css", "report.css", "proof.css", "diagram.css"),
+        style=style("base.css", "report.css", "proof.css", "diagram.css", "flows.css"),
         script=script,
         data=script_json(data | time_axis_data(run)),
         run=result,
@@ -117,12 +118,13 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
         figures=[
             *strongest_model(run.results),
             *(efficiency.texts() if (efficiency := maelstrom_figures(run.results)) else ()),
-            *(key_figures(result) if run.is_run else file_figures(run)),
+            *(key_figures(result, has_load=not flows) if run.is_run else file_figures(run)),
         ],
         setup=setup_rows(run.results, faults),
         warnings=page_warnings(run, result),
         log_warnings=warning_sentences(run.results.log_warnings),
         findings=findings,
+        flows=flows,
         allowed=read_findings(run.results.checks, operations, faults, causes.end, allowed=True),
         faults=faults,
         keys=_key_counts(data),

@@ -75,20 +75,24 @@ def strongest_model(result: RunResult) -> list[KeyFigure]:
     ]
 
 
-def key_figures(run: RunResult) -> list[KeyFigure]:
+def key_figures(run: RunResult, has_load: bool = True) -> list[KeyFigure]:
+    """Return the key figures of a run. Without a steady load, the gaps between its operations mean nothing."""
     total = run.seconds.total
     work = run.seconds.work
     faults = "–" if run.faults is None else verified_faults(run) or "none"
     gap = longest_outage(run)
     failover = failover_time(run) or "–"
     failover_hint = "the longest time from a fault to the next successful write"
-    return [
+    gaps = [
         KeyFigure("Failover", failover, f"{failover_hint}: {run.failover}" if run.failover else failover_hint),
         KeyFigure(
             "Longest outage",
             "–" if gap is None else f"{gap:.2f} s",
             "the longest time without any successful operation",
         ),
+    ]
+    return [
+        *(gaps if has_load else ()),
         KeyFigure("Faults verified", faults, "the faults whose effect was confirmed by a measurement"),
         KeyFigure("Workload", "–" if work is None else f"{work:.1f} s", "how long clients sent operations"),
         KeyFigure(

@@ -33,7 +33,7 @@ _POSTGRESQL_LITERAL = re.compile(
 )
 _MYSQL_LITERAL = re.compile(rf"""({_COMMENT}|#[^\n]*)|'(?:[^'\\]|\\.)*'?|"(?:[^"\\]|\\.)*"?""", re.DOTALL)
 _KEYWORDS = re.compile(
-    r"[\s(]*(BEGIN|START\s+TRANSACTION|COMMIT|ROLLBACK|SAVEPOINT|RELEASE|SELECT|WITH|CALL|LOCK|UPDATE"
+    r"[\s(]*(BEGIN|START\s+TRANSACTION|COMMIT|ROLLBACK|SAVEPOINT|RELEASE|SELECT|WITH|CALL|LOCK|NOTIFY|UPDATE"
     r"|(?:INSERT|REPLACE|MERGE)(?:\s+IGNORE)?\s+INTO|DELETE\s+FROM)\b",
     re.IGNORECASE,
 )
@@ -42,7 +42,7 @@ _TABLE = re.compile(
     r"\b(?:FROM|INTO|JOIN|(?<!FOR )(?<!KEY )(?<!DO )UPDATE)\s+(?:ONLY\s+)?(?:\w+\.)?([A-Z_]\w{0,62})\b(?!\))",
     re.IGNORECASE | re.ASCII,
 )
-_WRITES = re.compile(r"\b(INSERT|UPDATE|DELETE|REPLACE|MERGE|CALL|LOCK|FOR SHARE)\b|_lock\w* ?\(", re.IGNORECASE)
+_WRITES = re.compile(r"\b(INSERT|UPDATE|DELETE|REPLACE|MERGE|CALL|LOCK|NOTIFY|FOR SHARE)\b|_lock\w* ?\(", re.IGNORECASE)
 
 
 class Statement(NamedTuple):

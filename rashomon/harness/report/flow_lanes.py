@@ -1,0 +1,113 @@
+"""Lays out the trial behind a finding of the `flows` checker as a table, with a lane for each request and a row for each step.
+
+ms      redeem (n1)                   redeem (n2)
+0.0     sent
+4.1     SELECT FROM coupons
+4.8   | UPDATE coupons, held
+8.0   |                               sent
+22.4  |                               status 200
+279.3 | released
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from itertools import groupby
+from typing import Literal
+
+from rashomon.harness.history.flow_trials import ActionResponse, FlowTrial, TrialMessage
+from rashomon.harness.history.request_steps import name_of
+from rashomon.harness.report.text import plain_text, value_text
+
+_MAX_UNFOLDED_ROWS = 40
+_CONTEXT_ROWS = 3
+"""How many messages stay visible before and after the other rows in a long trial."""
+_MAX_BODY_LENGTH = 80
+
+
+@dataclass(frozen=True)
+class LaneRow:
+    """One step of a trial. `time` is in nanoseconds on the history's clock."""
+
+    time: int
+    lane: int
+    kind: Literal["request", "message", "held", "released", "fault", "response", "folded"]
+    text: str
+    remark: str = ""
+    is_related: bool = False
+    """Whether the message touches the data of the held message."""
+    is_contended: bool = False
+    """Whether this is the first message of its kind that touches the data of the other request."""
+
+
+@dataclass(frozen=True)
+class TrialLanes:
+    titles: list[str]
+    rows: list[LaneRow]
+    held_lane: int | None
+    held_rows: range
+    """The rows from the held message to its release."""
+
+
+def lay_out_trial(trial: FlowTrial) -> TrialLanes:
+    """Return the lanes of a trial. Messages that belong to no request get an additional lane."""
+    requests = trial.schedule.requests
+    rows = sorted([*_request_rows(trial), *_message_rows(trial)], key=lambda row: row.time)
+    rows = list(_folded(rows)) if len(rows) > _MAX_UNFOLDED_ROWS else rows
+    titles = [plain_text(f"{request.action} ({request.replica})", 80) for request in requests]
+    if any(row.lane == len(requests) for row in rows):
+        titles.append("either request" if trial.schedule.kind == "at once" else "background work")
+    hold = [index for index, row in enumerate(rows) if row.kind in ("held", "released", "fault")]
+    if not hold:
+        return TrialLanes(titles, rows, None, range(0))
+    return TrialLanes(titles, rows, rows[hold[0]].lane, range(hold[0], hold[-1] + 1))
+
+
+def _request_rows(trial: FlowTrial) -> Iterator[LaneRow]:
+    for lane, response in enumerate(trial.result.responses):
+        yield LaneRow(response.began, lane, "request", "sent")
+        yield _response_row(lane, response)
+
+
+def _response_row(lane: int, response: ActionResponse) -> LaneRow:
+    body = response.body if isinstance(response.body, str) else value_text(response.body)
+    text = "no response" if response.status is None else f"status {response.status}"
+    return LaneRow(response.ended, lane, "response", text, plain_text(body, _MAX_BODY_LENGTH) * (body != "null"))
+
+
+def _message_rows(trial: FlowTrial) -> Iterator[LaneRow]:
+    messages, background = trial.result.messages, len(trial.schedule.requests)
+    held_tables = {table for message in messages if message.is_held for table in message.tables if table}
+    competing = [trial.messages_of(1), trial.messages_of(0), []]
+    for message, request in zip(messages, _requests_of(messages), strict=True):
+        point, lane = message.point, background if request is None else request
+        ends = plain_text(f"{name_of(point.source)} → {name_of(point.target)}", 80)
+        is_related = not held_tables.isdisjoint(message.tables)
+        is_contended = point.occurrence == 1 and message.conflicts_with(competing[lane])
+        row = LaneRow(message.time, lane, "message", plain_text(str(point), 200), ends, is_related, is_contended)
+        yield replace(row, kind="held") if message.is_held else row
+        if message.is_held and trial.result.released is not None:
+            yield LaneRow(max(row.time, trial.result.released), lane, "released", row.text)
+
+
+def _requests_of(messages: Sequence[TrialMessage]) -> Iterator[int | None]:
+    """Yield the request of each message, or None if its sender is a worker, which no request has called."""
+    called = {message.point.source for message in messages[:1]}
+    for message in messages:
+        is_called = message.point.source in called
+        called |= {message.point.target} if is_called else set()
+        yield message.request if is_called else None
+
+
+def _folded(rows: Sequence[LaneRow]) -> Iterator[LaneRow]:
+    """Replace each series of messages that matter little by one row that counts them."""
+    landmarks = [index for index, row in enumerate(rows) if row.kind != "message"]
+    kept = {index + offset for index in landmarks for offset in range(-_CONTEXT_ROWS, _CONTEXT_ROWS + 1)}
+    kept |= {index for index, row in enumerate(rows) if row.is_contended}
+    for (is_kept, lane), indexes in groupby(range(len(rows)), key=lambda index: (index in kept, rows[index].lane)):
+        series = [rows[index] for index in indexes]
+        if is_kept or len(series) <= _CONTEXT_ROWS:
+            yield from series
+        else:
+            yield LaneRow(series[0].time, lane, "folded", f"{len(series):,} more messages")

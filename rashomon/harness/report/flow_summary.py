@@ -1,0 +1,90 @@
+"""Prepares the trials of the workload `flows` for a report: the proof of each finding, and what was and was not tested."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+import msgspec
+
+from rashomon.harness.checkers.flows.checker import FlowsChecker
+from rashomon.harness.history.flow_trials import FlowTrial, RecordedFlow, Schedule, find_flows
+from rashomon.harness.report.finding_picture import FindingView
+from rashomon.harness.report.flow_lanes import TrialLanes, lay_out_trial
+from rashomon.harness.report.operations import describe_schedule, describe_statuses
+from rashomon.harness.report.run_directory import RunDirectory
+from rashomon.harness.report.text import as_dictionaries, as_dictionary, as_integer, as_list, as_sentences, plain_text
+
+
+@dataclass(frozen=True)
+class FlowProof:
+    """The trial behind a finding, and the fields in which it differs from the serial trials."""
+
+    lanes: TrialLanes
+    columns: list[str]
+    """The names of the serial outcomes that the trial is compared with."""
+    fields: list[list[str]]
+    """For each field its name, its value in the trial, and its value in each of the `columns`."""
+
+
+@dataclass(frozen=True)
+class TriedSchedule:
+    flow: str
+    description: str
+    trials: int
+    responses: list[str]
+    """The distinct statuses of the trials."""
+
+
+@dataclass(frozen=True)
+class FlowsView:
+    proofs: dict[int, FlowProof]
+    """The proofs, by the numbers of their findings."""
+    tried: list[TriedSchedule]
+    ignored_by_flow: dict[str, list[str]]
+    left_out_by_reason: dict[str, list[str]]
+
+
+def read_flows(run: RunDirectory, findings: Sequence[FindingView]) -> FlowsView | None:
+    """Return what the report shows of a run's flows. None if they were not checked, or if their events are damaged."""
+    if not (statistics := run.results.statistics(FlowsChecker.name)):
+        return None
+    try:
+        flows = find_flows(run.events)
+    except (msgspec.ValidationError, KeyError, TypeError):
+        return None
+    trials = {trial.index: trial for flow in flows for trial in flow.trials}
+    numbers = (finding.number for finding in findings if finding.checker == FlowsChecker.name)
+    proofs = {
+        number: _proof(trials[index], race)
+        for number, race in zip(numbers, as_dictionaries(statistics.get("races")), strict=False)
+        if (index := as_integer(race.get("trial"))) is not None and index in trials
+    }
+    noise, left_out = (as_dictionary(statistics.get(name)) for name in ("ignored_fields", "left_out"))
+    return FlowsView(
+        proofs,
+        [schedule for flow in flows for schedule in _tried(flow)],
+        {flow.plan.flow: _distinct([*as_list(noise.get(flow.plan.flow)), *flow.plan.ignore]) for flow in flows},
+        {plain_text(reason): _distinct(holds) for reason, holds in left_out.items()},
+    )
+
+
+def _distinct(names: Any) -> list[str]:
+    return list(dict.fromkeys(as_sentences(names)))
+
+
+def _proof(trial: FlowTrial, race: dict[str, Any]) -> FlowProof:
+    fields = [as_sentences(row) for row in as_list(race.get("rows"))]
+    return FlowProof(lay_out_trial(trial), as_sentences(race.get("columns", "one at a time")), fields)
+
+
+def _tried(flow: RecordedFlow) -> Iterator[TriedSchedule]:
+    trials_by_schedule = defaultdict[Schedule, list[FlowTrial]](list)
+    for trial in flow.trials:
+        if trial.is_concurrent:
+            trials_by_schedule[trial.schedule].append(trial)
+    for schedule, trials in trials_by_schedule.items():
+        statuses = _distinct([describe_statuses(trial.result) for trial in trials])
+        yield TriedSchedule(flow.plan.flow, describe_schedule(schedule), len(trials), statuses)
