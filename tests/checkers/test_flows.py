@@ -79,8 +79,7 @@ def test_a_race_is_explained_by_its_statements_and_fields():
 Race between redeem and redeem.
 The second redeem ran between the first one's `SELECT FROM coupons` and its `UPDATE coupons`.
   responses        200, 200   one at a time: 200, 409
-  coupon.credits   2          one at a time: 1
-This schedule showed it in 2 of 2 trials.\
+  coupon.credits   2          one at a time: 1\
 """)
 
 

@@ -65,8 +65,7 @@ api was killed before db's response to its `COMMIT` arrived. The previous write 
   shop.stock           4           once: 4, not at all: 5
   shop.jobs (length)   0           once: 1, not at all: 0
   shop.jobs.*.name     absent      once: "{unique}", not at all: absent
-  shop.jobs.*.status   absent      once: "COMPLETED", not at all: absent
-This schedule showed it in 2 of 2 trials.\
+  shop.jobs.*.status   absent      once: "COMPLETED", not at all: absent\
 """)
 
 

@@ -16,6 +16,7 @@ from rashomon.harness.history.flow_trials import (
     HoldPoint,
     PlannedRequest,
     Schedule,
+    StepFault,
     TrialMessage,
     TrialResult,
 )
@@ -109,6 +110,49 @@ def test_messages_of_requests_that_were_sent_at_once_belong_to_neither():
 """)
 
 
+def interrupted(point, fault, earlier_attempts):
+    messages = [message(0, "SELECT FROM coupons", 1), message(0, "BEGIN", 12)]
+    messages += [message(0, "UPDATE coupons", 2)] * (point == UPDATE)
+    result = TrialResult("u", [ActionResponse(200, {}, 10, 15)], messages, {}, "interrupted", 8, earlier_attempts)
+    return drawn(Schedule("fault", REQUESTS[:1], point, fault), result)
+
+
+def test_a_fault_is_drawn_at_its_step_and_before_the_next_attempt():
+    failed = [ActionResponse(None, "reset", 0, 5)]
+    assert interrupted(UPDATE, StepFault("kill", "response", "api"), failed) == snapshot("""\
+  redeem (n1)     request  sent
+  redeem (n1)     message  SELECT FROM coupons *
+| redeem (n1)     held     UPDATE coupons *
+| redeem (n1)     fault    api was killed before db's response to its `UPDATE coupons` arrived
+| redeem (n1)     response no response
+| redeem (n1)     fault    the fault ends
+  redeem (n1)     request  sent again
+  redeem (n1)     message  BEGIN
+  redeem (n1)     response status 200\
+""")
+    request = HoldPoint("client", "api", "POST /redeem", 1)
+    assert interrupted(request, StepFault("lose-response", "response", "client"), failed) == snapshot("""\
+  redeem (n1)     request  sent
+  redeem (n1)     message  SELECT FROM coupons
+| redeem (n1)     fault    api's response to the client's `POST /redeem` was lost
+| redeem (n1)     response no response
+| redeem (n1)     fault    the fault ends
+  redeem (n1)     request  sent again
+  redeem (n1)     message  BEGIN
+  redeem (n1)     response status 200\
+""")
+
+
+def test_a_fault_after_the_acknowledgment_follows_the_response():
+    result = TrialResult("u", [ActionResponse(200, {}, 0, 5)], [], {}, "interrupted", 9)
+    assert drawn(Schedule("fault", REQUESTS[:1], None, StepFault("kill", "acknowledgment", "db")), result) == snapshot("""\
+  redeem (n1)     request  sent
+  redeem (n1)     response status 200
+| redeem (n1)     fault    db was killed just after the client's acknowledgment
+| redeem (n1)     fault    the fault ends\
+""")
+
+
 def page_of(run, check):
     events = [{"time": index, **event} for index, event in enumerate(run.events)]
     return report_page(
@@ -125,7 +169,9 @@ def test_a_finding_shows_its_fields_and_lanes_as_text():
     page = page_of(run, run.repeated((200, 200), 2, body=MARKUP))
     assert "<img" not in page
     assert "`<b>`" not in page
-    assert text_of(page, '<table class="fields".*?</table>') == snapshot()
+    assert text_of(page, '<table class="fields".*?</table>') == snapshot(
+        'this trial one at a time responses 200, 200 200, 409 coupon.# "`<b>`" "<img src=x onerror=alert(1)>"'
+    )
     assert f"status 200 {MARKUP}" in text_of(page, '<table class="lanes".*?</table>')
 
 
@@ -136,7 +182,9 @@ def test_a_valid_run_lists_what_was_tried_left_out_and_ignored():
     assert check.verdict == "valid"
     page = page_of(run, check)
     assert "<img" not in page
-    assert text_of(page, '<section id="schedules".*?</section>') == snapshot()
+    assert text_of(page, '<section id="schedules".*?</section>') == snapshot(
+        "Schedules 1 tried flow schedule trials responses coupons redeem held before UPDATE coupons , while redeem runs 1 200, 409 Left out 1 because it is in a loop <img src=x onerror=alert(1)> Ignored fields Fields that differ between serial trials, and those in ignore , are not compared. A bug that affects only these fields is not found. 2 in coupons coupon.token etag"
+    )
 
 
 def test_trials_are_short_operations():
@@ -146,7 +194,7 @@ def test_trials_are_short_operations():
             "trial serial: no action",
             "trial serial: redeem → 200",
             "trial serial: redeem, redeem → 200, 409",
-            "trial redeem held before UPDATE coupons, while redeem runs → 200, 409",
+            "trial redeem held before `UPDATE coupons`, while redeem runs → 200, 409",
         ]
     )
 

@@ -17,7 +17,7 @@ import msgspec
 from msgspec import Struct
 
 from rashomon.harness.history.events import HARNESS, Event
-from rashomon.harness.history.request_steps import name_of
+from rashomon.harness.history.request_steps import Exchange, describe_step, name_of
 
 TRIAL = "trial"
 _BEGINS, _ENDS = "flow begins", "flow ends"
@@ -49,6 +49,10 @@ class HoldPoint(Struct, frozen=True):
         if not self.text:
             return f"message {self.occurrence} to {name_of(self.target)}"
         return self.text + f" #{self.occurrence}" * (self.occurrence > 1)
+
+    @property
+    def quoted(self) -> str:
+        return f"`{self}`" if self.text else str(self)
 
 
 class StepFault(Struct, frozen=True):
@@ -84,6 +88,15 @@ class Schedule(Struct, frozen=True, omit_defaults=True):
             step = f"{'before' if fault.step == 'request' else 'after'} {self.hold or 'the acknowledgment'}"
             return f"{self.actions[0]}: {fault.name} {name_of(fault.service)} {step}"
         return f"{self.actions[0]} before {self.hold}" if self.hold else ""
+
+    @property
+    def fault_description(self) -> str:
+        """What the fault does, as in "db's response to api's `COMMIT` was lost". Empty without a fault."""
+        if (fault := self.fault) is None:
+            return ""
+        point, options = self.hold, {"target": fault.service, "power": fault.power}
+        exchange = Exchange(point.source, point.target, point.text, point.occurrence) if point else None
+        return describe_step(fault.name, options, fault.step, exchange, point.quoted if point else "")
 
 
 class TrialMessage(Struct, frozen=True):

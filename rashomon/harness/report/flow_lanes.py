@@ -47,13 +47,14 @@ class TrialLanes:
     rows: list[LaneRow]
     held_lane: int | None
     held_rows: range
-    """The rows from the held message to its release."""
+    """The rows from the held message to its release, or to the end of the fault."""
 
 
 def lay_out_trial(trial: FlowTrial) -> TrialLanes:
     """Return the lanes of a trial. Messages that belong to no request get an additional lane."""
     requests = trial.schedule.requests
-    rows = sorted([*_request_rows(trial), *_message_rows(trial)], key=lambda row: row.time)
+    messages = list(_message_rows(trial))
+    rows = sorted([*_request_rows(trial), *messages, *_fault_rows(trial, messages)], key=lambda row: row.time)
     rows = list(_folded(rows)) if len(rows) > _MAX_UNFOLDED_ROWS else rows
     titles = [plain_text(f"{request.action} ({request.replica})", 80) for request in requests]
     if any(row.lane == len(requests) for row in rows):
@@ -65,9 +66,23 @@ def lay_out_trial(trial: FlowTrial) -> TrialLanes:
 
 
 def _request_rows(trial: FlowTrial) -> Iterator[LaneRow]:
-    for lane, response in enumerate(trial.result.responses):
-        yield LaneRow(response.began, lane, "request", "sent")
-        yield _response_row(lane, response)
+    for lane, last in enumerate(trial.result.responses):
+        for attempt, response in enumerate([*trial.result.earlier_attempts, last]):
+            yield LaneRow(response.began, lane, "request", "sent again" if attempt else "sent")
+            yield _response_row(lane, response)
+
+
+def _fault_rows(trial: FlowTrial, messages: Sequence[LaneRow]) -> Iterator[LaneRow]:
+    """Yield the beginning and the end of the trial's fault, in the lane of the message at which it struck."""
+    schedule, result = trial.schedule, trial.result
+    if schedule.fault is None or result.released is None or not result.responses:
+        return
+    responded = (*result.earlier_attempts, *result.responses)[0].ended
+    # Without a held message between services, the fault follows the response, or is the reason why there was none.
+    began = responded if schedule.hold is None else min(responded - 1, result.released)
+    began, lane = next(((row.time, row.lane) for row in messages if row.kind == "held"), (began, 0))
+    yield LaneRow(began, lane, "fault", plain_text(schedule.fault_description, 300))
+    yield LaneRow(max(began, result.released), lane, "fault", "the fault ends")
 
 
 def _response_row(lane: int, response: ActionResponse) -> LaneRow:
@@ -87,7 +102,7 @@ def _message_rows(trial: FlowTrial) -> Iterator[LaneRow]:
         is_contended = point.occurrence == 1 and message.conflicts_with(competing[lane])
         row = LaneRow(message.time, lane, "message", plain_text(str(point), 200), ends, is_related, is_contended)
         yield replace(row, kind="held") if message.is_held else row
-        if message.is_held and trial.result.released is not None:
+        if message.is_held and trial.result.released is not None and trial.schedule.fault is None:
             yield LaneRow(max(row.time, trial.result.released), lane, "released", row.text)
 
 

@@ -76,8 +76,10 @@ def _distinct(names: Any) -> list[str]:
 
 
 def _proof(trial: FlowTrial, race: dict[str, Any]) -> FlowProof:
-    fields = [as_sentences(row) for row in as_list(race.get("rows"))]
-    return FlowProof(lay_out_trial(trial), as_sentences(race.get("columns", "one at a time")), fields)
+    rows = [row for row in as_list(race.get("rows")) if isinstance(row, list) and row]
+    columns = list(dict.fromkeys(column for row in rows for column in as_dictionary(row[-1])))
+    fields = [as_sentences([*row[:2], *(as_dictionary(row[-1]).get(column, "") for column in columns)]) for row in rows]
+    return FlowProof(lay_out_trial(trial), columns, fields)
 
 
 def _tried(flow: RecordedFlow) -> Iterator[TriedSchedule]:

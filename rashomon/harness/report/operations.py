@@ -169,18 +169,20 @@ def _value_and_result(invoked: Event, completed: Event) -> tuple[str | None, str
 
 
 def describe_schedule(schedule: Schedule) -> str:
-    """Describe a trial of a flow, as in `redeem held before COMMIT, while withdraw runs`."""
+    """Describe a trial of a flow, as in "redeem held before `COMMIT`, while withdraw runs"."""
     actions = schedule.actions
-    if schedule.hold is not None:
+    if schedule.fault is not None:
+        text = f"{', '.join(actions)}: {schedule.fault_description}"
+    elif schedule.hold is not None:
         other = actions[1] if len(actions) > 1 else "background work"
-        text = f"{''.join(actions[:1])} held before {schedule.hold}, while {other} runs"
+        text = f"{''.join(actions[:1])} held before {schedule.hold.quoted}, while {other} runs"
     else:
         text = f"{schedule.kind}: {', '.join(actions) or 'no action'}"
     return plain_text(text, 300)
 
 
 def describe_statuses(result: TrialResult) -> str:
-    return ", ".join(str(response.status or "none") for response in result.responses)
+    return ", ".join(str(response.status or "none") for response in (*result.earlier_attempts, *result.responses))
 
 
 def _steps(invoked: Mapping[str, Any], completed: Mapping[str, Any]) -> str | None:

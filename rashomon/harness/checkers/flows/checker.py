@@ -4,7 +4,7 @@ The statistics have an item in `races` for each finding, in the same order::
 
     {"schedules": 14, "ignored_fields": {"coupons": ["coupon.id"]}, "left_out": {"reason": ["redeem before COMMIT"]},
      "note": ["..."], "races": [{"flow": "coupons", "pair": ["redeem", "redeem"], "hold": "redeem before UPDATE coupons",
-     "trial": 31, "serial_trial": 11, "rows": [["credits", "2", "1"]], "shown": 2, "tried": 2}]}
+     "trial": 31, "serial_trial": 11, "rows": [["credits", "2", {"one at a time": "1"}]], "shown": 2, "tried": 2}]}
 
 `trial` and `serial_trial` are the indexes of invocations in the history.
 """
@@ -27,8 +27,7 @@ from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.run.conditions import OPERATIONS_WORKED
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.history.events import Event
-from rashomon.harness.history.flow_trials import FlowTrial, HoldPoint, RecordedFlow, TrialMessage, find_flows
-from rashomon.harness.history.request_steps import Exchange, describe_step
+from rashomon.harness.history.flow_trials import FlowTrial, RecordedFlow, TrialMessage, find_flows
 from rashomon.harness.history.values import single_line
 from rashomon.harness.text import counted, join_names, list_first, shorten
 
@@ -38,6 +37,8 @@ _MAX_LISTED = 3
 
 Row = tuple[str, str, str]
 """A name, its value in a trial, and its value in the most similar serial trial."""
+LabeledRow = tuple[str, str, dict[str, str]]
+"""A name, its value in a trial, and its value in each allowed outcome, such as `one at a time`."""
 
 
 class FlowsChecker(Checker):
@@ -133,26 +134,29 @@ def _listed(names: Sequence[str], limit: int = _MAX_LISTED) -> str:
 
 def _finding(model: SerialModel, cause: RaceCause, proof: Deviation, races: list[dict[str, Any]]) -> Finding:
     """Return the finding of a confirmed cause, and append its details to `races`."""
-    schedule, rows = proof.trial.schedule, _rows(model, _without_repeated_elements(model, proof))
+    schedule = proof.trial.schedule
     pair = next((pair for pair in model.plan.pairs if sorted(pair) == sorted(schedule.actions)), schedule.actions)
     shown = sum(found.trial.schedule == schedule for found in cause.deviations)
     tried = sum(trial.schedule == schedule for trial in model.trials)
     where = {"flow": model.plan.flow, "pair": list(pair), "hold": schedule.hold_name}
     trials = {"trial": proof.trial.index, "serial_trial": proof.closest.index, "shown": shown, "tried": tried}
-    races.append({**where, **trials, "rows": [list(row) for row in rows]})
     if schedule.fault:
         heading = [f"Half-done request: {pair[0]}.", _describe_fault(model, proof.trial)]
         rows = _rows_of_allowed_states(model, proof)
     else:
         other = pair[1] if len(pair) > 1 else "its background work"
         heading = [f"Race between {pair[0]} and {other}.", _describe_schedule(cause, proof.trial)]
-        rows = [(name, seen, f"one at a time: {serial}") for name, seen, serial in rows]
-    name_width, value_width = (max(len(row[column]) for row in rows[:_MAX_ROWS]) for column in (0, 1))
+        differences = _rows(model, _without_repeated_elements(model, proof))
+        rows = [(name, seen, {"one at a time": serial}) for name, seen, serial in differences]
+    races.append({**where, **trials, "rows": [list(row) for row in rows]})
+    cells = [(name, seen, ", ".join(map(": ".join, allowed.items()))) for name, seen, allowed in rows[:_MAX_ROWS]]
+    name_width, value_width = (max(len(row[column]) for row in cells) for column in (0, 1))
     lines = [
         *heading,
-        *(f"  {name:{name_width}}   {seen:{value_width}}   {serial}" for name, seen, serial in rows[:_MAX_ROWS]),
+        *(f"  {name:{name_width}}   {seen:{value_width}}   {serial}" for name, seen, serial in cells),
         *[f"  and {len(rows) - _MAX_ROWS:,} more fields"] * (len(rows) > _MAX_ROWS),
-        f"This schedule showed it in {shown} of {counted(tried, 'trial')}.",
+        # Every finding has been repeated once, so only other counts are news.
+        *[f"This schedule showed it in {shown} of {counted(tried, 'trial')}."] * (tried > 2),
         *_describe_other_pairs(cause, proof.trial),
     ]
     ended = max(response.ended for response in proof.trial.result.responses)
@@ -198,27 +202,23 @@ def _describe_schedule(cause: RaceCause, trial: FlowTrial) -> str:
     earliest = min(same, key=lambda candidate: len(_before_hold(candidate)))
     earlier, competing = _before_hold(earliest), earliest.messages_of(1)
     if not earlier:
-        return f"{other} {verb} before {owner} {_quoted(schedule.hold)}{blocked}."
+        return f"{other} {verb} before {owner} {schedule.hold.quoted}{blocked}."
     start = next((message for message in reversed(earlier) if message.conflicts_with(competing)), earlier[-1])
-    return f"{other} {verb} between {owner} {_quoted(start.point)} and its {_quoted(schedule.hold)}{blocked}."
+    return f"{other} {verb} between {owner} {start.point.quoted} and its {schedule.hold.quoted}{blocked}."
 
 
 def _describe_fault(model: SerialModel, trial: FlowTrial) -> str:
     """Say what the fault did, between which writes, and whether the request was sent again."""
-    fault, point = trial.schedule.fault, trial.schedule.hold
-    assert fault is not None
-    exchange = Exchange(point.source, point.target, point.text, point.occurrence) if point else None
-    options, message = {"target": fault.service, "power": fault.power}, _quoted(point) if point else ""
-    text = describe_step(fault.name, options, fault.step, exchange, message) + "."
+    point, text = trial.schedule.hold, f"{trial.schedule.fault_description}."
     if point and point.source != CLIENT:
         earlier = takewhile(lambda message: not message.is_held, trial.result.messages)
         writes = [message.point for message in earlier if message.writes and message.point.source == point.source]
-        text += f" The previous write was {_quoted(writes[-1])}." if writes else ""
+        text += f" The previous write was {writes[-1].quoted}." if writes else ""
     return text + " The client resent the request." * bool(trial.result.earlier_attempts)
 
 
-def _rows_of_allowed_states(model: SerialModel, deviation: Deviation) -> list[Row]:
-    """Return the rows of an interrupted request. Their last column has the values of each allowed state."""
+def _rows_of_allowed_states(model: SerialModel, deviation: Deviation) -> list[LabeledRow]:
+    """Return the rows of an interrupted request, with the values of each allowed state."""
     trial = deviation.trial
     serials = {"once" if order else "not at all": model.serial[order][-1] for order in model.allowed_orders(trial)}
     others = (path for serial in serials.values() for path in model.differences(trial, serial)[:_MAX_LISTED])
@@ -230,14 +230,14 @@ def _rows_of_allowed_states(model: SerialModel, deviation: Deviation) -> list[Ro
         (
             row[0][0],
             row[0][1],
-            ", ".join(f"{label}: {value}" for label, (_, _, value) in zip(serials, row, strict=True)),
+            {label: value for label, (_, _, value) in zip(serials, row, strict=True)},
         )
         for row in zip(*tables, strict=True)
     ]
     attempts = [*trial.result.earlier_attempts[:_MAX_LISTED], *trial.result.responses]
     usual = _statuses(model.serial[trial.schedule.requests][-1], trial.schedule.actions)
     return [
-        ("responses", ", ".join(str(attempt.status or "none") for attempt in attempts), f"once: {usual}"),
+        ("responses", ", ".join(str(attempt.status or "none") for attempt in attempts), {"once": usual}),
         *rows[1:],
     ]
 
@@ -245,10 +245,6 @@ def _rows_of_allowed_states(model: SerialModel, deviation: Deviation) -> list[Ro
 def _before_hold(trial: FlowTrial) -> list[TrialMessage]:
     messages = trial.messages_of(0)
     return messages[: next(index for index, message in enumerate(messages) if message.is_held)]
-
-
-def _quoted(point: HoldPoint) -> str:
-    return f"`{point}`" if point.text else str(point)
 
 
 def _rows(model: SerialModel, deviation: Deviation, as_text: bool = True) -> list[Row]:
