@@ -48,6 +48,7 @@ def hand_over(runner: Runner, arguments: list[str]) -> None:
 
     command = arguments[0]
     if command == "up":
+        runner.start()
         _note_file().write_text(json.dumps(asdict(runner)), "utf-8")
     sys.stdout.flush()
     try:
@@ -123,7 +124,11 @@ def _runner_of_cluster() -> Runner | None:
     if current_directory() in folders:
         return None
     if own.exists():
-        return _read_note(own)
+        from rashomon.harness.clusters.placement import open_engine
+
+        with open_engine() as engine:
+            if engine.image_config((runner := _read_note(own)).image) is not None:  # the user may have removed it
+                return runner
     notes = [] if folders else [_read_note(file) for file in own.parent.glob("runner-*.json")]
     runners = list({runner.name: runner for runner in notes if _has_cluster(runner)}.values())
     if len(runners) > 1:

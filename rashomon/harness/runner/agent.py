@@ -1,4 +1,4 @@
-"""The programs that run inside the runner container. They import only the standard library, to start quickly.
+"""The programs that run inside the runner container. They import little, to start quickly.
 
     python -m rashomon.harness.runner.agent wait       the container's main process, which exits when the runner is idle
     python -m rashomon.harness.runner.agent relay      one call of `calls.py`, whose messages are on standard input and output
@@ -25,6 +25,8 @@ import tty
 from contextlib import suppress
 from pathlib import Path
 from typing import IO, Any, NoReturn, TypedDict
+
+from rashomon.harness.in_runner import FACTS
 
 STATE = "/var/lib/rashomon"
 """The mount point of a volume that serves as TMPDIR. A directory that is shared with a Mac cannot hold Unix sockets."""
@@ -122,7 +124,8 @@ def _prepare_user(request: CallRequest) -> tuple[list[str], dict[str, str]]:
     is_mapped = any(Path(path).stat().st_uid != owner for path, owner in request["owners"].items())
     user, group, groups = (0, 0, []) if is_mapped else request["user"]
     state = Path(STATE, request["runner"].rpartition("-")[2])
-    own = {name: os.environ[name] for name in os.environ.keys() - {"HOME", "HOSTNAME"}}
+    # The image's other variables, such as PYTHON_VERSION, would override those of the project's `.env`.
+    own = {name: os.environ[name] for name in ("PATH", FACTS)}
     own |= {"TMPDIR": str(state), "DOCKER_CONFIG": str(state / "docker")}
     environment = {"HOME": str(state), **own, **request["environment"]}
     for directory in (state, Path(request["directory"])):

@@ -101,8 +101,10 @@ def prepare_runner(systems: Sequence[ComposeSystem], directories: Iterable[Path]
 
 
 def _socket_for_containers(engine: Engine) -> str:
-    """Return the engine's own path of its socket. The socket that a virtual machine offers to its host is of no use."""
-    path = engine_path(engine_address().socket_path, engine.own_mounts)
-    return (
-        path if path and engine.facts.get("KernelVersion") == platform.release() and engine.sees(path) else agent.SOCKET
-    )
+    """Return the engine's own path of its socket. A virtual machine may see the socket that it offers to its host, but
+    cannot connect to it. On our kernel, the usual path may belong to another engine.
+    """
+    paths = [engine_path(engine_address().socket_path, engine.own_mounts), agent.SOCKET]
+    if engine.facts.get("KernelVersion") != platform.release():
+        paths.reverse()
+    return next((path for path in paths if path and engine.sees(path)), agent.SOCKET)
