@@ -263,6 +263,13 @@ def test_missing_software_is_named(machine, store):
 
 
 @pytest.mark.long
+def test_the_logs_of_a_failed_run_can_be_read(machine, store):
+    (store / "server.py").write_text("print('first line\\n' * 9 + 'last line'); exit(1)")
+    machine.run(store, "run", "pause.yaml", expect=4)
+    assert "first line" in machine.run(store, "logs", "n1")[0]
+
+
+@pytest.mark.long
 def test_a_project_that_cannot_run_is_rejected_before_anything_starts(machine, store):
     errors = machine.run(store, "up", "store.yaml", expect=4, variables={"RASHOMON_RUNNER": "never"})[1]
     assert "does not share this machine's kernel and files: unset RASHOMON_RUNNER" in errors

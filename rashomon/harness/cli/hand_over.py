@@ -21,7 +21,7 @@ import click
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
-from rashomon.harness.errors import BadInput
+from rashomon.harness.errors import EXIT_RUN_FAILED, BadInput
 from rashomon.harness.history.values import visible
 from rashomon.harness.in_runner import is_in_runner
 
@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 
 _STARTING = ("run", "explore", "replay", "check-client", "isolation", "up")
 _BY_HAND = ("status", "fault", "heal", "exec", "logs", "down")
+_CLUSTER, _FAILURE = "runner", "failed-runner"
 
 
 def runner_for(command: str, parameters: Mapping[str, Any]) -> Runner | None:
@@ -38,7 +39,7 @@ def runner_for(command: str, parameters: Mapping[str, Any]) -> Runner | None:
     if is_in_runner() or parameters.get("dry_run") or (kind and not kind.runs_on_this_machine):
         return None
     if command in _BY_HAND:
-        return _runner_of_cluster()
+        return _runner_of_cluster(command == "logs", parameters.get("last", False))
     return _runner_for_start(command, parameters) if command in _STARTING else None
 
 
@@ -56,6 +57,8 @@ def hand_over(runner: Runner, arguments: list[str]) -> None:
     except SystemExit as ending:
         if command == "down" and not ending.code:
             _note_file().unlink(missing_ok=True)
+        elif command in _STARTING and ending.code == EXIT_RUN_FAILED:
+            _note_file(_FAILURE).write_text(json.dumps(asdict(runner)), "utf-8")
         raise
 
 
@@ -67,6 +70,7 @@ def _runner_for_start(command: str, parameters: Mapping[str, Any]) -> Runner | N
     from rashomon.harness.cli.json_output import json_output
     from rashomon.harness.runner.choice import runner_for_systems
 
+    _note_file(_FAILURE).unlink(missing_ok=True)
     if command == "up" and _note_file().exists():
         if _has_cluster(earlier := _read_note(_note_file())):
             return earlier  # which says that a cluster is already up
@@ -75,7 +79,8 @@ def _runner_for_start(command: str, parameters: Mapping[str, Any]) -> Runner | N
     directories = [parameters.get("results"), parameters.get("run_directory")]
     directories += [Path(file).parent for file in files if file]
     try:
-        return runner_for_systems(_system_names(parameters), filter(None, directories), _say)
+        # A stored run may come from someone else, so its images are not pulled before `replay` has checked it.
+        return runner_for_systems(_system_names(parameters), filter(None, directories), _say, command != "replay")
     except BaseException:
         with json_output(command, bool(parameters.get("print_json"))):
             raise
@@ -99,13 +104,13 @@ def _say(sentence: str) -> None:
     click.echo(visible(sentence if sentence.startswith(" ") else f"rashomon: {sentence}"), err=True)
 
 
-# Clusters of `rashomon up`. A note for each directory says in which runner the directory's cluster was started.
+# Notes for each directory say which runner has its cluster of `rashomon up`, and which has the logs of its failed start.
 
 
-def _note_file() -> Path:
+def _note_file(kind: str = _CLUSTER) -> Path:
     from rashomon.harness.clusters.records import current_directory, state_directory
 
-    return state_directory() / f"runner-{hashlib.sha256(os.fsencode(current_directory())).hexdigest()[:16]}.json"
+    return state_directory() / f"{kind}-{hashlib.sha256(os.fsencode(current_directory())).hexdigest()[:16]}.json"
 
 
 def _read_note(file: Path) -> Runner:
@@ -114,14 +119,17 @@ def _read_note(file: Path) -> Runner:
     return Runner(**json.loads(file.read_bytes()))
 
 
-def _runner_of_cluster() -> Runner | None:
+def _runner_of_cluster(wants_logs: bool, prefers_failure: bool) -> Runner | None:
     """Return the runner with the cluster of this directory, or else with the only cluster. Returns None if the command
     refers to a cluster of this machine.
     """
     from rashomon.harness.clusters.records import current_directory, records
 
     own, folders = _note_file(), [record.folder for record in records() if record.owner is None]
-    if current_directory() in folders:
+    is_here = current_directory() in folders
+    if wants_logs and _note_file(_FAILURE).exists() and (prefers_failure or not (is_here or own.exists())):
+        own = _note_file(_FAILURE)
+    elif is_here:
         return None
     if own.exists():
         from rashomon.harness.clusters.placement import open_engine
@@ -129,7 +137,7 @@ def _runner_of_cluster() -> Runner | None:
         with open_engine() as engine:
             if engine.image_config((runner := _read_note(own)).image) is not None:  # the user may have removed it
                 return runner
-    notes = [] if folders else [_read_note(file) for file in own.parent.glob("runner-*.json")]
+    notes = [] if folders else [_read_note(file) for file in own.parent.glob(f"{_CLUSTER}-*.json")]
     runners = list({runner.name: runner for runner in notes if _has_cluster(runner)}.values())
     if len(runners) > 1:
         raise BadInput(

@@ -16,11 +16,12 @@ if TYPE_CHECKING:
 
 
 def runner_for_systems(
-    names: Sequence[str], directories: Iterable[Path], say: Callable[[str], object]
+    names: Sequence[str], directories: Iterable[Path], say: Callable[[str], object], pulls: bool = True
 ) -> Runner | None:
     """Return the runner for the systems with these names, or None if this process should test them.
 
-    The runner also mounts `directories`. `say` receives the notice about the runner, and the progress of builds.
+    The runner also mounts `directories`. `say` receives the notice about the runner, and the progress of builds. With
+    `pulls`, the projects' missing images are pulled here, because the runner has no credentials for registries.
     """
     try:
         described = {name: make_system(name) for name in dict.fromkeys(names) if source_of(name).copied_file}
@@ -42,4 +43,4 @@ def runner_for_systems(
                 f"{short_name(name)} has to run on this machine, but the campaign's Compose project needs the runner "
                 "container: put them into separate campaigns"
             )
-    return prepare_runner(systems, directories, reason, say)
+    return prepare_runner(systems, directories, reason, say, pulls)

@@ -79,7 +79,9 @@ class Runner:
                 raise
 
 
-def prepare_runner(systems: Sequence[ComposeSystem], directories: Iterable[Path], reason: str, say: Say) -> Runner:
+def prepare_runner(
+    systems: Sequence[ComposeSystem], directories: Iterable[Path], reason: str, say: Say, pulls: bool
+) -> Runner:
     """Return the runner for these projects, and get the images that it needs. It also mounts `directories`."""
     if shutil.which("docker") is None:
         raise ClusterError("the runner container needs the command `docker`: install Docker's client")
@@ -92,8 +94,8 @@ def prepare_runner(systems: Sequence[ComposeSystem], directories: Iterable[Path]
             path.mkdir(parents=True, exist_ok=True)
     with open_engine() as engine:
         image = ensure_image(engine, needs.packages, say)
-        for missing in sorted(name for name in needs.images if engine.image_config(name) is None):
-            run_docker(["pull", missing], say)  # only this machine has the credentials; the test reports a failure
+        for missing in sorted(name for name in needs.images if pulls and engine.image_config(name) is None):
+            run_docker(["pull", missing], say)  # the test reports a failure
         mounts = {str(path): engine_path(str(path.resolve()), engine.own_mounts) for path in outermost}
     # A directory that was replaced has another inode, and an old runner would still have the old directory.
     identity = [os.getuid(), image, mounts, [path.stat().st_ino for path in outermost]]

@@ -22,9 +22,10 @@ def copy_directory(engine: Engine, seed: Seed, container: Container) -> None:
         engine.read_directory(seed.source, container.project, copy)
         copy.seek(0)
         with tarfile.open(fileobj=copy) as content, tarfile.open(fileobj=top, mode="w") as archive:
-            directory = next(iter(content))
-            directory.name = "/"  # Docker ignores the owner and the mode of an entry named `.`
-            archive.addfile(directory)
+            directory = next(iter(content), None)
+            if directory is not None and directory.name == ".":  # Podman has no entry for the directory itself
+                directory.name = "/"  # Docker ignores the owner and the mode of an entry named `.`
+                archive.addfile(directory)
         for file in (copy, top):
             file.seek(0)
             engine.fill(container, seed.target, file)
