@@ -129,9 +129,12 @@ class QuietPeriod:
         work = [
             sent for sent in traffic.foreground(seen) if sent.statement.tables and traffic.time_of(sent) > responded
         ]
-        if gaps := [(b - a) / 1e9 for a, b in pairwise([responded, *map(traffic.time_of, work)])]:
+        gaps = [(b - a) / 1e9 for a, b in pairwise([responded, *map(traffic.time_of, work)])]
+        # A sender that nobody has called is a worker. It may have been faster than the response, but only this time.
+        links = [exchange.link for exchange in traffic.foreground(seen)]
+        if gaps or len({link.source for link in links} - {link.target for link in links}) > 1:
             limit = _MAX_QUIET_SECONDS if any(sent.statement.writes for sent in work) else _MAX_QUIET_SECONDS_FOR_READS
-            needed = max(_WORKER_QUIET_SECONDS + polling_seconds, min(1.5 * max(gaps), limit))
+            needed = max(_WORKER_QUIET_SECONDS + polling_seconds, min(1.5 * max(gaps, default=0.0), limit))
             was_too_short, self.has_work = max(self.seconds, first_seconds) < needed, True
             self.seconds = max(self.seconds, needed)
             if was_too_short:

@@ -79,7 +79,7 @@ class HalfDoneFinder(RaceFinder):
         totals = Counter(replace(message.point, occurrence=1) for message in messages)
         services = [end for message in messages for end in (message.point.target, message.point.source)]
         services.append(server := interrupter.service_of(order[0].replica))
-        workers = {message.point.source for message in messages if message.request is None} - {server}
+        workers = set(services) - {server, *(message.point.target for message in messages)}
 
         def is_background(message: TrialMessage) -> bool:
             return message.request is None or message.point.source in workers
