@@ -13,7 +13,7 @@ from tests.support.trial import Trial
 from tests.support.wired import require_networks
 
 SYSTEM = str(Path(__file__).parents[1] / "programs" / "flows" / "half_done.yaml")
-RECOVERY_SECONDS = 4
+RECOVERY_SECONDS = 3
 
 
 @pytest.fixture
@@ -47,35 +47,43 @@ def test_a_lost_response_between_two_transactions_leaves_a_payment_half_done(tri
 
 @pytest.mark.long
 @pytest.mark.parametrize(
-    ("flow", "lines"),
+    ("flow", "fault", "lines"),
     [
-        ("payments", ["n1's `COMMIT` was lost. The previous write was `UPDATE accounts`.", "once: 1, not at all: 0"]),
-        ("exports", ["n2's `COMMIT` was lost. The previous write was `UPDATE jobs`.", '"RUNNING"   once: "COMPLETED"']),
-        ("mails", ["n1's `LPUSH` to n3 was lost. The previous write was `INSERT INTO jobs`.", '"QUEUED"']),
+        (
+            "payments",
+            {"kill": {"target": "n1"}},
+            [
+                "n1 was killed before n3's response to its `COMMIT` arrived",
+                "`UPDATE accounts`",
+                "once: 1, not at all: 0",
+            ],
+        ),
+        (
+            "exports",
+            {"kill": {"target": "n2"}},
+            ["n2 was killed before n3's response to its `COMMIT` arrived", "`UPDATE jobs`", '"RUNNING"'],
+        ),
+        (
+            "mails",
+            {"reset": {"from": "n1", "to": "n3"}},
+            ["n1's `LPUSH` to n3 was lost. The previous write was `INSERT INTO jobs`.", '"QUEUED"'],
+        ),
     ],
 )
-def test_a_bug_is_found_and_repeated_and_its_campaign_passes_after_the_fix(trial, flow, lines):
-    code, output = execute(trial, "explore", campaign(flow))
+def test_a_bug_is_found_and_repeated_and_its_campaign_passes_after_the_fix(trial, flow, fault, lines):
+    code, output = execute(trial, "explore", campaign(flow, faults=[fault]))
     assert code == 1, output
-    (path, *_) = (
-        path for path in sorted(trial.results.glob("plan/*-explore/finding-*.yaml")) if "half-done" in path.read_text()
-    )
+    findings = trial.results.glob("plan/*-explore/finding-*.yaml")
+    (path,) = (path for path in findings if "half-done request" in path.read_text())
     for line in lines:
         assert line in output
     saved = yaml.safe_load(path.read_text())
     saved["workloads"]["flows"]["repetitions"] = 10
-    code, output = execute(trial, "run", {**saved, "recovery_seconds": 2})
+    code, output = execute(trial, "run", saved)
     assert (code, "10 of 10 trials" in output) == (0, True), output
     code, output = execute(trial, "run", {**saved, "systems": {SYSTEM: {"fixed": True}}, "expect": "valid"})
     assert code == 0, output
     assert trial.run("check", str(trial.run_directory()))[0] == 0
-
-
-@pytest.mark.long
-def test_a_killed_worker_leaves_its_job_running(trial):
-    code, output = execute(trial, "run", campaign("exports", faults=[{"kill": {"target": "n2", "for_seconds": 0.1}}]))
-    assert (code, trial.outcome()["findings_total"]) == (1, 1), output
-    assert "n2 was killed before n3's response to its `COMMIT` arrived" in output
 
 
 @pytest.mark.long

@@ -75,7 +75,7 @@ def test_a_wrong_flow_is_rejected(tmp_path, changes, problem):
 @pytest.mark.parametrize(
     ("keys", "problem"),
     [
-        ({"faults": "pause"}, "injects only lose-response, reset and kill"),
+        ({"faults": "pause"}, "injects only reset, lose-response and kill"),
         ({"faults": [{"kill": {"at_seconds": [1]}}]}, "remove `trigger` and `at_seconds`"),
         ({"cluster": "simulated"}, "flows need real time"),
         ({"checks": {"checkers": ["liveness"]}}, "only the checker `flows`"),

@@ -10,7 +10,7 @@ from rashomon.harness.history.flow_trials import TRIAL
 from rashomon.harness.workloads.workload import Workload, WorkloadOptions
 from rashomon.node.machine import Operation
 
-STEP_FAULTS = ("lose-response", "reset", "kill")
+STEP_FAULTS = ("reset", "lose-response", "kill")
 """The faults that a case can inject at the steps of its actions."""
 
 
