@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import takewhile
 from typing import Any
 
@@ -224,7 +224,7 @@ def _rows_of_allowed_states(model: SerialModel, deviation: Deviation) -> list[La
     others = (path for serial in serials.values() for path in model.differences(trial, serial)[:_MAX_LISTED])
     fields = tuple(dict.fromkeys([*deviation.fields, *others]))
     tables = [
-        _rows(model, deviation._replace(closest=serial, fields=fields), as_text=False) for serial in serials.values()
+        _rows(model, deviation._replace(closest=serial, fields=fields), serials.values()) for serial in serials.values()
     ]
     rows = [
         (
@@ -247,14 +247,18 @@ def _before_hold(trial: FlowTrial) -> list[TrialMessage]:
     return messages[: next(index for index, message in enumerate(messages) if message.is_held)]
 
 
-def _rows(model: SerialModel, deviation: Deviation, as_text: bool = True) -> list[Row]:
-    """Return the statuses of the responses, and then the fields that differ from the closest serial trial."""
+def _rows(model: SerialModel, deviation: Deviation, others: Iterable[FlowTrial] = ()) -> list[Row]:
+    """Return the statuses of the responses, and then the fields that differ from the closest serial trial.
+
+    The rows are the same for each trial of `others` that takes the place of the closest one.
+    """
     trials = deviation.trial, deviation.closest
     actions = deviation.trial.schedule.actions
     rows = {"responses": [_statuses(trial, actions) for trial in trials]}
     for path in deviation.fields:
         bodies = [trial.result.state[path[0]].body for trial in trials]
-        is_text = as_text and all(isinstance(body, str) and len(body) <= _MAX_VALUE_LENGTH for body in bodies)
+        shown = [*bodies, *(other.result.state[path[0]].body for other in others)]
+        is_text = all(isinstance(body, str) and len(body) <= _MAX_VALUE_LENGTH for body in shown)
         if is_text and path[-1] != STATUS and path not in model.noise.counters:
             rows[path[0]] = [json.dumps(body, ensure_ascii=False) for body in bodies]
         else:
