@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from itertools import product
-from typing import Any
 
 from rashomon.harness.checkers.flows.checker import FlowsChecker
 from rashomon.harness.explore.real.state import Purpose, RealFinding, SearchState, Version
-from rashomon.harness.explore.real.subject import FaultItem, Subject, why_impossible
+from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.explore.real.trials import FlowFinding, RunOutcome, Trial
 from rashomon.harness.run_result import RunResult
-from rashomon.harness.workloads.flows import STEP_FAULTS, FlowsWorkload
+from rashomon.harness.workloads.flows import FlowsWorkload
 
-_DOWN_SECONDS = 0.2
 _MAX_SECONDS = 3600
 """The limit of a flow's run if the search has no time limit."""
 
@@ -32,8 +30,8 @@ class RaceSearch:
     def trials(self) -> Iterator[Trial]:
         for has_faults, (number, subject) in product((False, True), enumerate(self._subjects)):
             for options in subject.flow_options:
-                faults = {"at each step": _step_faults(subject, options)} if has_faults else "none"
-                if faults == {"at each step": []}:
+                faults = subject.step_faults(options) if has_faults else []
+                if has_faults and not faults:
                     continue
                 entry = {"duration_seconds": _MAX_SECONDS, **subject.with_flow(options, self._state.seed, faults)}
                 words = ["the flow", options["flow"], *options.get("pair", ()), *["with faults"] * has_faults]
@@ -49,7 +47,7 @@ class RaceSearch:
         subject, finding = self._subjects[trial.subject], None
         for found in outcome.flow_findings:
             options = {**trial.entry["workloads"][FlowsWorkload.name], **found.options}
-            best = Version(entry=subject.with_flow(options, self._state.seed, trial.entry["faults"]))
+            best = Version(entry={**subject.with_flow(options, self._state.seed), "faults": trial.entry["faults"]})
             finding = RealFinding(
                 subject=trial.subject,
                 anomalies=[found.anomaly],
@@ -60,16 +58,6 @@ class RaceSearch:
             )
             self._state.findings.append(finding)
         return finding
-
-
-def _step_faults(subject: Subject, flow_options: Mapping[str, Any]) -> list[FaultItem]:
-    """Return the faults for the steps of a flow that both the campaign and the system allow."""
-    items = [
-        {fault: {"for_seconds": _DOWN_SECONDS, **options}}
-        for fault in (STEP_FAULTS if subject.explore.triggers != {} else ())
-        for options in subject.declared_options(fault) or [{}] * bool(subject.allowed(fault, {}))
-    ]
-    return [item for item in items if not why_impossible(subject.with_flow(flow_options, 1, {"one": [item]}))]
 
 
 def flow_findings(result: RunResult) -> list[FlowFinding]:

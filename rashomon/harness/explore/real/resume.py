@@ -79,7 +79,9 @@ def _campaign_text(finding: RealFinding) -> str:
     }
     if finding.is_final:  # its run ends by itself
         campaign["description"] = first_line(finding.sentence)
-        del campaign["until_violation"], campaign["faults"]
+        del campaign["until_violation"]
+        if campaign["faults"] == "none":
+            del campaign["faults"]
     if why_impossible(
         {**best.entry, "expect": campaign["expect"]}
     ):  # a violation without findings has no anomaly's name

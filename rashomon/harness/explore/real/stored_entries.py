@@ -44,7 +44,11 @@ def system_of(saved: Entry) -> tuple[str, dict[str, Any]]:
 
 def _rebuild(saved: Entry, subject: Subject, has_campaign_changed: bool) -> Entry:
     if (workload := _split(saved["workloads"]))[0] == FlowsWorkload.name:  # its options only select what the user wrote
-        return subject.with_flow(workload[1], int(saved["seeds"]))
+        has_faults = saved["faults"] != "none"
+        faults = subject.step_faults(workload[1]) if has_faults else []
+        if has_faults and not faults:
+            raise ValueError("the campaign does not allow faults at the steps of a flow")
+        return subject.with_flow(workload[1], int(saved["seeds"]), faults)
     fixed, (_, options) = subject.fixed_keys, _split(saved["systems"])
     randomized = {name: value for name, value in options.items() if value in subject.explore.options.get(name, ())}
     sizes = [*subject.replicas, *([1] if subject.can_be_alone else [])]

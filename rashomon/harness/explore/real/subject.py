@@ -21,7 +21,7 @@ from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream, RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.workloads import WORKLOADS
-from rashomon.harness.workloads.flows import FlowsWorkload
+from rashomon.harness.workloads.flows import STEP_FAULTS, FlowsWorkload
 from rashomon.harness.yaml_document import DocumentError
 
 Entry = dict[str, Any]
@@ -44,6 +44,7 @@ _NOT_KEPT = (
     "require",
 )
 _DEFAULT_REPLICAS = 3
+_DOWN_SECONDS = 0.2
 _NETWORKS = tuple({"delay_ms": 0, "jitter_ms": mean_ms, "overtaking": 1} for mean_ms in (0.3, 5, 50))
 
 
@@ -107,7 +108,7 @@ class Subject:
         except BadInput:
             return self.cases[0].replicas
 
-    def with_flow(self, options: Mapping[str, Any], seed: int, faults: Any = "none") -> Entry:
+    def with_flow(self, options: Mapping[str, Any], seed: int, faults: Sequence[FaultItem] = ()) -> Entry:
         """Return a run of the workload `flows` with these options."""
         return {
             "systems": named(self.cases[0].system.name, self.system_options),
@@ -115,8 +116,17 @@ class Subject:
             "replicas": self.replicas[0],
             **self.fixed_keys,
             "seeds": seed,
-            "faults": faults,
+            "faults": {"at each step": list(faults)} if faults else "none",
         }
+
+    def step_faults(self, flow_options: Mapping[str, Any]) -> list[FaultItem]:
+        """Return the faults for the steps of a flow that both the campaign and the system allow."""
+        items = [
+            {fault: {"for_seconds": _DOWN_SECONDS, **options}}
+            for fault in (STEP_FAULTS if self.explore.triggers != {} else ())
+            for options in self.declared_options(fault) or [{}] * bool(self.allowed(fault, {}))
+        ]
+        return [item for item in items if not why_impossible(self.with_flow(flow_options, 1, [item]))]
 
     def as_written(self, case: RunSpec, seed: int) -> Entry:
         """Return a case as `rashomon run` would run it, with the campaign's limits and with nothing randomized."""
