@@ -162,8 +162,9 @@ def store(machine, request):
 def test_the_shop_is_valid_in_the_runner(machine):
     shop = shutil.copytree(SHOP, machine.share / "shop", ignore=shutil.ignore_patterns("results"))
     compose = yaml.safe_load((shop / "docker-compose.yml").read_text())
-    del compose["services"]["api"]["build"]
-    compose["services"]["api"]["image"] = API_IMAGE
+    for service in compose["services"].values():
+        if service.pop("build", None):
+            service["image"] = API_IMAGE
     (shop / "docker-compose.yml").write_text(yaml.safe_dump(compose))
     campaign = yaml.safe_load((shop / "break-shop.yaml").read_text())
     kill, *lost_responses = campaign["faults"]
