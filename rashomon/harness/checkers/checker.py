@@ -150,8 +150,6 @@ class CheckOptions:
     """When the simulator began to impair replicas for its liveness test, or None if the run had no such test."""
     is_maelstrom_program: bool = False
     """Whether the system speaks Maelstrom's protocol. If so, a finding says when Maelstrom would let it pass."""
-    requests_may_be_wrong: bool = False
-    """Whether an operation that never succeeds suggests a wrong description, rather than a broken system."""
     minimum_operations: int = 0
     """The number of operations that must succeed. With 0, the verdict does not need any operation to work."""
     every_function_must_succeed: bool = False
@@ -160,6 +158,8 @@ class CheckOptions:
     """Whether the history must record that the system works again, and that its data was seen on the replicas."""
     assertions: Sequence[str] = ()
     """The names of the assertions whose outcomes the history must record, used by the `assertions` checker."""
+    requests_may_be_wrong: bool = False
+    """Whether an operation that never succeeds suggests a wrong description, rather than a broken system."""
 
 
 class CheckerTraits(NamedTuple):
