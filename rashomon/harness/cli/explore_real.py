@@ -295,7 +295,8 @@ def _run(
 def _describe(trial: Trial) -> str:
     (case,) = load_entry(trial.entry)
     if WORKLOADS[case.workload.name].runs_flows:
-        return f"the flow {case.workload.options['flow']} ({counted(case.replicas, 'replica')})"
+        faults = " with faults at each step" * bool(case.nemesis.streams)
+        return f"the flow {case.workload.options['flow']}{faults} ({counted(case.replicas, 'replica')})"
     size = f"{counted(case.replicas, 'replica')}, {counted(case.clients.concurrency, 'client')}"
     length = counted(len(case.nemesis.streams), "step") if case.has_request_steps else f"{case.duration_seconds:g} s"
     size = f"({size}, {length})"
