@@ -285,7 +285,7 @@ def test_a_project_that_cannot_run_is_rejected_before_anything_starts(machine, s
 def test_forbidden_user_namespaces_are_noticed_before_a_test(tmp_path, choice, where):
     """This engine is the machine's own, so nothing else prevents a direct run."""
     group = Path(os.environ.get("DOCKER_HOST", "/var/run/docker.sock").removeprefix("unix://")).stat().st_gid
-    user = [word.replace("--clear-groups", f"--groups={group}") for word in as_ordinary_user(tmp_path)]
+    user = as_ordinary_user(tmp_path, group)
     program = "from rashomon.harness.clusters.placement import compose_placement; print(*compose_placement())"
     output = subprocess.check_output(
         [*user, *without_user_namespaces(), sys.executable, "-c", program],

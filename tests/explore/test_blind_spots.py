@@ -278,7 +278,7 @@ def test_a_size_that_makes_a_run_endless_is_named(monkeypatch: pytest.MonkeyPatc
     exploration = Exploration([case], ExplorationBudget(runs=1), jobs=1, first_seed=seed)
     exploration.run(threading.Event(), lambda case, seed, new: None, lambda: None)
     (result,) = exploration.cases
-    assert result.verdict == "unknown"
+    assert result.tally.verdict == "unknown"
     assert (
         snapshot("it did not end within 2 s; randomized options of") in wording(result.reason)
         and "most 1000" in result.reason

@@ -131,15 +131,32 @@ def eventual_counter_verdict(calls: Sequence[Call]) -> str:
 
 def records_verdict(calls: Sequence[Call]) -> str:
     finals, creates = checked_final_reads(calls, "list"), [call for call in calls if call.f == "create"]
-    counts = [[sum(same(value, create.value) for value in read.result) for create in creates] for read in finals]
-    for read, row in zip(finals, counts, strict=True):
-        for create, times in zip(creates, row, strict=True):
-            may_exist = create.type != "fail" and create.start <= read.end
-            must_exist = create.type == "ok" and create.end < read.start
-            if not must_exist <= times <= may_exist:
+    lists = successes(calls, "list")
+
+    def times(create: Call, read: Call) -> int:
+        return sum(same(value, create.value) for value in read.result)
+
+    def may_be_page(read: Call) -> bool:
+        size = max(len(other.result) for other in lists)
+        full_since = min(other.end for other in lists if len(other.result) == size)
+        has_later = any(
+            create.type == "ok" and full_since < create.start and create.end < read.start for create in creates
+        )
+        return 0 < size == len(read.result) and has_later
+
+    has_page = False
+    for create in creates:
+        if any(times(create, read) and (create.type == "fail" or create.start > read.end) for read in lists):
+            return "violation"
+        for read in finals:
+            was_listed = any(times(create, other) and other.end < read.start for other in lists)
+            is_missing = not times(create, read) and (was_listed or (create.type == "ok" and create.end < read.start))
+            if times(create, read) > 1 or (is_missing and not may_be_page(read)):
                 return "violation"
+            has_page |= is_missing
     is_complete = {call.node for call in calls} == {read.node for read in finals}
-    return "valid" if is_complete and all(row == counts[0] for row in counts) else "unknown"
+    agree = all(times(create, read) == times(create, finals[0]) for create in creates for read in finals)
+    return "valid" if is_complete and agree and not has_page else "unknown"
 
 
 VALUES = [0, 1, 1.0, True, False, None, "1", "true", 2**53 + 1, float(2**53), [1], [1.0], [True], ["true"], [], {}]

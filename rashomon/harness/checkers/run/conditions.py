@@ -23,7 +23,6 @@ from rashomon.harness.checkers.checker import Checker, CheckerTraits, CheckOptio
 from rashomon.harness.checkers.result import CheckResult, Finding, Verdict, worst
 from rashomon.harness.checkers.run.assertions import Assertions
 from rashomon.harness.checkers.run.error_counts import count_errors
-from rashomon.harness.checkers.run.liveness import Liveness
 from rashomon.harness.checkers.run.operation_evidence import (
     MANY,
     Attempts,
@@ -49,6 +48,7 @@ UNDECLARED_MODEL: Final = (
     "`observations`"
 )
 _CONDITION = "condition"
+_LIVENESS = "liveness"  # importing that checker would slow down the start of `rashomon check`
 
 
 # ---- the deciding operations
@@ -186,7 +186,7 @@ class RunVerdict(NamedTuple):
 
 def causes_first(check: CheckResult) -> tuple[bool, bool]:
     """The sort key for `unknown` results. If the operations did not work, or did not resume, that causes the other doubts."""
-    return check.unmet != OPERATIONS_WORKED, check.checker != Liveness.name
+    return check.unmet != OPERATIONS_WORKED, check.checker != _LIVENESS
 
 
 def decide(checks: Sequence[CheckResult], circumstances: Circumstances) -> RunVerdict:
