@@ -149,7 +149,7 @@ def records_verdict(calls: Sequence[Call]) -> str:
         if any(times(create, read) and (create.type == "fail" or create.start > read.end) for read in lists):
             return "violation"
         for read in finals:
-            was_listed = any(times(create, other) and other.end < read.start for other in lists)
+            was_listed = any(times(create, other) and other.end < read.start for other in lists if not other.final)
             is_missing = not times(create, read) and (was_listed or (create.type == "ok" and create.end < read.start))
             if times(create, read) > 1 or (is_missing and not may_be_page(read)):
                 return "violation"
