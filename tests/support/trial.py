@@ -60,7 +60,7 @@ class Trial:
         wait_for(has_begun, 5 * LIMIT_SECONDS)
 
     def _harness_logs(self) -> set[Path]:
-        return set(self.results.glob("*/*/harness.log"))
+        return set(self.results.glob("[!.]*/*/harness.log"))  # the check for free space uses a short-lived `.room*`
 
     def run(self, *arguments: str) -> tuple[int, str]:
         with self.begin(*arguments) as process:
