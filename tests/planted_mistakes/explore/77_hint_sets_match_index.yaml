@@ -1,0 +1,2 @@
+systems: tests.planted_mistakes.77_hint_sets_match_index:HintSetsMatchIndex
+workloads: register

@@ -1,0 +1,2 @@
+systems: tests.planted_mistakes.79_ask_counts_as_vote:AskCountsAsVote
+workloads: register

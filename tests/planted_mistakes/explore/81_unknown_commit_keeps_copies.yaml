@@ -1,0 +1,2 @@
+systems: tests.planted_mistakes.81_unknown_commit_keeps_copies:UnknownCommitKeepsCopies
+workloads: list-append

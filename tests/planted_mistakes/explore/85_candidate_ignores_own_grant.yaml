@@ -1,0 +1,2 @@
+systems: tests.planted_mistakes.85_candidate_ignores_own_grant:IgnoresOwnGrant
+workloads: register

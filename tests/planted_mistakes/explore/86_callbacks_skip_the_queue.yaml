@@ -1,0 +1,2 @@
+systems: tests.planted_mistakes.86_callbacks_skip_the_queue:CallbacksSkipTheQueue
+workloads: list-append

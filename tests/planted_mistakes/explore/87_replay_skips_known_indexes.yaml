@@ -1,0 +1,2 @@
+systems: tests.planted_mistakes.87_replay_skips_known_indexes:ReplaySkipsKnownIndexes
+workloads: register

@@ -1,0 +1,2 @@
+systems: tests.planted_mistakes.89_catches_up_by_heartbeats:CatchesUpByHeartbeats
+workloads: register

@@ -1,0 +1,3 @@
+systems:
+  - "tests.planted_mistakes.90_restart_frees_items:RestartFreesItems": {cache: write-back}
+workloads: list-append
