@@ -1,0 +1,2 @@
+systems: tests.planted_mistakes.63_lock_timeouts_not_logged:LockTimeoutsNotLogged
+workloads: list-append

@@ -1,0 +1,2 @@
+systems: tests.planted_mistakes.64_resigning_leader_truncates:ResigningLeaderTruncates
+workloads: register

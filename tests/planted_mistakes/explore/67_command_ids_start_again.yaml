@@ -1,0 +1,2 @@
+systems: tests.planted_mistakes.67_command_ids_start_again:CommandIdsStartAgain
+workloads: list-append

@@ -1,0 +1,2 @@
+systems: tests.planted_mistakes.72_empty_log_has_term_zero:EmptyLogHasTermZero
+workloads: register

@@ -1,0 +1,2 @@
+systems: tests.planted_mistakes.73_broadcasts_its_own_decision:BroadcastsItsOwnDecision
+workloads: list-append
