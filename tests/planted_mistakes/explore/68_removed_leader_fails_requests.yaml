@@ -1,5 +1,6 @@
 systems: tests.planted_mistakes.68_removed_leader_fails_requests:RemovedLeaderFailsRequests
 workloads: register
+cluster: simulated
 replicas: {server: 3, spare: 2}
 faults:
   members change: [join, leave, replace, partition, latency, slow, reset, kill, pause, message-loss, duplicate, reorder,

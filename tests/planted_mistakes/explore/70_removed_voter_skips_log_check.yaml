@@ -1,5 +1,6 @@
 systems: tests.planted_mistakes.70_removed_voter_skips_log_check:RemovedVoterSkipsLogCheck
 workloads: register
+cluster: simulated
 replicas: {server: 3, spare: 2}
 faults:
   members change: [join, leave, replace, partition, latency, slow, reset, kill, pause, message-loss, duplicate, reorder,
