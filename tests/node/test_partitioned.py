@@ -370,6 +370,45 @@ def test_scenarios_have_their_expected_results(name: str) -> None:
     assert check_case(scenarios()[name]) == "valid"
 
 
+LATE_APPOINTMENT = """
+systems: {partitioned: {groups: primary-backup}}
+workloads: list-append
+cluster: simulated
+replicas: {map: 3, group 1: 3, group 2: 3}
+duration_seconds: 7
+clients: {attempts: 1, mode: pinned}
+scenario:
+  name: a lease is renewed while the next view is uncommitted
+  operations:
+    - {at_seconds: 1.5, process: 1, replica: n4, f: transaction, key: "", value: [[append, a, 1]]}
+    - {at_seconds: 3.8, process: 2, replica: n5, f: transaction, key: "", value: [[append, a, 2]]}
+    - {at_seconds: 3.9, process: 1, replica: n4, f: transaction, key: "", value: [[r, a, null]]}
+    - {at_seconds: 6, process: 2, replica: n5, f: transaction, key: "", value: [[r, a, null]]}
+  faults:
+    - {fault: partition, options: {shape: isolate, target: n4}, at_seconds: 2, until_seconds: 3.15}
+    - {fault: partition, options: {shape: isolate, target: n4}, at_seconds: 3.4, until_seconds: 5}
+  messages:
+    n1->n2 append @3.05: late 350
+    n1->n2 append @3.15: late 350
+    n1->n2 append @3.25: late 350
+    n1->n2 append @3.35: late 350
+    n1->n3 append @3.05: late 350
+    n1->n3 append @3.15: late 350
+    n1->n3 append @3.25: late 350
+    n1->n3 append @3.35: late 350
+"""
+
+
+@pytest.mark.slow
+def test_a_primary_gets_no_lease_while_its_successor_is_being_appointed(tmp_path) -> None:
+    (tmp_path / "late.yaml").write_text(LATE_APPOINTMENT)
+    (case,) = load_campaign(tmp_path / "late.yaml")
+    results = [
+        event["result"] for event in simulate(case).events if event["type"] == "ok" and event["f"] == "transaction"
+    ]
+    assert [["r", "a", [1, 2]]] in results and [["r", "a", [1]]] not in results
+
+
 def test_without_a_replicated_coordinator_the_transaction_never_finishes() -> None:
     """The same scenario, but the coordinator that dies is not replicated."""
     case = scenarios()["the next leader decides"]

@@ -23,11 +23,15 @@ class MapCommands(Commands):
         """The time at which this leader last responded to a `view` request from each `(group, replica)`. Requests from
         a replica that says it cannot hear the map do not count.
         """
+        self._deposed: set[tuple[str, int, str]] = set()
+        """The group, number and primary of each view that this leader has proposed to replace."""
 
     def _respond(self, command: Command, result: Result | None, leader: str | None = None) -> None:
         if command.message["type"] == "view" and result is not None and self._group.is_leader:
             value = command.message["value"]
-            if value["hears"]:
+            if (value["group"], result[1]["number"], value["replica"]) in self._deposed:
+                result = None  # the next view may be committed at any time, so the lease must not be renewed
+            elif value["hears"]:
                 self._heard_at[value["group"], value["replica"]] = self._io.now()
         super()._respond(command, result, leader)
 
@@ -58,4 +62,5 @@ class MapCommands(Commands):
     def _name(self, group: str, view: Mapping[str, Any], primary: str, members: list[str]) -> None:
         self._io.log(f"appoints {primary} as the primary of {group}: the lease of {view['primary']} has expired")
         value = {"group": group, "number": view["number"], "primary": primary, "members": members}
+        self._deposed.add((group, view["number"], view["primary"]))
         self._group.submit("name", value, lambda _: None)
