@@ -81,6 +81,14 @@ def test_a_stale_read_of_a_replica_that_was_cut_off():
     assert title("violation", missed, faults=[cut], lost_keys={"x"}) == snapshot("A write was lost"), "by everybody"
 
 
+def test_a_read_only_transaction_is_not_called_a_write():
+    stale = finding("stale read")
+    for operation, step in zip(stale["operations"], (["append", "x", 1], ["r", "x", None]), strict=True):
+        operation.update(f="transaction", key="", value=[step])
+    assert title("violation", read(stale), faults=[cut_off("n2", 3, 10)]) == snapshot("Stale read: n2 was cut off")
+    assert title("violation", read(stale), faults=[cut_off("n1", 1, 10)]).startswith("n1 acknowledged a write")
+
+
 def test_a_write_that_a_primary_acknowledged_while_it_was_cut_off():
     cut = cut_off("n1", 1, 9)
     expected = snapshot("n1 acknowledged a write while it was cut off")

@@ -307,7 +307,11 @@ def why_lost(finding: FindingView, steps: Iterable[Mapping[str, Any]]) -> str:
 
 def _last_acknowledged_write(operations: Sequence[DisplayedOperation]) -> DisplayedOperation | None:
     """Return the last acknowledged write among a finding's operations. This is the write that was lost or missed."""
-    changes = [operation for operation in operations if operation.outcome == "ok" and operation.value is not None]
+    changes = [
+        operation
+        for operation in operations
+        if operation.outcome == "ok" and operation.value is not None and not operation.only_reads
+    ]
     return max(changes, key=lambda operation: operation.returned or 0, default=None)
 
 

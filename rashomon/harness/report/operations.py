@@ -54,6 +54,8 @@ class DisplayedOperation:
     """The replica that received the first attempt."""
     span: str = ""
     """The operation's position in a history without timestamps, such as `line 3 - 4`. Its times are then only an order."""
+    only_reads: bool = False
+    """Whether the operation of a finding is a read-only transaction."""
 
     @property
     def is_transaction(self) -> bool:
@@ -129,6 +131,7 @@ def operation_of_finding(operation: dict[str, Any], proof: Sequence[dict[str, An
         name=plain_text(operation.get("name", ""), 20),
         before=tuple(plain_text(name, 20) for name in as_list(operation.get("before"))),
         span=plain_text(operation.get("span") or "", 60),
+        only_reads=steps is not None and all(as_list(step)[:1] == ["r"] for step in as_list(operation.get("value"))),
     )
 
 
