@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.harness.campaign.checks import check_options
+from rashomon.harness.campaign.checks import check_options, make_checkers
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import run_checker
@@ -34,7 +34,8 @@ def verdicts(spec: RunSpec) -> dict[str, str]:
     """Return the verdicts of all checkers that examine what clients observed, by checker name."""
     events, options = simulate(spec, statuses=False).events, check_options(spec)
     checkers = {*WORKLOADS[spec.workload.name].checkers, "scenario"} - {"availability", "faults"}
-    return {name: run_checker(CHECKERS[name](), events, options).verdict for name in checkers}
+    configured = {checker.name: checker for checker in make_checkers(spec)}
+    return {name: run_checker(configured.get(name) or CHECKERS[name](), events, options).verdict for name in checkers}
 
 
 @pytest.mark.long
