@@ -24,6 +24,7 @@ from rashomon.node.protocols.cached.server import READ, WRITE
 from rashomon.node.protocols.group import GroupHost
 
 _MAX_BACKLOG = 200  # unacknowledged messages and commits; above this, transactions wait until they time out
+_MAX_LOCAL_RESTARTS = 100
 
 
 class Cache:
@@ -214,6 +215,11 @@ class Cache:
             case "committed":
                 self._reply(transaction, Outcome.ok(self.result))
                 self._finish(transaction)
+            case "conflict" if self._is_spinning(transaction):
+                self._reply(
+                    transaction, Outcome.fail(f"the copy of {message['key']} is still stale after many restarts")
+                )
+                self._finish(transaction)
             case "conflict":
                 self._restart(transaction, f"the server has a newer version of {message['key']}")
             case "deadlock":
@@ -221,6 +227,14 @@ class Cache:
             case "timeout":
                 self._reply(transaction, Outcome.fail(message["why"]))
                 self._finish(transaction)
+
+    def _is_spinning(self, transaction: Transaction) -> bool:
+        """Return whether a transaction keeps conflicting with a server on this replica, which only a bug causes.
+
+        That server responds within the same handler, so no timer could end the restarts.
+        """
+        is_local = self.channel is not None and self.channel.peer == self.io.id
+        return is_local and transaction.restarts >= _MAX_LOCAL_RESTARTS
 
     def _take(self, items: Mapping[str, list[Any]]) -> None:
         for key, (mode, *copy) in items.items():
