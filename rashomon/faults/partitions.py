@@ -18,11 +18,13 @@ from rashomon.faults.services import services_of
 from rashomon.faults.targets import TARGET_DESCRIPTION, choose_targets, named_containers, target_problem, with_roles
 from rashomon.faults.traits import FaultTraits, MinorityState, TargetIsolation
 
-Shape = Literal["halves", "random-halves", "minority-third", "isolate", "bridge", "ring", "one-way", "clients"]
+Shape = Literal[
+    "halves", "random-halves", "minority-third", "isolate", "bridge", "ring", "one-way", "partial", "clients"
+]
 Groups = Sequence[Sequence[str]]
 
 _MIN_REPLICAS = {"bridge": 3, "ring": 3, "clients": 1}
-SHAPES_WITH_TARGET = ("isolate", "one-way", "clients")
+SHAPES_WITH_TARGET = ("isolate", "one-way", "partial", "clients")
 _DIRECTIONS = ("outgoing", "incoming")
 _SHAPES_WITH_SIDES = ("halves", "random-halves", "minority-third", "isolate")
 
@@ -93,10 +95,10 @@ class _ShapeOptions(FaultOptions):
         description="the shape of the network partition: `halves` or `random-halves` (two sides whose sizes differ "
         "by at most one, for split brain), `minority-third` (less than a third is cut off), `isolate` (the target "
         "is cut off), `bridge` (two halves joined by one replica), `ring` (overlapping majorities), `one-way` "
-        "(asymmetric), or `clients` (clients cannot reach the target)",
+        "(asymmetric), `partial` (random links around the target), or `clients` (clients cannot reach the target)",
     )
     target: str = Field(
-        default="one", description=f"for the shapes `isolate`, `one-way` and `clients`, {TARGET_DESCRIPTION}"
+        default="one", description=f"for the shapes `isolate`, `one-way`, `partial` and `clients`, {TARGET_DESCRIPTION}"
     )
     direction: Literal["outgoing", "incoming"] = Field(
         default="outgoing",
@@ -131,10 +133,9 @@ class Cut(NamedTuple):
 
 
 class PartitionIsolation(TargetIsolation):
-    """Chooses `partition` options that cut off one replica, using the shapes `isolate` and `one-way`.
+    """Chooses `partition` options that cut off one replica, using the shapes `isolate`, `one-way` and `partial`.
 
-    The shape `one-way` is avoided if the option `clients` is set, because a one-way partition has no side to put the
-    clients on.
+    Only `isolate` is used if the option `clients` is set, because the other two have no side to put the clients on.
     """
 
     placement_options = ("target", "shape")
@@ -158,7 +159,7 @@ class PartitionIsolation(TargetIsolation):
         return chosen
 
     def for_trigger(self, options: Mapping[str, Any], rng: random.Random) -> dict[str, Any]:
-        shape = rng.choice(("isolate", "isolate", "isolate", "one-way"))
+        shape = rng.choice(("isolate", "isolate", "isolate", "one-way", "partial", "partial", "partial"))
         # Keep the campaign's value of `clients` instead of randomizing it. An isolated replica can return stale results
         # only while clients still reach it.
         return {"clients": options["clients"], "shape": "isolate" if options["clients"] else shape}
@@ -219,6 +220,11 @@ class Partition(Fault):
     `direction: incoming` reverses this:
 
         n3  -x->  the others            the others  --->  n3
+
+    `partial` cuts the links between two random groups, in one or both directions. The first group contains the target.
+    The remaining replicas reach both groups:
+
+        n3  n5  -x->  n1  n2            n4 reaches all
 
     `clients` keeps the clients from reaching the target, while all replicas can reach each other:
 
@@ -342,6 +348,8 @@ class Partition(Fault):
             if shape == "one-way":
                 links = links_between([[replica] for replica in replicas])
                 return self._one_way_cut(chosen.replicas, links)._replace(note=chosen.note)
+            if shape == "partial":
+                return _partial_cut(chosen.replicas, replicas, rng)._replace(note=chosen.note)
             alone = [[replica] for replica in chosen.replicas]
             rest = [replica for replica in replicas if replica not in chosen.replicas]
             return self._cut_between([*alone, rest], chosen.replicas, replicas)._replace(note=chosen.note)
@@ -374,6 +382,22 @@ class Partition(Fault):
             cut = {link for link in links if link.source in targets}
             return Cut(cut, targets, f"nothing from {' '.join(targets)}")
         return Cut({link for link in links if link.target in targets}, targets, f"nothing to {' '.join(targets)}")
+
+
+def _partial_cut(targets: Sequence[str], replicas: Sequence[str], rng: random.Random) -> Cut:
+    """Choose a group around the targets, a second group, and the directions in which the links between them are cut."""
+    order = sorted(rng.sample(replicas, len(replicas)), key=lambda replica: replica not in targets)
+    size = min(len(targets) + rng.choice((0, 0, rng.randint(1, len(order) // 2))), len(order) - 1)
+    first, rest = order[:size], order[size:]
+    # Cutting only the targets off from all others is left to the other shapes.
+    most = len(rest) if size > len(targets) else max(1, len(rest) - 1)
+    second = rest[: rng.choice((most, rng.randint(1, most)))]
+    links = links_between([first, second])
+    if rng.random() < 0.5:
+        return Cut(links, targets, f"nothing between {_names(first, replicas)} and {_names(second, replicas)}")
+    senders, receivers = rng.sample([first, second], 2)
+    description = f"nothing from {_names(senders, replicas)} to {_names(receivers, replicas)}"
+    return Cut({link for link in links if link.source in senders}, targets, description)
 
 
 def _names(group: Iterable[str], replicas: Sequence[str]) -> str:

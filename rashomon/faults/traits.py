@@ -132,7 +132,7 @@ class FaultTraits:
     events cannot trigger it.
 
     Short and long durations find different bugs: the replica may be back before the next message arrives, or may miss
-    many messages.
+    many messages. A fault with an `outage_phrase` can also last longer, to outlast the system's timeouts.
     """
     needs_explicit_trigger: bool = False
     """If true, `rashomon explore` triggers the fault only on the events that the campaign lists in `explore.triggers`."""

@@ -59,9 +59,9 @@ class ProtocolTraits:
     """
 
     trigger_messages: Sequence[str] = ()
-    """The message types whose sending or delivery may trigger a fault in `rashomon explore`. If empty, any message may."""
+    """Hints for `rashomon explore`: message types that should trigger faults even if they are frequent."""
     trigger_records: Sequence[str] = ()
-    """The journal record types whose writing may trigger a fault in `rashomon explore`. If empty, any record may."""
+    """Hints for `rashomon explore`: journal record types that should trigger faults even if they are frequent."""
     option_values: Mapping[str, Sequence[Any]] = field(default_factory=dict)
     """Maps option names to the values that `rashomon explore` tries in addition to the default.
 

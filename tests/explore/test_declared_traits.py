@@ -15,7 +15,8 @@ from rashomon.faults.processes import Kill
 from rashomon.harness.campaign.load import parse_campaign
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.generate.run import generate_run
-from rashomon.harness.explore.generate.targeted_faults import is_long_isolation, possible_triggers
+from rashomon.harness.explore.generate.targeted_faults import is_long_isolation
+from rashomon.harness.explore.generate.triggered_faults import possible_triggers
 from rashomon.harness.explore.shrink.scenario_edits import simpler_faults, single_replica_partitions
 from rashomon.harness.fault_catalog import fault_traits, recorded_fault_traits
 from rashomon.harness.runs.evidence_summary import CRASH, NETWORK, summarize_evidence
@@ -95,7 +96,7 @@ def streams_of(runs: Iterable[RunSpec]) -> list[FaultStream]:
 def test_a_protocol_declares_its_trigger_events() -> None:
     streams = streams_of(generate_runs(systems=path(DeclaringRaft)))
     events = {(stream.trigger.event, stream.trigger.kind) for stream in streams if stream.trigger}
-    assert events == {("send", "voted"), ("deliver", "voted"), ("append", "term")}
+    assert events == {("any", ""), ("send", "voted"), ("deliver", "voted"), ("append", "term")}
 
 
 def test_a_protocol_declares_values_that_extend_the_common_ones() -> None:

@@ -14,6 +14,7 @@ from rashomon.faults.schedule import max_concurrent, plan_injections
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.engine.nemesis import MAX_ACTIVE_FAULTS
 from rashomon.harness.explore.generate.run import generate_run
+from rashomon.harness.explore.generate.targeted_faults import is_aimed
 from rashomon.harness.fault_catalog import FAULTS, fault_problem, fault_traits
 from rashomon.harness.spec.run import ExploreSpec, RunSpec, SimulationSpec
 from rashomon.harness.workloads import WORKLOADS
@@ -61,6 +62,8 @@ DEFAULT_FAULTS = [
     )
 ]
 SEEDS = range(100)
+SWARM_SEEDS = [seed for seed in range(400) if not is_aimed(ExploreSpec(), seed)][: len(SEEDS)]
+"""Seeds whose runs do not aim at rare events."""
 
 
 @pytest.mark.slow
@@ -97,7 +100,7 @@ def test_every_generated_fault_is_supported_by_the_cluster() -> None:
 
 def test_runs_have_subsets_of_the_faults() -> None:
     case = case_with(*DEFAULT_FAULTS)
-    sets = [frozenset(choice.fault for choice in choices_of(generate_run(case, seed))) for seed in SEEDS]
+    sets = [frozenset(choice.fault for choice in choices_of(generate_run(case, seed))) for seed in SWARM_SEEDS]
     assert len(set(sets)) > 60
     for fault in DEFAULT_FAULTS:
         share = sum(fault in faults for faults in sets) / len(sets)
@@ -204,13 +207,15 @@ def test_options_of_the_protocol_are_chosen_from_the_values_in_the_campaign() ->
 
 
 def test_the_network_is_randomized_unless_the_campaign_sets_it() -> None:
-    generated = [generate_run(case_with(), seed).simulation for seed in SEEDS]
+    generated = [generate_run(case_with(), seed).simulation for seed in SWARM_SEEDS]
     for field in ("lost", "duplicated", "late", "overtaking", "clock_drift"):
         without_problem = sum(getattr(simulation, field) == 0 for simulation in generated)
         assert 0.3 * len(SEEDS) < without_problem < 0.8 * len(SEEDS), field
     given = case_with(simulation={"delay_ms": 7.0})
     assert all(generate_run(given, seed).simulation == given.simulation for seed in SEEDS)
-    without_check = [generate_run(case_with(simulation={"liveness_seconds": 0.0}), seed).simulation for seed in SEEDS]
+    without_check = [
+        generate_run(case_with(simulation={"liveness_seconds": 0.0}), seed).simulation for seed in SWARM_SEEDS
+    ]
     assert without_check == [
         generated_spec.model_copy(update={"liveness_seconds": 0.0}) for generated_spec in generated
     ]
@@ -302,7 +307,10 @@ def test_options_of_every_workload_are_generated_and_valid(name: str) -> None:
     options = {**WORKLOADS[name].traits.option_values, **WORKLOADS[name].traits.more_option_values}
     assert options
     for option, values in options.items():
-        assert {getattr(generated_spec, option) for generated_spec in generated} == set(values), option
+        assert {getattr(generated_spec, option) for generated_spec in generated} == {
+            *values,
+            *WORKLOADS[name].traits.option_values.get(option, ()),
+        }, option
 
 
 def test_the_option_space_has_every_fault_and_only_options_that_exist() -> None:

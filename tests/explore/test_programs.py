@@ -91,9 +91,9 @@ def test_kills_duplicates_and_clock_faults_are_opt_in(tmp_path: Path, keys: dict
 def test_the_faults_of_the_command_line_are_triggered_by_the_programs_messages(tmp_path: Path) -> None:
     faults = campaign_faults(["partition", "kill"], 2, 10, 1)
     case = learn_from_trial(case_of(tmp_path, id_node(tmp_path), faults=faults))
-    streams = [stream for seed in range(40) for stream in generate_run(case, seed).nemesis.streams]
+    streams = [stream for seed in range(300) for stream in generate_run(case, seed).nemesis.streams]
     triggered = {(stream.choices[0].fault, stream.trigger.kind) for stream in streams if stream.trigger}
-    assert triggered == {("partition", "issued"), ("kill", "issued"), ("message-loss", "issued")}
+    assert triggered == {(fault, kind) for fault in ("partition", "kill", "message-loss") for kind in ("issued", "")}
 
 
 def test_a_program_that_cannot_be_traced_needs_real_time(tmp_path: Path) -> None:

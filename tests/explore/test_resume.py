@@ -98,3 +98,13 @@ def test_the_findings_of_earlier_versions_are_tried_up_to_a_limit(explore):
     }
     saved.write_text(json.dumps({"format": 1, "cases": [case]}))
     assert explore("--runs", "1")[0] == [*range(100, 100 + MAX_REGRESSION_SEEDS), 1]
+
+
+def test_a_seed_of_an_earlier_generator_is_not_called_a_test_of_the_fix(explore):
+    explore("--runs", "1", failing=[1])
+    (saved,) = Path().glob("results/*/*/explore.json")
+    assert "rashomon replay" not in explore("--runs", "1")[1]
+    content = json.loads(saved.read_text())
+    del content["cases"][0]["generator"]
+    saved.write_text(json.dumps(content))
+    assert "generated other runs from the seeds that failed (1)" in explore("--runs", "1")[1]

@@ -306,7 +306,10 @@ def test_late_and_repeated_messages_are_named_among_the_faults_of_a_scenario() -
 @pytest.mark.slow
 def test_the_faults_that_a_finding_needs_are_found_out() -> None:
     case = case_of("paxos", "sync-skipped")
-    attribution = attribute_finding(case.spec, *first_finding(case), shrink_seconds=0.0)
+    findings = ((seed, finding.kind) for seed in range(1, 50) for finding in selftest_run(case.spec, seed).findings)
+    # An invariant can show this bug without any fault.
+    seed, kind = next((seed, kind) for seed, kind in findings if kind.checker != "invariants")
+    attribution = attribute_finding(case.spec, seed, kind, shrink_seconds=0.0)
     assert attribution.finding_without_bug is None
     assert attribution.needed_faults == ("kill",)
     assert attribution.size is None

@@ -34,3 +34,10 @@ def test_a_bug_that_needs_a_coincidence_is_found_within_a_number_of_runs(protoco
     seed = next((seed for seed in range(1, limit + 1) if selftest_run(case.spec, seed).findings), None)
     print(f"seed {seed}")
     assert seed is not None, f"{bug} of {protocol} was not found in {limit} runs"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("bug", ["validated-then-overtaken", "commits-before-invalidated"])
+def test_a_stale_copy_on_the_replica_of_the_server_does_not_hang_the_run(bug: str) -> None:
+    (case,) = cases(["cached"], [bug])
+    assert all(selftest_run(case.spec, seed).findings for seed in (1, 2))

@@ -9,7 +9,7 @@ from pydantic import ValidationError
 
 from rashomon.faults.schedule import PlannedInjection, plan_injections
 from rashomon.harness.explore.generate.run import MIN_SECONDS, generate_run
-from rashomon.harness.explore.generate.targeted_faults import possible_triggers
+from rashomon.harness.explore.generate.triggered_faults import possible_triggers
 from rashomon.harness.explore.selftest.cases import promised_cases
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec.run import ExploreSpec, FaultStream, RunSpec
@@ -30,7 +30,7 @@ def test_some_runs_have_triggered_faults_of_the_campaign() -> None:
     case = case_with(*DEFAULT_FAULTS, system={"name": "raft"})
     generated = [generate_run(case, seed) for seed in SEEDS]
     with_triggers = sum(any(stream.trigger for stream in spec.nemesis.streams) for spec in generated)
-    assert 0.25 * len(SEEDS) < with_triggers < 0.55 * len(SEEDS)
+    assert 0.45 * len(SEEDS) < with_triggers < 0.75 * len(SEEDS)
     assert {stream.choices[0].fault for stream in triggered_streams(case)} == {
         "kill",
         "pause",
@@ -42,8 +42,17 @@ def test_some_runs_have_triggered_faults_of_the_campaign() -> None:
     }
     assert {stream.choices[0].fault for stream in triggered_streams(case_with("pause", "reset"))} == {"pause"}
     triggers = [stream.trigger for stream in triggered_streams(case) if stream.trigger is not None]
-    assert {f"{trigger.event} {trigger.kind}" for trigger in triggers} <= set(possible_triggers("raft"))
-    assert {trigger.hits for trigger in triggers} == {"replica", "peer"}
+    assert {f"{trigger.event} {trigger.kind}" for trigger in triggers if not trigger.rarity} <= set(
+        possible_triggers("raft")
+    )
+    assert {trigger.hits for trigger in triggers} == {"replica", "peer", "target"}
+
+
+@pytest.mark.slow
+def test_partitions_of_every_shape_outlast_a_long_lease() -> None:
+    case = case_with("partition", system={"name": "cached", "options": {"lease_seconds": 20}}, duration_seconds=60.0)
+    longer = [choice for stream in triggered_streams(case) for choice in stream.choices if choice.for_seconds > 25]
+    assert {choice.options["shape"] for choice in longer} == {"isolate", "one-way", "partial"}
 
 
 def test_targets_that_the_campaign_sets_stay() -> None:

@@ -137,7 +137,21 @@ def test_one_way_cuts_one_direction_only(count: int) -> None:
     assert set(cluster.network.impaired_links()) == {Link(other, "n2") for other in names(count) if other != "n2"}
 
 
-@pytest.mark.parametrize("shape", ["halves", "random-halves", "isolate", "bridge", "ring", "one-way"])
+def test_partial_cuts_single_links_and_groups_in_either_direction() -> None:
+    cuts = [
+        set(map(str, inject(3, seed, shape="partial", target="n1")[0].network.impaired_links())) for seed in range(100)
+    ]
+    assert all(any("n1" in link for link in cut) for cut in cuts)
+    for expected in ({"n1->n2"}, {"n3->n1"}, {"n1->n3", "n3->n1"}, {"n1->n3", "n2->n3"}):
+        assert expected in cuts
+
+
+@pytest.mark.parametrize(("count", "target"), [(2, "one"), (3, "all"), (5, "majority")])
+def test_partial_always_cuts_a_link(count: int, target: str) -> None:
+    assert all(inject(count, seed, shape="partial", target=target)[0].network.impaired_links() for seed in range(10))
+
+
+@pytest.mark.parametrize("shape", ["halves", "random-halves", "isolate", "bridge", "ring", "one-way", "partial"])
 def test_clients_reach_all_replicas_by_default(shape: str) -> None:
     cluster, _ = inject(5, 1, shape=shape)
     assert cluster.network.impaired_links()

@@ -122,3 +122,9 @@ def test_a_client_that_is_busy_in_a_burst_misses_turns() -> None:
     pace = Pace(1, 6, 60.0, (2.0,))
     turns = simulate(pace, 1, 6.0, operation_seconds=0.2)
     assert 2 <= len([turn for turn in turns if 2.0 <= turn < 5.0]) <= 3
+
+
+def test_a_small_spread_makes_the_clients_send_together_at_the_same_rate() -> None:
+    pace = Pace(1, 10, 10.0, spread=0.02)
+    turns = [pace.next_turn(client, -1, 4.5) for client in range(10)]
+    assert all(turn.number == 5 and turn.seconds == pytest.approx(5, abs=0.025) for turn in turns)

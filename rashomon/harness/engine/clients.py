@@ -81,7 +81,7 @@ class Clients:
         spec = self._spec
         if spec.idle:
             return []
-        pace = Pace(self._context.seed, spec.concurrency, spec.rate_per_second, spec.bursts_at)
+        pace = Pace(self._context.seed, spec.concurrency, spec.rate_per_second, spec.bursts_at, spec.spread)
         workload = self._context.workload
         if workload.holds_leases(workload.options.model_dump()):
             locks = SharedLocks(self._context)

@@ -99,7 +99,7 @@ class InteractiveClients(Clients):
         """Start the workload's clients. They run until their tasks, or all clients, are stopped."""
         workload = BackgroundClients(self.runtime.tasks(), _ForwardedCounts(self.outcomes))
         context = replace(self._context, outcomes=workload.outcomes)
-        pace = Pace(context.seed, self._spec.concurrency, rate_per_second, self._spec.bursts_at)
+        pace = Pace(context.seed, self._spec.concurrency, rate_per_second, self._spec.bursts_at, self._spec.spread)
         with self._lock:
             self._require_open()
             self._workloads.append(workload)

@@ -25,6 +25,7 @@ _NETWORK_OPTIONS = (
     "lost",
     "duplicated",
     "late",
+    "rare_late",
     "overtaking",
     "old_copies",
     "old_answers",

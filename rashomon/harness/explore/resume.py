@@ -13,6 +13,7 @@ from typing import Annotated, Literal
 from pydantic import BaseModel, Field
 
 from rashomon.harness.explore.exploration import CaseStart
+from rashomon.harness.explore.generate.run import GENERATOR_VERSION
 from rashomon.harness.explore.saved_searches import (
     SETTINGS,
     Digests,
@@ -43,6 +44,7 @@ class _SavedCase(BaseModel):
     failed: list[_SavedSeed] = []
     failing_seeds: list[_Seed] = []
     next_seed: _Seed = 0
+    generator: int = 1
     digests: Digests | None = None
     """None if the exploration cannot be resumed, because `--seed` chose its seeds or an earlier version saved it."""
 
@@ -83,6 +85,12 @@ def _start_of(case: RunSpec, earlier: Sequence[_SavedCase]) -> tuple[CaseStart, 
     first_seed = max([case.seed, *(saved.next_seed for saved in earlier if saved.digests == digests)])
     known = [saved.digests for saved in earlier if saved.digests is not None]
     phrases = [describe_retried_seeds(failed)] if failed else []
+    current = {seed for saved in earlier if saved.generator == GENERATOR_VERSION for seed in saved.seeds_to_retry}
+    if outdated := ", ".join(str(seed) for seed in failed if seed not in current):
+        phrases.append(
+            f"another version of Rashomon generated other runs from the seeds that failed ({outdated}); to test a fix, use "
+            "`rashomon replay` on the saved runs"
+        )
     if first_seed > case.seed:
         phrases.append(f"resuming at seed {first_seed}; use --seed to choose the seeds yourself")
     elif known and digests not in known:

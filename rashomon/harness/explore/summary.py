@@ -12,6 +12,7 @@ The file is one JSON object::
                 "virtual_seconds", "next_seed": where the next exploration resumes,
                 "regression_seeds": [{"seed": a seed that failed before, "verdict": its verdict now, or null}],
                 "failing_seeds": the seeds that failed now, "digests": see rashomon.harness.explore.saved_searches,
+                "generator": the version of the rules that turn a seed into a run; 1 if it is missing,
                 "findings": [{"checker", "anomaly", "sentence", "seed", "runs": runs with this finding,
                               "folder": directory of the saved run,
                               "problem": why the run could not be saved or reproduced, or null,
@@ -31,6 +32,7 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.harness.explore.exploration import CaseResult, DistinctFinding, Exploration
+from rashomon.harness.explore.generate.run import GENERATOR_VERSION
 from rashomon.harness.explore.save import replay_command, shrink_command
 from rashomon.harness.explore.saved_searches import write_search_file
 
@@ -73,6 +75,7 @@ def _case_as_json(case: CaseResult) -> dict[str, Any]:
         ],
         "failing_seeds": case.failing_seeds,
         "digests": case.digests,
+        "generator": GENERATOR_VERSION,
         "runs": case.runs,
         "proving": tally.runs - tally.counts["failed"] - tally.set_aside.total(),
         "set_aside": dict(tally.set_aside),

@@ -11,8 +11,9 @@ replicas count as requests. Three things determine what happens to a message:
 - **Packet faults** are the fractions of lost, duplicated and late messages (`rashomon.faults.cluster.PacketFaults`).
   They combine the run's baseline with the faults that are active.
 
-Three more behaviors are optional:
+Four more behaviors are optional:
 
+- With `rare_late`, unusual messages are late while the other traffic flows; see `rare_events.py`.
 - With `uneven_ms`, some message types are slower on some links, so later messages of other types overtake them.
 - With `old_copies`, duplicates of old messages arrive when their receiver enters a new phase, such as a restart, a
   snapshot or an election.
@@ -63,6 +64,7 @@ from rashomon.faults.randomness import random_share_for, rng_for
 from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND, EventLoop
 from rashomon.harness.simulator.held_messages import MessageHolder, MessageInFlight
 from rashomon.harness.simulator.lost_responses import LostResponses
+from rashomon.harness.simulator.rare_events import RareDelays
 from rashomon.harness.simulator.trace import Step, Trace
 from rashomon.harness.spec.run import SimulationSpec
 from rashomon.node.codec import decode
@@ -197,6 +199,7 @@ class VirtualNetwork:
         """Whether every message needs a name, even if it is delivered normally."""
         self._affected: dict[str, Counter[str]] = {delivery: Counter() for delivery in ("lost", "late", "duplicated")}
         self._holder: MessageHolder | None = None
+        self._rare_delays: RareDelays | None = None
         self._lost_responses = LostResponses(seed)
         self._loses_responses = False
         self.carries_packets = False
@@ -304,6 +307,12 @@ class VirtualNetwork:
         self._holder, self._needs_names = MessageHolder(self._loop, self._affected), True
         return self._holder
 
+    def delay_rare_messages(self, seconds: float) -> None:
+        """Apply the setting `rare_late` for the given time."""
+        end_ns = self._loop.now + round(seconds * SECOND)
+        self._rare_delays = RareDelays(self._settings.rare_late, self._settings.late_ms, end_ns, self._seed)
+        self._needs_names = True
+
     def drop_overrides(self) -> None:
         """Discard the overrides that have not matched a message yet."""
         self._overrides.clear()
@@ -406,8 +415,12 @@ class VirtualNetwork:
         """The slower part of `send`, for messages that are lost, delayed, duplicated or traced."""
         name = f"{direction.name} {kind} {message_type.sent}"
         late_ns = None
+        link = direction.link
+        if self._rare_delays is not None and delivery == "on time" and link.source != CLIENT and link in self.requests:
+            late_ns = self._rare_delays.delay_ns(link, kind, text, self._loop.now) or None
+            delivery = "late" if late_ns else delivery
         if self._overrides:
-            delivery, late_ns = self._override(direction, kind, name) or (delivery, None)
+            delivery, late_ns = self._override(direction, kind, name) or (delivery, late_ns)
         if late_ns is None and delivery in ("late", "duplicated"):
             max_late_ns = direction.late_ns or self.baseline_packet_faults.late_ms * MILLISECOND
             late_ns = round(max_late_ns * random_share_for(self._seed, "late" if delivery == "late" else "twice", name))

@@ -89,7 +89,7 @@ class ReplicaIo(Io):
         if replica.checks_records:
             replica.actions.append(("append", "", text, None))
         if replica.world.on_replica_event is not None:
-            replica.world.on_replica_event("append", str(record.get("type", "record")), self.id, self.id)
+            replica.world.on_replica_event("append", str(record.get("type", "record")), self.id, self.id, text)
         if replica.trace is not None:
             replica.add_step("append", record=record)
 
@@ -98,6 +98,8 @@ class ReplicaIo(Io):
         if self._replica.checks_records:
             self._replica.actions.append(("compact", "", texts, None))
         self._replica.world.network.deliver_old_copies(self.id)
+        if self._replica.world.on_replica_event is not None:
+            self._replica.world.on_replica_event("compact", "", self.id, self.id, b"")
         if self._replica.trace is not None:
             self._replica.add_step("compact", records=list(records))
 
@@ -502,7 +504,8 @@ class SimulatedReplica:
                     if message.get("type") in self._checked_received_messages:
                         self.world.monitor.receive(self.id, sender, message, sent_at)
                     if self.world.on_replica_event is not None:
-                        self.world.on_replica_event("deliver", str(message.get("type", "message")), self.id, sender)
+                        kind = str(message.get("type", "message"))
+                        self.world.on_replica_event("deliver", kind, self.id, sender, content)
                     protocol.on_message(sender, message)
         except Exception as error:
             self._crash(error)
@@ -627,7 +630,7 @@ class SimulatedReplica:
             sent_at = receiver.elapsed_seconds() if kind in self._checked_received_messages else 0.0
             send(self._links[peer], kind, text, receiver.receive_message, self.id, sent_at)
             if world.on_replica_event is not None:
-                world.on_replica_event("send", kind, self.id, peer)
+                world.on_replica_event("send", kind, self.id, peer, text)
         for request, text in replies:
             if is_change(request):
                 if (administrator := self._waiting_clients.pop(request.token, None)) is not None:
@@ -635,6 +638,8 @@ class SimulatedReplica:
                 continue
             if text.startswith(_OK):
                 world.invariants.acknowledged(self.id, request)
+                if world.on_replica_event is not None:
+                    world.on_replica_event("reply", request.operation["f"], self.id, self.id, b"")
             if self.trace is not None:
                 self.add_step("reply", client=request.client, sequence=request.sequence, outcome=decode(text))
             waiting = self._waiting_clients.pop(request.token, None)

@@ -178,6 +178,8 @@ class Simulation(ABC):
                 loop.call_later(self.controls.until_ns, loop.stop)
             if self.triggers:
                 world.on_replica_event = self._on_replica_event
+            if self.spec.simulation.rare_late and not self.spec.cluster_kind.runs_servers:
+                world.network.delay_rare_messages(self.spec.duration_seconds)
             self.phases.run(self.watching_tasks())
             self.after_phases()
         except EventLoopStopped:
@@ -207,13 +209,13 @@ class Simulation(ABC):
             crash_signature=self.crash_signature(),
         )
 
-    def _on_replica_event(self, event: str, kind: str, replica: str, peer: str) -> None:
+    def _on_replica_event(self, event: str, kind: str, replica: str, peer: str, content: bytes) -> None:
         """Inject the faults that this event triggers."""
         if not self.triggers.has_any_for(event, kind):
             return
         nemesis = self.phases.nemesis
         for planned in self.triggers.injections_for(
-            event, kind, replica, peer, self.world.time_ns, len(nemesis.plan) + 1
+            event, kind, replica, peer, self.world.time_ns, len(nemesis.plan) + 1, content
         ):
             nemesis.inject_now(planned)
 

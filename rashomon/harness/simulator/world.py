@@ -32,9 +32,9 @@ MIN_REPLICAS_TO_LOSE_ONE = 3
 _TRIED_READS = (8, 64, 512)
 _LAST_CHANGES = 100
 
-OnReplicaEvent = Callable[[str, str, str, str], None]
+OnReplicaEvent = Callable[[str, str, str, str, bytes], None]
 """The type of a callback for trigger events. It takes the event (see `rashomon.harness.spec.trigger.Trigger`), the type of the
-message or record, the replica and its peer.
+message or record, the replica, its peer, and the encoded message or record.
 """
 
 

@@ -42,12 +42,12 @@ class ExploreSpec(ExtensibleSpec):
         default=None,
         description="The events that may trigger each fault, such as `{kill: [send voted, append]}`. An event is `send`, "
         "`deliver` or `append`, optionally followed by a type of message or journal record. `partition: [isolate-leader]` "
-        "isolates the leader repeatedly. By default, any event may be a trigger. `{}` disables triggered faults.",
+        "isolates the leader repeatedly. By default, the search prefers rare events. `{}` disables triggered faults.",
     )
     message_types: list[Annotated[str, Field(min_length=1, max_length=80)]] = Field(
         default_factory=list,
-        description="The types of the messages on which random triggers act. By default, these are the types that a protocol "
-        "declares, or that a program sends in a short trial run.",
+        description="Message types that trigger faults even if they are frequent. By default, these are the types that a "
+        "protocol declares, or that a program sends in a short trial run.",
     )
     leader_events: list[Annotated[str, Field(pattern=r"^(send|deliver) .{1,80}$")]] = Field(
         default_factory=list,

@@ -93,7 +93,7 @@ class SystemSpec(Named):
 class ClientsSpec(ExtensibleSpec):
     """The number of clients, and how they send operations."""
 
-    added = ("bursts_at", "idle", "resend")
+    added = ("bursts_at", "idle", "resend", "spread")
 
     concurrency: int = Field(
         default=10,
@@ -136,6 +136,13 @@ class ClientsSpec(ExtensibleSpec):
         description="The times of request bursts, in seconds after the clients start, such as `[3, 9]`. At each time, two "
         "thirds of the clients send three seconds' worth of operations within half a second, to the replica that they are "
         "using. This loads a leader that has just been partitioned. Requires `rate_per_second`.",
+    )
+    spread: float = Field(
+        default=1.0,
+        gt=0,
+        le=1,
+        description="How evenly the clients' operations are spread over time. With 0.05, all clients send within the first 5% "
+        "of each interval, so that their operations overlap even at a low rate. Requires `rate_per_second`.",
     )
     idle: bool = Field(
         default=False,

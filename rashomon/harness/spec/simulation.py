@@ -17,7 +17,7 @@ class SimulationSpec(ExtensibleSpec):
     The defaults describe a fast and reliable local network.
     """
 
-    added = ("minority", "old_answers", "last_requests", "places", "between_places_ms")
+    added = ("minority", "old_answers", "last_requests", "places", "between_places_ms", "rare_late")
 
     delay_ms: float = Field(
         default=0.2, ge=0, le=60_000, description="The minimum one-way latency of a message, in milliseconds."
@@ -53,6 +53,13 @@ class SimulationSpec(ExtensibleSpec):
         le=60_000,
         description="The maximum extra delay of a `late` message, and of the second copy of a `duplicated` message, in "
         "milliseconds.",
+    )
+    rare_late: float = Field(
+        default=0.0,
+        ge=0,
+        le=1,
+        description="The probability that a message between replicas is up to `late_ms` late, if its link has recently carried "
+        "no similar message. It is lower for more frequent messages. It does not apply to the servers of a description.",
     )
     old_copies: float = Field(
         default=0.0,

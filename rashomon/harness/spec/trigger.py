@@ -13,8 +13,9 @@ from pydantic_core import PydanticCustomError
 
 from rashomon.harness.spec.base import Spec
 
-TriggerEvent = Literal["send", "deliver", "append"]
+TriggerEvent = Literal["send", "deliver", "append", "any"]
 _REAL_TRIGGER_KEYS = {"log", "file", "is_", "of"}
+_OPTIONAL_SIMULATED_KEYS = ("leader_event", "per_replica", "rarity", "after_replies")
 _STEP_KEYS = {"step", "from_", "to", "message"}
 
 
@@ -85,7 +86,8 @@ class _ProtocolEvent(Spec):
     event: TriggerEvent = Field(
         default="send",
         description="On a simulated cluster, the event that triggers the fault: a replica sends a message (`send`), receives "
-        "a message (`deliver`), or appends a record to its journal and has not synced it yet (`append`).",
+        "a message (`deliver`), or appends a record to its journal and has not synced it yet (`append`). `any` "
+        "matches all three, and also replies to clients and compactions of the journal.",
     )
     kind: str = Field(
         default="",
@@ -142,6 +144,20 @@ class Trigger(_ProtocolEvent, _StepEvent, _FileEvent, _LogEvent):
         "triggered is still active.",
     )
 
+    rarity: float = Field(
+        default=0.0,
+        ge=0,
+        le=10,
+        description="On a simulated cluster, how strongly rare events are preferred. `share` is divided by the number of "
+        "similar recent events on the replica, raised to this power.",
+    )
+    after_replies: int = Field(
+        default=0,
+        ge=0,
+        description="On a simulated cluster, how many requests must succeed before the first fault, and again after each fault "
+        "has ended. A cluster that never recovers has no new data to lose.",
+    )
+
     @property
     def watches_real_replicas(self) -> bool:
         return bool(self.log or self.file or self.step)
@@ -164,8 +180,8 @@ class Trigger(_ProtocolEvent, _StepEvent, _FileEvent, _LogEvent):
             )
         elif given & {"event", "kind"} or self.hits == "peer":
             problem = "`event`, `kind` and `hits: peer` apply only to simulated replicas: remove them"
-        elif self.leader_event or self.per_replica:
-            problem = "`leader_event` and `per_replica` apply only to simulated replicas: remove them"
+        elif simulated := [key for key in _OPTIONAL_SIMULATED_KEYS if getattr(self, key)]:
+            problem = f"`{simulated[0]}` applies only to simulated replicas: remove it"
         else:
             problem = self._log_problem() or self._file_problem()
         if problem:
@@ -180,5 +196,5 @@ class Trigger(_ProtocolEvent, _StepEvent, _FileEvent, _LogEvent):
         if self.step:
             return {key.rstrip("_"): value for key, value in serialize(self).items() if key in {*_STEP_KEYS, "from"}}
         unused = {*_STEP_KEYS, "from"} | ({"event", "kind"} if self.watches_real_replicas else _REAL_TRIGGER_KEYS)
-        unused = unused | {key for key in ("leader_event", "per_replica") if not getattr(self, key)}
+        unused = unused | {key for key in _OPTIONAL_SIMULATED_KEYS if not getattr(self, key)}
         return {key.rstrip("_"): value for key, value in serialize(self).items() if key not in unused}

@@ -11,7 +11,7 @@ and `process // C` counts the client's earlier processes (`generation`). With th
 
 **Rate limit.** `Pace` gives each client one turn to start an operation every C / rate seconds. The clients' turns are
 spread evenly, with some jitter. A client that is still busy skips its turn, because catching up would cause a flood of
-requests after every outage.
+requests after every outage. A `spread` below 1 moves the turns of all clients close together.
 
 **Bursts.** At configured times, two of every three clients take their turns of the next three seconds within half a
 second. A leader that is partitioned at that time then has many requests that it cannot complete::
@@ -67,18 +67,21 @@ class Pace:
     clients, or 0 for no limit.
     """
 
-    def __init__(self, seed: int, clients: int, rate_per_second: float, bursts_at: Sequence[float] = ()) -> None:
+    def __init__(
+        self, seed: int, clients: int, rate_per_second: float, bursts_at: Sequence[float] = (), spread: float = 1.0
+    ) -> None:
         self._seed = seed
         self._clients = clients
         self._interval = clients / rate_per_second if rate_per_second else 0.0
         self._bursts_at = sorted(bursts_at)
+        self._spread = spread
 
     def turn(self, client: int, number: int) -> Turn:
         """Return a client's turn `number` (0, 1, ...). A turn is a scheduled time at which the client may start an
         operation.
         """
         jitter = _JITTER * (2.0 * random_share_for(self._seed, "pace", client, number) - 1.0)
-        intervals = number + client / self._clients + jitter
+        intervals = number + self._spread * client / self._clients + self._spread * jitter
         seconds = max(0.0, intervals * self._interval)
         if (began := self.burst(client, seconds)) is not None:
             seconds = began + (seconds - began) * _BURST_SECONDS / BURST_PERIOD_SECONDS

@@ -64,6 +64,8 @@ TRANSACTION_OPTION_VALUES: Mapping[str, Sequence[Any]] = {
     "writes_per_key": (20, 50, 200),
 }
 """The option values that `rashomon explore` chooses from for transaction workloads."""
+_LOW_CONTENTION: Mapping[str, Sequence[Any]] = {"keys": (10, 30), "steps": (1, 2, 4, 4), "skew": (0.0, 1.0)}
+"""Further values, with which many transactions commit even while a fault keeps some keys locked."""
 
 
 class TransactionOptions(WorkloadOptions):
@@ -284,7 +286,7 @@ class ListAppend(TransactionWorkload):
     name = "list-append"
     summary = "Transactions read lists and append values to them; each read reveals the order of the appends."
     checkers = ("isolation", "availability", "faults")
-    traits = WorkloadTraits(option_values=TRANSACTION_OPTION_VALUES)
+    traits = WorkloadTraits(option_values=TRANSACTION_OPTION_VALUES, more_option_values=_LOW_CONTENTION)
 
     def steps(self, rng: Random, is_read_only: bool) -> list[tuple[str, int]]:
         if is_read_only:
@@ -307,7 +309,7 @@ class RwRegister(TransactionWorkload):
     name = "rw-register"
     summary = "Transactions read and write registers."
     checkers = ("isolation", "availability", "faults")
-    traits = WorkloadTraits(option_values=TRANSACTION_OPTION_VALUES)
+    traits = WorkloadTraits(option_values=TRANSACTION_OPTION_VALUES, more_option_values=_LOW_CONTENTION)
 
     class Options(TransactionOptions):
         values_in_older_runs: ClassVar[Mapping[str, Any]] = {"resting_writes": 0.0}

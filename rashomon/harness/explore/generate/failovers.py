@@ -24,7 +24,7 @@ from rashomon.harness.explore.generate.targeted_faults import aimable_outages
 from rashomon.harness.fault_catalog import FAULTS, fault_problem, fault_traits
 from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream, Named, RunSpec, Trigger, TriggerEvent
 
-SHARE_WITH_FAILOVERS = 0.95
+SHARE_WITH_FAILOVERS = 0.85
 SHARE_WITH_PLAN = 0.85  # of the runs with failovers
 
 # Times are multiples of `ExploreSpec.election_seconds`.

@@ -17,6 +17,9 @@ The following is randomized:
   partitions. If the protocol deduplicates requests, `last_requests` is enabled too.
 - Size: from 2 replicas up to the case's number, most often 3, and from 5 seconds up to the case's duration.
 
+A run that aims at rare events (`is_aimed`) is longer, and usually has a small cluster, short timeouts, a fast network and
+busy clients, so that it contains many failovers with requests in flight.
+
 Options that the campaign sets for a protocol, workload or fault are kept, except for a fault's timing and weight. The
 campaign's `explore` key (`rashomon.harness.spec.run.ExploreSpec`) can restrict or extend what is randomized.
 
@@ -31,7 +34,7 @@ from __future__ import annotations
 
 import math
 import random
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 from pydantic import BaseModel, ValidationError
@@ -44,6 +47,12 @@ from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import CheckerTraits
 from rashomon.harness.engine.nemesis import MAX_ACTIVE_FAULTS
 from rashomon.harness.explore.generate.failovers import add_failovers
+from rashomon.harness.explore.generate.network import (
+    estimate_operation_seconds,
+    farthest_delay_ms,
+    randomize_network,
+    rare_delays,
+)
 from rashomon.harness.explore.generate.option_values import (
     free_options,
     is_free,
@@ -51,9 +60,15 @@ from rashomon.harness.explore.generate.option_values import (
     randomize_options,
     run_rng,
 )
-from rashomon.harness.explore.generate.program_settings import MAX_PROGRAM_SECONDS, program_clients, program_network
+from rashomon.harness.explore.generate.program_settings import (
+    MAX_PROGRAM_SECONDS,
+    TIME_SCALES,
+    program_clients,
+    program_network,
+)
 from rashomon.harness.explore.generate.programs import implied_faults
-from rashomon.harness.explore.generate.targeted_faults import add_targeted_faults, is_long_isolation
+from rashomon.harness.explore.generate.targeted_faults import add_targeted_faults, is_aimed, is_long_isolation
+from rashomon.harness.explore.generate.triggered_faults import aims_at_rare_events
 from rashomon.harness.fault_catalog import FAULTS, fault_problem, fault_traits
 from rashomon.harness.spec.require import RequireSpec
 from rashomon.harness.spec.run import (
@@ -64,18 +79,22 @@ from rashomon.harness.spec.run import (
     Named,
     NemesisSpec,
     RunSpec,
-    SimulationSpec,
 )
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.workload import WorkloadTraits
 from rashomon.node.protocols import PROTOCOLS, protocol_traits
 from rashomon.node.registry import declared_traits
 
+GENERATOR_VERSION = 2
+"""Raise this number when seeds generate other runs, so that a saved seed is not mistaken for the run that failed."""
+
 MIN_SECONDS = 5.0
+_MIN_AIMED_SECONDS = 12.0
 MIN_REPLICAS = 3
 
 # In a small cluster each replica is hit more often. Even sizes expose errors in computing majorities.
 _SIZES = (2, 3, 3, 3, 3, 4, 4, 5, 5, 6, 7)
+_AIMED_SIZES = (3, 3, 3, 3, 3, 4, 5)
 _OPERATIONS_PER_SECOND = (20.0, 60.0)
 MAX_SMALL_POOL = 4  # If a campaign has at most this many faults, a run uses half of them on average.
 # If a campaign has more than `MAX_SMALL_POOL` faults, a run uses one of these fractions of them. With many faults at
@@ -85,6 +104,7 @@ _QUIET_FACTOR = 1.5  # The interval between injections of a fault is at least th
 _INTERVAL_SECONDS = (0.4, 5.0)  # between injections of one fault
 _FAULT_SECONDS = (0.02, 3.0)
 _TIMEOUT_FACTORS = (0.3, 0.5, 1.0, 1.0, 2.0)
+_AIMED_TIMEOUT_FACTORS = (0.3, 0.3, 0.3, 0.5, 1.0)  # short timeouts fit more failovers into a run
 _MIN_ELECTION_TIMEOUT_MS = (
     400  # The shortest election timeout of any built-in protocol, before the random factor is applied.
 )
@@ -93,13 +113,12 @@ _BURSTS_SHARE = 0.4  # the fraction of runs with an isolated leader that also ha
 _BURST_CLIENTS = (4, 4, 16)  # multiples of the campaign's number of clients
 _SECONDS_TO_FIND_LEADER = 1.5
 _BURST_TIMEOUT = (0.1, 0.5)
-# The fraction of runs in which only faults lose or delay messages, so that their effect is visible.
-_RELIABLE_NETWORK_SHARE = 0.33
-_MESSAGE_PROBLEMS = ("lost", "duplicated", "late", "overtaking", "old_copies")
-# The probability of enabling each network problem. Some runs have few problems, and some have many.
-_NETWORK_SHARES = (0.2, 0.55)
-_DRIFT_SHARE_WITH_TWO_LEADERS = 0.75
-_OLD_ANSWERS_SHARE = 0.5  # the fraction of runs with `old_copies` that also get `old_answers`
+_BUSY_TIMEOUTS = (0.3, 0.8, math.inf, math.inf)
+_SPREADS = (0.02, 0.05, 0.2, 1.0)
+_SECONDS_BETWEEN_CHANGES = (0.3, 2.0)
+_RUN_PER_UNKNOWN_TIMER = 5
+_USUAL_TIMER_SECONDS = 0.7
+_MIN_TIMER_SECONDS = 0.01
 _OLD_OPTION_NAMES = {"replication_interval_seconds": "ship_seconds", "failure_timeout_seconds": "suspect_seconds"}
 """The former names of renamed options. They still seed `run_rng`, so that each seed generates the same run as before."""
 
@@ -117,27 +136,32 @@ def generate_run(case: RunSpec, seed: int) -> RunSpec:
     # A replica that restarts into a partition, or with a skewed clock, is worth exploring.
     case = case.model_copy(update={"avoids_stopped_replicas": False})
     allowed = case.explore or ExploreSpec()
-    replicas = _choose_replicas(case, allowed, run_rng(seed, "replicas"))
+    replicas = _choose_replicas(case, allowed, seed)
     if case.cluster_kind.runs_programs:
         return _generate_program_run(case.model_copy(update={"case": name}), allowed, replicas, seed)
     system, _ = _randomize_protocol(case, allowed, seed)
-    duration = log_uniform(run_rng(seed, "duration"), min(MIN_SECONDS, case.duration_seconds), case.duration_seconds)
+    aimed = is_aimed(allowed, seed)
+    shortest = min(_MIN_AIMED_SECONDS if aimed else MIN_SECONDS, case.duration_seconds)
+    duration = log_uniform(run_rng(seed, "duration"), shortest, case.duration_seconds)
     duration = round(duration, 1) or case.duration_seconds
     has_bursts = allowed.bursts and case.clients.concurrency > 1 and run_rng(seed, "bursts").random() < _BURSTS_SHARE
-    nemesis = _generate_nemesis(case, allowed, replicas, duration, has_bursts, seed)
+    nemesis = _generate_nemesis(case, allowed, replicas, duration, _timers(system, duration), has_bursts, seed)
     has_two_leaders = any(is_long_isolation(stream) for stream in nemesis.streams)
-    clients = _randomize_clients(case.clients, replicas, has_two_leaders, run_rng(seed, "clients"))
+    prefers_pinning = has_two_leaders or (aimed and run_rng(seed, "pinning").random() < 0.5)
+    clients = _randomize_clients(case.clients, replicas, prefers_pinning, run_rng(seed, "clients"))
+    if aimed:
+        clients = _keep_busy(case.clients, clients, run_rng(seed, "busy clients"))
     if has_two_leaders and has_bursts:
         cuts = [stream for stream in nemesis.streams if is_long_isolation(stream)]
         cut_at = [injection.at_seconds for injection in plan_injections(cuts, duration, seed)]
         clients = _add_bursts(case.clients, clients, cut_at, run_rng(seed, "burst clients"))
-    simulation = _randomize_network(case, system, has_two_leaders, seed)
-    round_trip_ms = 2 * (_delay_ms(simulation) + simulation.uneven_ms) + simulation.sync_ms
+    simulation = randomize_network(case, system, has_two_leaders, aimed, seed)
+    round_trip_ms = 2 * (farthest_delay_ms(simulation) + simulation.uneven_ms) + simulation.sync_ms
     if (
         round_trip_ms > _choose_timeout_factor(allowed, seed) * _MIN_ELECTION_TIMEOUT_MS
     ):  # no election would ever end in time
         system, _ = _randomize_protocol(case, allowed, seed, min_factor=1.0)
-    min_timeout = min(_estimate_operation_seconds(simulation), case.clients.timeout_seconds)
+    min_timeout = min(estimate_operation_seconds(simulation), case.clients.timeout_seconds)
     if clients.timeout_seconds < min_timeout:
         clients = clients.model_copy(update={"timeout_seconds": min_timeout})
     return case.model_copy(
@@ -167,6 +191,7 @@ def _generate_program_run(case: RunSpec, allowed: ExploreSpec, replicas: int, se
     longest = min(case.duration_seconds, MAX_PROGRAM_SECONDS)
     duration = round(log_uniform(run_rng(seed, "duration"), MIN_SECONDS, longest), 1) or longest
     options = {name: run_rng(seed, "option", name).choice(values) for name, values in allowed.options.items()}
+    timers = [*(allowed.election_seconds * scale for scale in TIME_SCALES), duration / _RUN_PER_UNKNOWN_TIMER]
     run = case.model_copy(
         update={
             "seed": seed,
@@ -174,7 +199,7 @@ def _generate_program_run(case: RunSpec, allowed: ExploreSpec, replicas: int, se
             "names": case.model_copy(update={"replicas": replicas}).replica_names,
             "system": case.system.model_copy(update={"options": {**case.system.options, **options}}),
             "workload": _randomize_workload(case, False, seed),
-            "nemesis": _generate_nemesis(case, allowed, replicas, duration, False, seed),
+            "nemesis": _generate_nemesis(case, allowed, replicas, duration, timers, False, seed),
             "clients": program_clients(case, replicas, seed),
             "duration_seconds": duration,
             "simulation": program_network(case, seed),
@@ -184,9 +209,21 @@ def _generate_program_run(case: RunSpec, allowed: ExploreSpec, replicas: int, se
             "require": RequireSpec(),
         }
     )
-    if replicas < MIN_REPLICAS:
-        return run
-    return add_failovers(run, _fault_pool(case), allowed, _fault_context(run), case.duration_seconds)
+    pool = _fault_pool(case)
+    if replicas >= MIN_REPLICAS:
+        run = add_failovers(run, pool, allowed, _fault_context(run), case.duration_seconds)
+    may_delay = allowed.network and any("late_ms" in FAULTS[fault.fault].Options.model_fields for fault in pool)
+    if may_delay and aims_at_rare_events(run.nemesis.streams):
+        return run.model_copy(update={"simulation": run.simulation.model_copy(update=rare_delays(seed))})
+    return run
+
+
+def _timers(system: Named, duration: float) -> list[float]:
+    """Return the protocol's longer timeouts that fit into the run, and two guesses for timers that are not options."""
+    options = PROTOCOLS[system.name].Options().model_dump(mode="json") | system.options
+    seconds = {value for name, value in options.items() if name.endswith("_seconds") and isinstance(value, int | float)}
+    longer = [value for value in sorted(seconds)[len(seconds) // 2 :] if _MIN_TIMER_SECONDS < value < duration]
+    return [*longer, _USUAL_TIMER_SECONDS, duration / _RUN_PER_UNKNOWN_TIMER]
 
 
 def _fault_pool(case: RunSpec) -> list[FaultChoice]:
@@ -194,8 +231,10 @@ def _fault_pool(case: RunSpec) -> list[FaultChoice]:
     return named + [FaultChoice(fault=name) for name in implied_faults(case)]
 
 
-def _choose_replicas(case: RunSpec, allowed: ExploreSpec, rng: random.Random) -> int:
-    sizes = allowed.replicas or [size for size in _SIZES if size <= case.replicas]
+def _choose_replicas(case: RunSpec, allowed: ExploreSpec, seed: int) -> int:
+    rng = run_rng(seed, "replicas")
+    usual = _AIMED_SIZES if is_aimed(allowed, seed) and not case.cluster_kind.runs_programs else _SIZES
+    sizes = allowed.replicas or [size for size in usual if size <= case.replicas]
     # Keep all initial members, so that no group is missing, and at least one spare, so that a replica can join.
     if case.parts:
         sizes = [size for size in sizes if len(case.initial_members) < size < case.replicas] + [case.replicas]
@@ -203,7 +242,13 @@ def _choose_replicas(case: RunSpec, allowed: ExploreSpec, rng: random.Random) ->
 
 
 def _generate_nemesis(
-    case: RunSpec, allowed: ExploreSpec, replicas: int, duration: float, has_bursts: bool, seed: int
+    case: RunSpec,
+    allowed: ExploreSpec,
+    replicas: int,
+    duration: float,
+    timers: Sequence[float],
+    has_bursts: bool,
+    seed: int,
 ) -> NemesisSpec:
     pool = _fault_pool(case)
     rng = run_rng(seed, "faults")
@@ -214,7 +259,9 @@ def _generate_nemesis(
     context = _fault_context(case.model_copy(update={"replicas": replicas}))
     choices = [_randomize_fault(pool[number], context, run_rng(seed, "options", number)) for number in chosen]
     streams = _generate_schedule([choice for choice in choices if choice is not None], rng)
-    streams = add_targeted_faults(streams, pool, allowed.triggers, context, seed, allowed.message_types)
+    streams = add_targeted_faults(streams, pool, allowed, timers, context, seed)
+    if is_aimed(allowed, seed):
+        streams += _membership_changes(pool, context, run_rng(seed, "membership"))
     if has_bursts:
         streams = [_begin_later(stream) if is_long_isolation(stream) else stream for stream in streams]
     while max_concurrent(plan_injections(streams, duration, seed)) > MAX_ACTIVE_FAULTS:
@@ -222,6 +269,21 @@ def _generate_nemesis(
     faults = [choice.fault for stream in streams for choice in stream.choices]
     kinds = sorted({choice.fault for choice in pool})
     return NemesisSpec(name="+".join(dict.fromkeys(faults)) or "none", streams=streams, allowed=kinds)
+
+
+def _membership_changes(pool: Sequence[FaultChoice], context: RunContext, rng: random.Random) -> list[FaultStream]:
+    """Generate frequent membership changes, if the campaign has any. No other fault would start this procedure."""
+    changes = [fault for fault in pool if fault_traits(fault.fault).category == "membership"]
+    chosen = rng.choices(changes, k=rng.randint(1, 3)) if changes else []
+    return [
+        FaultStream(
+            choices=[choice],
+            every_seconds=round(choice.for_seconds + log_uniform(rng, *_SECONDS_BETWEEN_CHANGES), 2),
+            first_seconds=round(rng.uniform(*_SECONDS_BETWEEN_CHANGES), 2),
+        )
+        for fault in chosen
+        if (choice := _randomize_fault(fault, context, rng)) is not None
+    ]
 
 
 def _fault_context(spec: RunSpec) -> RunContext:
@@ -293,7 +355,8 @@ def describe_contradictions(case: RunSpec, seeds: Sequence[int]) -> str | None:
 
 
 def _choose_timeout_factor(allowed: ExploreSpec, seed: int) -> float:
-    return run_rng(seed, "tempo").choice(_TIMEOUT_FACTORS) if allowed.timeouts else 1.0
+    factors = _AIMED_TIMEOUT_FACTORS if is_aimed(allowed, seed) else _TIMEOUT_FACTORS
+    return run_rng(seed, "tempo").choice(factors) if allowed.timeouts else 1.0
 
 
 def _randomize_protocol(
@@ -349,11 +412,11 @@ def _randomize_workload(case: RunSpec, has_bursts: bool, seed: int) -> Named:
     return randomized
 
 
-def _randomize_clients(clients: ClientsSpec, replicas: int, has_two_leaders: bool, rng: random.Random) -> ClientsSpec:
+def _randomize_clients(clients: ClientsSpec, replicas: int, prefers_pinning: bool, rng: random.Random) -> ClientsSpec:
     """Choose the number of clients and their rate, routing mode, timeout and attempts at random.
 
-    If the run isolates a leader while another is elected, clients are usually pinned to replicas. Both leaders then
-    have clients, which can notice that the leaders disagree.
+    `prefers_pinning` suits runs that isolate a leader while another is elected. If clients are pinned to replicas, both
+    leaders have clients, which can notice that the leaders disagree.
 
     The mode is not randomized if the campaign sets it. Nor is it randomized if there are fewer clients than replicas,
     since pinning could then leave the surviving replicas without clients.
@@ -362,7 +425,7 @@ def _randomize_clients(clients: ClientsSpec, replicas: int, has_two_leaders: boo
     # Take the larger of two random numbers, since more clients observe more anomalies.
     concurrency = max(rng.randint(min(2, clients.concurrency), clients.concurrency) for _ in range(2))
     rate = round(log_uniform(rng, min(_OPERATIONS_PER_SECOND[0], max_rate), max_rate), 1)
-    mode = rng.choice(("leader", "pinned", "pinned") if has_two_leaders else ("leader", "leader", "pinned"))
+    mode = rng.choice(("leader", "pinned", "pinned") if prefers_pinning else ("leader", "leader", "pinned"))
     if "mode" in clients.model_fields_set or clients.concurrency < replicas:
         mode = clients.mode
     if mode == "pinned":
@@ -378,6 +441,21 @@ def _randomize_clients(clients: ClientsSpec, replicas: int, has_two_leaders: boo
             "attempts": clients.attempts if "attempts" in clients.model_fields_set else attempts,
         }
     )
+
+
+def _keep_busy(limits: ClientsSpec, clients: ClientsSpec, rng: random.Random) -> ClientsSpec:
+    """Use all clients, and usually let them send at nearly the same time, so that a fault interrupts several requests.
+
+    With a short timeout, requests keep arriving during a fault. With a long timeout, clients see the responses after it.
+    """
+    changes = {
+        "concurrency": limits.concurrency,
+        "rate_per_second": min(limits.rate_per_second or math.inf, _OPERATIONS_PER_SECOND[1]),
+        "timeout_seconds": min(limits.timeout_seconds, rng.choice(_BUSY_TIMEOUTS)),
+    }
+    if "spread" not in limits.model_fields_set:
+        changes["spread"] = rng.choice(_SPREADS)
+    return clients.model_copy(update=changes)
 
 
 def _add_bursts(limits: ClientsSpec, clients: ClientsSpec, cut_at: Sequence[float], rng: random.Random) -> ClientsSpec:
@@ -398,89 +476,3 @@ def _add_bursts(limits: ClientsSpec, clients: ClientsSpec, cut_at: Sequence[floa
     if "attempts" not in limits.model_fields_set:
         changes["attempts"] = 1
     return clients.model_copy(update=changes)
-
-
-def _estimate_operation_seconds(simulation: SimulationSpec) -> float:
-    """Estimate how long an operation takes: six message delays, plus twice the jitter, uneven delay and sync time.
-
-    If the clients' timeout is shorter than this, it is possible that no operation succeeds.
-    """
-    others_ms = simulation.jitter_ms + simulation.uneven_ms + simulation.sync_ms
-    return round((6 * _delay_ms(simulation) + 2 * others_ms) / 1000, 2)
-
-
-def _delay_ms(simulation: SimulationSpec) -> float:
-    """Return the minimum message delay between the two replicas that are farthest apart, in milliseconds."""
-    placed = [name for names in simulation.places.values() for name in names]
-    farthest_ms = max((simulation.distance_ms(source, target) for source in placed for target in placed), default=0.0)
-    return simulation.delay_ms + farthest_ms
-
-
-def _randomize_network(case: RunSpec, system: Named, has_two_leaders: bool, seed: int) -> SimulationSpec:
-    """Return simulation settings with random network, disk and clock problems, unless the campaign fixes these
-    settings.
-
-    Clock drift is more likely in runs that can have two leaders, because that is when a wrong measure of elapsed time
-    does harm.
-    """
-    simulation, allowed = case.simulation, case.explore or ExploreSpec()
-    drifts = _possible_drifts(system)
-    if not allowed.network or simulation.model_fields_set - {"liveness_seconds"}:
-        return simulation
-    fields: dict[str, Callable[[random.Random], Any]] = {
-        "delay_ms": lambda rng: round(log_uniform(rng, 0.1, 30.0), 2),
-        "jitter_ms": lambda rng: round(log_uniform(rng, 0.3, 50.0), 2),
-        "distribution": lambda rng: rng.choice(("uniform", "exponential")),
-        "overtaking": lambda rng: rng.choice((0.05, 0.5, 1.0)),
-        "lost": lambda rng: rng.choice((0.01, 0.05, 0.2)),
-        "duplicated": lambda rng: rng.choice((0.01, 0.1, 0.3)),
-        "late": lambda rng: rng.choice((0.01, 0.05, 0.2)),
-        "late_ms": lambda rng: round(log_uniform(rng, 20.0, 8000.0)),
-        "old_copies": lambda rng: rng.choice((0.05, 0.3, 1.0)),
-        "uneven_ms": lambda rng: round(log_uniform(rng, 2.0, 80.0), 2),
-        "sync_ms": lambda rng: round(log_uniform(rng, 0.2, 20.0), 2),
-        "clock_offset_seconds": lambda rng: round(log_uniform(rng, 0.01, 10.0), 2),
-        "clock_drift": lambda rng: rng.choice(drifts),
-    }
-    reliable = run_rng(seed, "weather").random() < _RELIABLE_NETWORK_SHARE
-    share = run_rng(seed, "weather", "share").choice(_NETWORK_SHARES)
-    chosen = {}
-    for name, choose in fields.items():
-        rng = run_rng(seed, "weather", name)
-        is_likely = has_two_leaders and name == "clock_drift"
-        if rng.random() < (_DRIFT_SHARE_WITH_TWO_LEADERS if is_likely else share) and not (
-            reliable and name in _MESSAGE_PROBLEMS
-        ):
-            chosen[name] = choose(rng)
-    if (minority := run_rng(seed, "minority").choice(_possible_minorities(case))) != "killed":
-        chosen["minority"] = minority
-    is_repeated = case.clients.attempts > 1 or "attempts" not in case.clients.model_fields_set
-    if is_repeated and PROTOCOLS[system.name].recognizes_repetitions:
-        chosen["last_requests"] = True  # this test resends a request that gets no response
-    if "old_copies" in chosen and run_rng(seed, "same number").random() < _OLD_ANSWERS_SHARE:
-        chosen["old_answers"] = True
-    return simulation.model_copy(update=chosen)
-
-
-def _possible_minorities(case: RunSpec) -> Sequence[str]:
-    """Return what the liveness check may do to the minority: kill it, or cut it off as the campaign's partitions do."""
-    choices = [choice for stream in case.nemesis.streams for choice in stream.choices]
-    return ("killed", *sorted({kind for choice in choices for kind in _minorities(choice)}))
-
-
-def _minorities(fault: FaultChoice) -> Sequence[str]:
-    """Return the values of `SimulationSpec.minority` that correspond to the partitions that this fault can create."""
-    isolation, model = fault_traits(fault.fault).isolation, FAULTS[fault.fault].Options
-    if isolation is None:
-        return ()
-    named = Named(name=fault.fault, options=fault.options, stated=fault.stated)
-    fixed = {option: value for option, value in fault.options.items() if not is_free(named, option, model)}
-    return isolation.minority_states(fixed)
-
-
-def _possible_drifts(protocol: Named) -> Sequence[float]:
-    """Return the clock drifts to choose from. If the protocol's `max_drift` option is above 0, all of them are below
-    that option.
-    """
-    bound = protocol.options.get("max_drift")
-    return (min(0.001, 0.95 * bound), 0.5 * bound, 0.95 * bound, 0.95 * bound) if bound else (0.001, 0.05, 0.2)

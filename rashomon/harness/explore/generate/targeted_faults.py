@@ -6,7 +6,7 @@ At a random time most replicas are idle, and a fault changes little. There are t
   Sometimes the partition is one-way, or hits another replica.
 - Staggered crash: the leader crashes, the other replicas continue without it and then crash too, and all restart
   together. This is used only if the campaign has no partitions, since an isolated leader falls behind in the same way.
-- Triggered fault: a replica is hit just after it sends or receives a message, or appends a record to its journal.
+- Triggered fault: see `rashomon.harness.explore.generate.triggered_faults`.
 
 Only the campaign's faults are used, and only if the campaign does not set their target or the shape of a partition. A
 fault's `FaultTraits` say whether it can isolate a replica, kill it, or be triggered.
@@ -16,26 +16,29 @@ fault's `FaultTraits` say whether it can isolate a replica, kill it, or be trigg
 from __future__ import annotations
 
 import random
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, cast
+from collections.abc import Sequence
 
 from rashomon.faults.fault import RunContext
 from rashomon.harness.explore.generate.option_values import (
     is_free,
     log_uniform,
-    randomize_options,
     run_rng,
 )
 from rashomon.harness.explore.generate.program_settings import TIME_SCALES
+from rashomon.harness.explore.generate.triggered_faults import (
+    discovering_streams,
+    message_events,
+    possible_triggers,
+    requested_streams,
+)
 from rashomon.harness.fault_catalog import FAULTS, ISOLATE_LEADER, fault_problem, fault_traits
-from rashomon.harness.spec.run import FaultChoice, FaultStream, Named, Trigger, TriggerEvent
-from rashomon.node.protocols import protocol_traits
+from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream, Named
 
 # The fraction of runs that get each kind of targeted fault.
-SHARE_WITH_ISOLATED_LEADER = 0.3  # if the campaign has partitions
-SHARE_WITH_TRIGGERED_FAULTS = 0.4
+SHARE_WITH_TRIGGERED_FAULTS = 0.6
+SHARE_WITH_ISOLATED_LEADER = 0.4  # of the other runs, if the campaign has partitions
 SHARE_IF_REQUESTED = 0.9  # replaces the two values above if the campaign's `explore.triggers` requests such faults
-SHARE_WITH_STAGGERED_CRASH = 0.1  # if the campaign has kills and no partitions
+SHARE_WITH_STAGGERED_CRASH = 0.2  # if the campaign has kills and no partitions
 SHARE_WITHOUT_RANDOM_FAULTS = 0.67  # among runs with targeted faults; some bugs need an otherwise quiet cluster
 SHARE_WITH_CRASHES = 0.5  # among runs with an isolated leader, if the campaign has kills
 
@@ -44,34 +47,28 @@ _CRASH_INTERVAL_SECONDS = (0.25, 3.0)
 _CRASH_SECONDS = (0.01, 0.3)
 # From the leader's crash until all replicas crash. This is usually longer than a failover.
 _STAGGER_SECONDS = (1.0, 3.0)
-_MIN_TRIGGER_DELAY_MS = 0.001  # from the event to the fault
-_MAX_TRIGGER_DELAY_MS = 30.0
-_COOLDOWN_SECONDS = (0.02, 3.0)
-_SHARE_WITH_COOLDOWN = 0.67  # without a cooldown, a triggered fault may hit every new leader before it does anything
-_REQUESTED_SHARE_WITH_COOLDOWN = 0.25
-_EVENT_SHARES = (0.02, 1.0)  # the range of probabilities that a matching event triggers the fault
-_REQUESTED_EVENT_SHARES = (0.1, 1.0)  # the corresponding range for triggers that the campaign lists
-_TRIGGER_COUNTS = (1, 1, 2, 3)
 
-Triggers = Mapping[str, Sequence[str]]
-"""The events that may trigger each fault, keyed by fault name, such as `{"kill": ["send vote", "append"]}`."""
+
+def is_aimed(allowed: ExploreSpec, seed: int) -> bool:
+    """Return whether the run of this seed aims at rare events."""
+    return allowed.triggers is None and run_rng(seed, "rare events").random() < SHARE_WITH_TRIGGERED_FAULTS
 
 
 def add_targeted_faults(
     random_faults: Sequence[FaultStream],
     faults: Sequence[FaultChoice],
-    triggers: Triggers | None,
+    allowed: ExploreSpec,
+    timers: Sequence[float],
     context: RunContext,
     seed: int,
-    message_types: Sequence[str] = (),
 ) -> list[FaultStream]:
     """Return the fault streams of a run. In some runs, targeted faults are added to the random ones or replace them.
 
     random_faults    the streams that were generated for this run, with faults at random times
     faults           all faults of the campaign
-    triggers         the events that may trigger each fault, as in `ExploreSpec.triggers`; None allows any event
-    message_types    the messages that random triggers act on; by default, those that the protocol declares
+    timers           the system's timeouts in seconds, which some outages outlast
     """
+    triggers = allowed.triggers
     if context.cluster_kind.runs_programs:
         faults = [_free_if_random(fault) for fault in faults if not fault_problem(fault.fault, fault.options, context)]
     # The names of the random streams must not change, or seeds would generate different runs.
@@ -80,13 +77,14 @@ def add_targeted_faults(
     isolation_sample, triggers_sample = rng.random(), rng.random()
     isolation, triggered = [], []
     is_isolation_requested = any(ISOLATE_LEADER in events for events in (triggers or {}).values())
+    if is_aimed(allowed, seed) or (triggers and triggers_sample < SHARE_IF_REQUESTED):
+        triggered = _generate_triggered_faults(faults, allowed, timers, context, seed)
+    if triggered and triggers is None:
+        return (
+            triggered if without_random_faults else [*rng.sample(random_faults, min(1, len(random_faults))), *triggered]
+        )
     if isolation_sample < (SHARE_IF_REQUESTED if is_isolation_requested else SHARE_WITH_ISOLATED_LEADER):
         isolation = _generate_leader_isolation(faults, context, is_isolation_requested, run_rng(seed, "siege"))
-    if triggers_sample < (SHARE_IF_REQUESTED if triggers else SHARE_WITH_TRIGGERED_FAULTS):
-        events = _trigger_events(context, message_types)
-        triggered = list(_generate_triggered_faults(faults, triggers, events, run_rng(seed, "strikes")))
-    if context.cluster_kind.runs_programs:
-        triggered = [_lengthen(stream, run_rng(seed, "time scale").choice(TIME_SCALES)) for stream in triggered]
     crashes = _generate_staggered_crash(faults, context, run_rng(seed, "staggered crash"))
     kept = [] if without_random_faults and (triggered or crashes or len(isolation) > 1) else list(random_faults)
     if isolation:  # another partition at the same time would hide the isolated leader
@@ -117,10 +115,22 @@ def _lengthen(stream: FaultStream, factor: float) -> FaultStream:
     return stream.model_copy(update={"choices": choices})
 
 
-def _trigger_events(context: RunContext, message_types: Sequence[str]) -> list[str]:
-    if not message_types and not context.cluster_kind.runs_programs:
-        return possible_triggers(context.system)
-    return [f"{event} {kind}" for event in ("send", "deliver") for kind in message_types or ("",)]
+def _generate_triggered_faults(
+    faults: Sequence[FaultChoice], allowed: ExploreSpec, timers: Sequence[float], context: RunContext, seed: int
+) -> list[FaultStream]:
+    usable = [
+        fault
+        for fault in faults
+        if fault_traits(fault.fault).trigger_seconds
+        and _has_free_target(fault)
+        and not fault_problem(fault.fault, fault.options, context)
+    ]
+    rng, runs_programs = run_rng(seed, "strikes"), context.cluster_kind.runs_programs
+    if allowed.triggers is None:
+        hints = message_events(allowed.message_types) or ([] if runs_programs else possible_triggers(context.system))
+        return list(discovering_streams(usable, hints, timers, context.leader_role, rng))
+    factor = run_rng(seed, "time scale").choice(TIME_SCALES) if runs_programs else 1.0
+    return [_lengthen(stream, factor) for stream in requested_streams(usable, allowed.triggers, rng)]
 
 
 def _generate_leader_isolation(
@@ -152,8 +162,10 @@ def _generate_leader_isolation(
 
 
 def is_long_isolation(stream: FaultStream) -> bool:
-    """Return whether the stream isolates a replica for long enough that another replica can take over as leader."""
-    return any(_can_isolate(choice) and choice.for_seconds >= _ISOLATION_SECONDS[0] for choice in stream.choices)
+    """Return whether a scheduled stream isolates a replica for long enough that another replica can take over as leader."""
+    return stream.trigger is None and any(
+        _can_isolate(choice) and choice.for_seconds >= _ISOLATION_SECONDS[0] for choice in stream.choices
+    )
 
 
 def _generate_follower_crashes(
@@ -200,69 +212,6 @@ def _generate_staggered_crash(
         )
         for target, at in ((context.leader_role or "one", first), ("all", second))
     ]
-
-
-def _generate_triggered_faults(
-    faults: Sequence[FaultChoice], triggers: Triggers | None, possible_events: Sequence[str], rng: random.Random
-) -> Iterator[FaultStream]:
-    """Yield a stream for each usable trigger in `triggers`. If `triggers` is None, yield up to three streams with
-    random triggers.
-    """
-    usable = {
-        fault.fault: fault for fault in faults if fault_traits(fault.fault).trigger_seconds and _has_free_target(fault)
-    }
-    if triggers is not None:
-        for name, events in triggers.items():
-            for event in events if name in usable else ():
-                if event != ISOLATE_LEADER:
-                    yield _generate_triggered_fault(usable[name], event, "replica", _REQUESTED_EVENT_SHARES, rng)
-        return
-    names = sorted(name for name in usable if not fault_traits(name).needs_explicit_trigger)
-    for _ in range(rng.choice(_TRIGGER_COUNTS) if names else 0):
-        fault, event = usable[rng.choice(names)], rng.choice(possible_events)
-        yield _generate_triggered_fault(fault, event, rng.choice(("replica", "replica", "peer")), _EVENT_SHARES, rng)
-
-
-def possible_triggers(protocol: str) -> list[str]:
-    """Return the events of a protocol that can trigger a fault, such as `send vote`, or `append term` for a journal
-    record.
-    """
-    traits = protocol_traits(protocol)
-    messages, records = traits.trigger_messages or ("",), traits.trigger_records or ("",)
-    pairs = [(event, kind) for event in ("send", "deliver") for kind in messages] + [
-        ("append", kind) for kind in records
-    ]
-    return [f"{event} {kind}".rstrip() for event, kind in pairs]
-
-
-def _generate_triggered_fault(
-    fault: FaultChoice, event: str, hits: Any, shares: tuple[float, float], rng: random.Random
-) -> FaultStream:
-    named = Named(name=fault.fault, options=fault.options, stated=fault.stated)
-    traits = fault_traits(fault.fault)
-    assert traits.trigger_seconds is not None
-    options = {
-        **randomize_options(named, FAULTS[fault.fault].Options, traits.option_values, rng).options,
-        "target": "one",
-    }
-    if traits.isolation is not None:
-        options |= traits.isolation.for_trigger(fault.options, rng)
-    event_name, _, kind = event.partition(" ")
-    share = round(log_uniform(rng, *shares), 3)
-    delay_ms = round(log_uniform(rng, _MIN_TRIGGER_DELAY_MS, _MAX_TRIGGER_DELAY_MS), 3)
-    share_with_cooldown = _REQUESTED_SHARE_WITH_COOLDOWN if shares == _REQUESTED_EVENT_SHARES else _SHARE_WITH_COOLDOWN
-    cooldown = round(log_uniform(rng, *_COOLDOWN_SECONDS), 2)
-    trigger = Trigger(
-        event=cast(TriggerEvent, event_name),
-        kind=kind,
-        share=share,
-        after_ms=rng.choice((_MIN_TRIGGER_DELAY_MS, _MIN_TRIGGER_DELAY_MS, delay_ms)),  # mostly at once
-        cooldown_seconds=cooldown if rng.random() < share_with_cooldown else 0.0,
-        hits=hits,
-    )
-    for_seconds = round(log_uniform(rng, *traits.trigger_seconds), 4)
-    choice = FaultChoice(fault=fault.fault, options=options, for_seconds=for_seconds)
-    return FaultStream(choices=[choice], every_seconds=None, trigger=trigger)
 
 
 def _can_isolate(fault: FaultChoice) -> bool:

@@ -36,7 +36,14 @@ from rashomon.harness.workloads.workload import Workload
 from rashomon.node.machine import Operation
 from rashomon.node.registry import declared_traits
 
-_RELIABLE_NETWORK = {"lost": 0.0, "duplicated": 0.0, "late": 0.0, "old_copies": 0.0, "old_answers": False}
+_RELIABLE_NETWORK = {
+    "lost": 0.0,
+    "duplicated": 0.0,
+    "late": 0.0,
+    "rare_late": 0.0,
+    "old_copies": 0.0,
+    "old_answers": False,
+}
 _EXTRA_SECONDS = 0.25  # a client that backs off after a failure may do its final reads later than in the original run
 
 

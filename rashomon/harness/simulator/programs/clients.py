@@ -208,7 +208,10 @@ class ProgramClients:
                 sender, client, text, partial(self._receive, (client, msg_id), sender, line, response)
             )
             if self._world.on_replica_event is not None:
-                self._world.on_replica_event("send", str(response.get("type")), sender, sender)
+                kind = str(response.get("type"))
+                self._world.on_replica_event("send", kind, sender, sender, text)
+                if kind != "error":
+                    self._world.on_replica_event("reply", kind, sender, sender, b"")
         elif response.get("type") == f"{setup.type}_ok":
             setup.node.is_initialized = True
             self._router.log_received(sender, client, text)

@@ -167,7 +167,7 @@ class PlanExecutor:
         if self._awaited is not None and self._awaited.until == event:
             self._end_wait(self._wait_number)
 
-    def _on_replica_event(self, event: str, kind: str, node: str, peer: str) -> None:
+    def _on_replica_event(self, event: str, kind: str, node: str, peer: str, content: bytes) -> None:
         if node == peer:  # a response to a client
             return
         role = self._elections.observe(kind, node, peer, self._world.loop.now) if event == "send" else None

@@ -111,7 +111,7 @@ class Router:
                 self._directions[sender][target], kind, body, self._deliver, receiver, number, source, kind, sender
             )
             if self._world.on_replica_event is not None:
-                self._world.on_replica_event("send", kind, sender, target)
+                self._world.on_replica_event("send", kind, sender, target, body)
         elif target in self._clients:
             self._sent_with_clients += 1
             self._clients[target][1](sender, line, body)
@@ -135,7 +135,7 @@ class Router:
         if self._logs_received:
             self.log_received(source, receiver.name, body)
         if self._world.on_replica_event is not None and sender in self._nodes:
-            self._world.on_replica_event("deliver", kind, receiver.name, sender)
+            self._world.on_replica_event("deliver", kind, receiver.name, sender, body)
 
     def _serve(self, sender: str, line: bytes, source: str, service: str, text: bytes) -> None:
         """Let a service handle a request that the node `sender` printed, and send the response to the request's source."""
