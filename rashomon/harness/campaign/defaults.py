@@ -19,6 +19,7 @@ from rashomon.harness.fault_catalog import FAULTS
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.simulator.programs.clock_choice import resolve_clock
 from rashomon.harness.spec.run import ChecksSpec, ClientsSpec, FaultChoice, Named, RunSpec
+from rashomon.harness.spec.simulation import SERVER_EMULATION
 from rashomon.harness.systems.system import System
 from rashomon.harness.workloads import WORKLOADS, default_candidates
 from rashomon.harness.workloads.flows import FlowsWorkload
@@ -37,6 +38,8 @@ def complete_case(case: RunSpec, system: System) -> RunSpec:
     """Return the case with all defaults filled in for its system, workload, faults, clients and checkers."""
     case = system.with_defaults(case).model_copy(update={"system": _complete(case.system, system.Options)})
     case = resolve_clock(case)
+    if case.cluster_kind.runs_servers:
+        case = case.model_copy(update={"server_emulation": SERVER_EMULATION})
     streams = [
         stream.model_copy(
             update={"choices": [_complete(choice, FAULTS[choice.fault].Options) for choice in stream.choices]}

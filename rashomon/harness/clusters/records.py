@@ -154,7 +154,7 @@ class ClusterRecord:
         if self.data.is_symlink():
             self.data.unlink(missing_ok=True)
         else:
-            shutil.rmtree(self.data, ignore_errors=True)
+            _remove_tree(self.data)
 
     def remove(self) -> None:
         """Remove the cluster's files and the record itself."""
@@ -191,6 +191,17 @@ class ClusterRecord:
         owner = ProcessId(*value["owner"]) if value["owner"] else None
         children = {name: ProcessId(*process) for name, process in value["children"].items()}
         return cls(path.stem, str(value["kind"]), owner, children, dict(value["facts"]))
+
+
+def _remove_tree(directory: Path) -> None:
+    """Remove a directory, also if a replica has write-protected some of its subdirectories."""
+    shutil.rmtree(directory, ignore_errors=True)
+    for parent, names, _ in os.walk(directory):
+        for path in (Path(parent, name) for name in names):
+            with contextlib.suppress(OSError):
+                if not path.is_symlink():
+                    path.chmod(0o700)
+    shutil.rmtree(directory, ignore_errors=True)
 
 
 def record_files() -> list[Path]:

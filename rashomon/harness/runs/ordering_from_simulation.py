@@ -22,6 +22,7 @@ from rashomon.harness.history.faults import find_injections
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.sources import source_of
 from rashomon.harness.spec.run import RunSpec, ScenarioSpec, ScenarioStep
+from rashomon.harness.spec.simulation import SERVER_EMULATION
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.yaml_document import explain
 
@@ -45,7 +46,7 @@ def adapt_to_cluster(spec: RunSpec, cluster: Any) -> RunSpec:
 def _for_virtual_time(spec: RunSpec) -> RunSpec:
     """Limit the rate of a real run of servers. Raises `BadInput` if virtual time lacks something that the run needs."""
     clients = spec.clients.model_copy(update={"rate_per_second": spec.clients.rate_per_second or SIMULATED_SERVER_RATE})
-    spec = spec.model_copy(update={"clients": clients})
+    spec = spec.model_copy(update={"clients": clients, "server_emulation": SERVER_EMULATION})
     try:
         check_case(spec)
     except ValidationError as error:

@@ -228,6 +228,7 @@ class RunSpec(ExtensibleSpec):
         "patient_final_reads",
         "verifies_recovery",
         "avoids_stopped_replicas",
+        "server_emulation",
         "expected_anomalies",
         "tolerated_anomalies",
         "absent_without_faults",
@@ -305,6 +306,11 @@ class RunSpec(ExtensibleSpec):
         default=False,
         description="Whether a fault's random target is chosen among the replicas that the fault can affect. It is true "
         "except in the randomized runs of a simulated search and in older runs.",
+    )
+    server_emulation: Literal[1, 2] = Field(
+        default=1,
+        description="The version of the machines on which servers run in virtual time. New runs have 2. Older runs are "
+        "replayed with 1, which has other paths, and stops and polls the servers more often.",
     )
     minimum_operations: int = Field(
         default=50,

@@ -9,6 +9,7 @@ from pydantic import Field, field_validator
 from rashomon.harness.spec.base import ExtensibleSpec
 
 TRANSATLANTIC_DELAY_MS = 40.0  # the one-way delay across the Atlantic
+SERVER_EMULATION = 2  # the value of `RunSpec.server_emulation` in new runs
 
 
 class SimulationSpec(ExtensibleSpec):
@@ -17,7 +18,7 @@ class SimulationSpec(ExtensibleSpec):
     The defaults describe a fast and reliable local network.
     """
 
-    added = ("minority", "old_answers", "last_requests", "places", "between_places_ms")
+    added = ("minority", "old_answers", "last_requests", "places", "between_places_ms", "cpus")
 
     delay_ms: float = Field(
         default=0.2, ge=0, le=60_000, description="The minimum one-way latency of a message, in milliseconds."
@@ -121,6 +122,13 @@ class SimulationSpec(ExtensibleSpec):
         default=TRANSATLANTIC_DELAY_MS,
         description="The additional one-way latency between two sites of `places`, in milliseconds. Give one number for all "
         "pairs of sites, or one number per pair, such as `{paris-boston: 40}`. Each number applies to both directions.",
+    )
+    cpus: int = Field(
+        default=2,
+        ge=1,
+        le=64,
+        description="The number of CPUs that the servers of a system description see. With 1, runtimes start fewer threads, "
+        "so a run is faster but has fewer interleavings. Unless it is set, `rashomon explore` uses 1 in four of five runs.",
     )
 
     @field_validator("between_places_ms", mode="before")

@@ -17,6 +17,7 @@ clock to the next event. docs/concepts/simulation.md describes the behavior; thi
 | audit       | hashes everything that programs do, to test that a run repeats |
 | host        | the interface between a server and its simulated machine |
 | file_view   | the private paths and the inode numbers of such a machine |
+| overlay     | keeps what servers write outside the run's directory away from the real files |
 | go_runtime  | lengthens the waits after which Go's runtime would wake in vain, for speed |
 | startup     | starts a program under the tracer, and prepares each new address space |
 | program     | the state of one program: its processes, their IDs and its random bytes |
@@ -45,7 +46,7 @@ These features behave differently than in Linux, and the tracer does not detect 
   `getpid()`
 - a process that has ended, and for which no parent waits: still exists for `kill(pid, 0)`
 - `timerfd`: is reported as writable, and ignores `TFD_TIMER_CANCEL_ON_SET`
-- `futimesat`, `chroot`, `name_to_handle_at`: do not find absolute paths below `/rashomon-node`
+- `chroot`, `name_to_handle_at`: do not find absolute paths below `/rashomon-node`
 - `preadv` on `/dev/urandom`, `openat2` on files such as `/proc/meminfo`: return the real machine's data
 - profiling timers: never send `SIGPROF`
 """

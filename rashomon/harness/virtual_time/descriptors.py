@@ -11,7 +11,7 @@ import os
 import select
 import stat
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from enum import Enum, auto
 from functools import cached_property
 from pathlib import Path
@@ -49,6 +49,19 @@ class DescriptorCopy:
     def path(self) -> bytes:
         """The real path of the file, as of the first use of this property."""
         return bytes(Path(f"/proc/self/fd/{self.descriptor}").readlink())
+
+    @cached_property
+    def eventfd_id(self) -> int | None:
+        return eventfd_id("self", self.descriptor)
+
+
+def eventfd_id(process: int | str, descriptor: int | str) -> int | None:
+    """Return the number by which the kernel identifies an eventfd, or None for another file. All eventfds share one inode."""
+    with suppress(FileNotFoundError):
+        _, found, rest = Path(f"/proc/{process}/fdinfo/{descriptor}").read_text().partition("eventfd-id:")
+        if found:
+            return int(rest.split()[0])
+    return None
 
 
 @contextmanager

@@ -7,12 +7,16 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from rashomon.harness.virtual_time.overlay import FileOverlay
+
 FileIdentity = tuple[int, int]
 """The real device and inode of a file."""
 
 GENERATED_INODE = 1
 """The inode number of all files in /proc and /sys."""
 _FIRST_INODE = 1000
+VIRTUAL_RUN_DIRECTORY = "/rashomon-run"
+"""The path under which servers see the directory that contains the directories of all replicas."""
 
 
 @dataclass(slots=True)
@@ -48,6 +52,10 @@ class InodeTable:
         facts = self._facts[identity] = FileFacts(_FIRST_INODE + self._count)
         return facts
 
+    def add_copy(self, original: os.stat_result, copy: os.stat_result) -> None:
+        """Register a file that takes the place of another file, and keeps its inode number."""
+        self._facts[copy.st_dev, copy.st_ino] = self.of((original.st_dev, original.st_ino))
+
 
 class FileView:
     """The paths and files of one machine.
@@ -55,8 +63,11 @@ class FileView:
     `mounts` maps the paths that programs see to real paths. Paths that start with one of `unmounted` are exempt.
     """
 
-    def __init__(self, inodes: InodeTable, mounts: Mapping[str, Path], unmounted: Collection[Path]) -> None:
+    def __init__(
+        self, inodes: InodeTable, overlay: FileOverlay, mounts: Mapping[str, Path], unmounted: Collection[Path]
+    ) -> None:
         self.inodes = inodes
+        self.overlay = overlay
         self.unix_names: dict[bytes, bytes] = {}
         """The names that programs gave to their Unix sockets, by the names that the kernel knows."""
         self.unix_files: set[FileIdentity] = set()
@@ -81,6 +92,7 @@ class FileView:
         return path
 
     def visible_path(self, path: bytes) -> bytes:
+        path = self.overlay.original_path(path)
         for seen, real in self._mounts:
             if (moved := replace_prefix(path, real, seen)) is not None:
                 return moved

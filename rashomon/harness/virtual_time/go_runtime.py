@@ -20,6 +20,9 @@ _HEADERS_SIZE = 4096
 _NAP_NS = 20 * MICROSECOND
 _MAX_NEEDED_DELAY_NS = 10 * MILLISECOND  # the monitor's own longest nap
 _UNNEEDED_DELAY_NS = 50 * MILLISECOND
+_SHORT_SYNC_NS = 3 * MILLISECOND
+"""On a machine with one CPU, a thread keeps the processor for this long while it syncs. Passing it on costs six stops."""
+_SYNCS = frozenset({Syscall.FSYNC, Syscall.FDATASYNC})
 _FUTEX_WAIT_PRIVATE = 128
 _FUTEX, _EPOLL_PWAIT, _NANOSLEEP = Syscall.FUTEX.value, Syscall.EPOLL_PWAIT.value, Syscall.NANOSLEEP.value
 
@@ -36,7 +39,7 @@ def nap_delay_ns(thread: TracedThread, duration_ns: int) -> int:
         return _UNNEEDED_DELAY_NS
     delay_ns = min(_NAP_NS * ((1 << 2 * monitor.naps) - 1), _MAX_NEEDED_DELAY_NS)
     monitor.naps += delay_ns < _MAX_NEEDED_DELAY_NS
-    return delay_ns
+    return max(delay_ns, monitor.min_delay_ns)
 
 
 def _is_go(pid: int) -> bool:
@@ -49,7 +52,7 @@ def epoll_delay_ns(thread: TracedThread, timeout_ms: int) -> int:
     return MILLISECOND if thread.process.go_monitor and timeout_ms > 1 else 0
 
 
-def notice_parked(monitor: GoMonitor, thread: TracedThread, monotonic_ns: int) -> None:
+def notice_parked(monitor: GoMonitor, thread: TracedThread, monotonic_ns: int, cpus: int) -> None:
     """Shorten or lengthen the monitor's nap, depending on the call in which another thread of its process has just parked."""
     sleeper, registers = monitor.thread, thread.tracee.registers
     if thread is sleeper:
@@ -63,7 +66,10 @@ def notice_parked(monitor: GoMonitor, thread: TracedThread, monotonic_ns: int) -
     if is_needed == monitor.is_needed and number != Syscall.READ:
         return
     monitor.is_needed, monitor.naps = is_needed, 0
+    monitor.min_delay_ns = _SHORT_SYNC_NS if cpus == 1 and number in _SYNCS else 0
     if sleeper.suspended_call and sleeper.tracee.registers[ORIG_RAX] == _NANOSLEEP:
         deadline_ns = sleeper.wake_at_ns - sleeper.added_delay_ns
-        sleeper.wake_at_ns = max(deadline_ns, monotonic_ns + (_NAP_NS if is_needed else _UNNEEDED_DELAY_NS))
+        sleeper.wake_at_ns = max(
+            deadline_ns, monotonic_ns + (max(_NAP_NS, monitor.min_delay_ns) if is_needed else _UNNEEDED_DELAY_NS)
+        )
         sleeper.added_delay_ns = sleeper.wake_at_ns - deadline_ns

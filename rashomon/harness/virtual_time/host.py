@@ -148,6 +148,7 @@ class ProgramHost:
     disk: HostDisk | None
     """The disk whose faults affect the program. A script has none."""
     user_id: int
+    cpus: int
     limits: dict[int, tuple[int, int]] = field(default_factory=dict)
     """The resource limits that the program has set."""
     segment_sizes: list[int] = field(default_factory=list)

@@ -19,10 +19,12 @@ MILLISECOND = 1_000_000
 MICROSECOND = 1_000
 
 POLLIN, POLLPRI, POLLOUT, POLLERR, POLLHUP = 0x1, 0x2, 0x4, 0x8, 0x10
-O_NONBLOCK, O_CLOEXEC, O_PATH = 0o4000, 0o2000000, 0o10000000
+O_APPEND, O_NONBLOCK, O_CLOEXEC, O_PATH = 0o2000, 0o4000, 0o2000000, 0o10000000
+O_WRITING, O_CREAT, O_TRUNC = 0o3, 0o100, 0o1000
+AT_SYMLINK_NOFOLLOW, AT_EMPTY_PATH = 0x100, 0x1000
 MFD_CLOEXEC = 1
 PATH_MAX = 4096
-_F_GETFL = 3
+_F_GETFL, _F_SETFL = 3, 4
 
 SIGKILL, SIGSEGV, SIGALRM, SIGCHLD, SIGCONT, SIGSTOP, SIGTSTP, SIGTTIN, SIGTTOU = 9, 11, 14, 17, 18, 19, 20, 21, 22
 SIGURG, SIGWINCH, LAST_SIGNAL = 23, 28, 64
@@ -36,9 +38,11 @@ handler has SA_RESTART, and otherwise turns the result into EINTR; see signal(7)
 
 @functools.cache
 def libc() -> ctypes.CDLL:
-    """Return the C library, with the signatures of the functions that this package calls."""
+    """Return the C library, with the signatures of the functions that this package calls.
+
+    `ptrace` has no `argtypes`, because they double the cost of a call. It must be given arrays instead of their addresses.
+    """
     library = ctypes.CDLL(None, use_errno=True)
-    library.ptrace.argtypes = [ctypes.c_long] * 4
     library.syscall.argtypes = [ctypes.c_long] * 5
     library.ptrace.restype = library.syscall.restype = ctypes.c_long
     return library
@@ -70,6 +74,10 @@ def copy_descriptor(pidfd: int, descriptor: int) -> int:
 def status_flags(descriptor: int) -> int:
     """Return the flags of an open file, such as O_APPEND; see F_GETFL in fcntl(2)."""
     return _call(Syscall.FCNTL, descriptor, _F_GETFL)
+
+
+def add_status_flags(descriptor: int, flags: int) -> None:
+    _call(Syscall.FCNTL, descriptor, _F_SETFL, status_flags(descriptor) | flags)
 
 
 def set_timer_file(descriptor: int, flags: int, setting: Sequence[int]) -> list[int]:

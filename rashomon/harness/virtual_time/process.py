@@ -11,7 +11,7 @@ from contextlib import ExitStack
 from rashomon.harness.node_processes.process import Launch, NodeProcess, VirtualTimeUnavailable
 from rashomon.harness.virtual_time import linux, startup
 from rashomon.harness.virtual_time.audit import Audit
-from rashomon.harness.virtual_time.calls.table import PROGRAM_CALLS
+from rashomon.harness.virtual_time.calls.table import PROGRAM_CALLS, CallTable
 from rashomon.harness.virtual_time.calls.waiting import end_delays
 from rashomon.harness.virtual_time.clocks import NEVER
 from rashomon.harness.virtual_time.descriptors import DescriptorTable
@@ -34,12 +34,17 @@ class VirtualProcess(NodeProcess):
     receive the output may call `send`. To end the program, they must raise an exception instead of calling `kill`.
     """
 
-    _calls = PROGRAM_CALLS
     _patience = 1
 
     def __init__(
-        self, launch: Launch, now_ns: int, host: ProgramHost | None = None, audit: Audit | None = None
+        self,
+        launch: Launch,
+        now_ns: int,
+        host: ProgramHost | None = None,
+        audit: Audit | None = None,
+        calls: CallTable = PROGRAM_CALLS,
     ) -> None:
+        self._calls = calls
         self._owner = threading.get_ident()
         self._paused = False
         self._program = TracedProgram(launch, now_ns, host)

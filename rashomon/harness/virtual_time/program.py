@@ -20,6 +20,8 @@ from rashomon.harness.virtual_time.tracing import Tracee
 VIRTUAL_DIRECTORY = b"/rashomon-node"
 """The path under which a program sees its directory, whose real path differs between runs."""
 
+_DEFAULT_CPUS = 2
+
 # Virtual IDs lie above PID_MAX_LIMIT (2**22), so they never name a real process, and below 2**28, so they fit into the ID of
 # a CPU-time clock. The first ID depends on the seed, because programs rely on different nodes having different process IDs.
 _FIRST_IDS = range(10_000_000, 99_000_000)
@@ -55,6 +57,7 @@ class TracedProgram:
 
     def __init__(self, launch: Launch, now_ns: int, host: ProgramHost | None = None) -> None:
         self.host = host
+        self.cpus = _DEFAULT_CPUS if host is None else host.cpus
         self.directory = os.fsencode(launch.directory.resolve())
         self.random = random.Random(f"bytes {launch.seed}")
         self.start_ns = now_ns + self.random.randrange(MAX_START_DELAY_NS)

@@ -44,6 +44,7 @@ class GoMonitor:
     thread: TracedThread
     is_needed: bool = True
     naps: int = 0
+    min_delay_ns: int = 0
 
 
 @dataclass(eq=False, slots=True)

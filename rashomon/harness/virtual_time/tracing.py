@@ -13,6 +13,7 @@ import os
 import struct
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from typing import Any
 
 from rashomon.harness.virtual_time import linux
 from rashomon.harness.virtual_time.x86_64 import ARGUMENT_REGISTERS, ORIG_RAX, RAX, REGISTER_COUNT, RIP
@@ -39,6 +40,7 @@ _NO_CALL = -1  # in ORIG_RAX, makes the kernel skip the current system call, and
 PAGE_SIZE = 4096
 
 Registers = ctypes.c_long * REGISTER_COUNT
+_Word = ctypes.c_uint64 * 1
 
 
 class TraceeDied(Exception):
@@ -157,7 +159,6 @@ class Tracee:
         self.tid = tid
         self.registers = Registers()
         """The registers as of the last `load_registers`."""
-        self._registers_address = ctypes.addressof(self.registers)
         self._ptrace = linux.libc().ptrace
 
     @classmethod
@@ -170,7 +171,7 @@ class Tracee:
         tracee._request(PTRACE_SETOPTIONS, 0, _OPTION_EXITKILL | _OPTION_TRACESYSGOOD | _OPTION_EVENTS)
         return tracee
 
-    def _request(self, request: int, address: int, data: int) -> None:
+    def _request(self, request: int, address: int, data: int | ctypes.Array[Any]) -> None:
         if self._ptrace(request, self.tid, address, data) < 0:
             raise TraceeDied if ctypes.get_errno() == errno.ESRCH else linux.last_error("ptrace")
 
@@ -200,22 +201,22 @@ class Tracee:
         return stop
 
     def load_registers(self) -> None:
-        self._request(PTRACE_GETREGS, 0, self._registers_address)
+        self._request(PTRACE_GETREGS, 0, self.registers)
 
     def store_registers(self) -> None:
-        self._request(PTRACE_SETREGS, 0, self._registers_address)
+        self._request(PTRACE_SETREGS, 0, self.registers)
 
     def skip_call(self, result: int) -> None:
         """At a seccomp stop, make the system call return `result` without being executed; see seccomp(2)."""
         self.registers[ORIG_RAX] = _NO_CALL
         self.registers[RAX] = result
-        self._request(PTRACE_SETREGS, 0, self._registers_address)
+        self._request(PTRACE_SETREGS, 0, self.registers)
 
     def replace_call(self, number: int, arguments: Sequence[int]) -> None:
         """At a seccomp stop, substitute another system call. `registers` keeps the original."""
         changed = self._with_arguments(arguments)
         changed[ORIG_RAX] = number
-        self._request(PTRACE_SETREGS, 0, ctypes.addressof(changed))
+        self._request(PTRACE_SETREGS, 0, changed)
 
     def finish_call(self) -> int:
         """Run the system call that the thread has entered, stop at its exit, and return its result or negated error number."""
@@ -226,7 +227,7 @@ class Tracee:
     def call_result(self) -> int:
         """At the exit from a system call, return its result."""
         current = Registers()
-        self._request(PTRACE_GETREGS, 0, ctypes.addressof(current))
+        self._request(PTRACE_GETREGS, 0, current)
         return int(current[RAX])
 
     def inject_call(self, instruction_address: int, number: int, arguments: Sequence[int]) -> int:
@@ -237,7 +238,7 @@ class Tracee:
         """
         changed = self._with_arguments(arguments)
         changed[RIP], changed[RAX], changed[ORIG_RAX] = instruction_address, number, _NO_CALL
-        self._request(PTRACE_SETREGS, 0, ctypes.addressof(changed))
+        self._request(PTRACE_SETREGS, 0, changed)
         blocked = self.blocked_signals()
         self.block_signals(-1)
         while self.step() != SYSCALL_STOP:
@@ -254,24 +255,24 @@ class Tracee:
 
     def new_thread_id(self) -> int:
         """At the stop for a fork, vfork or clone, return the ID of the new thread."""
-        message = ctypes.c_ulong()
-        self._request(PTRACE_GETEVENTMSG, 0, ctypes.addressof(message))
-        return message.value
+        message = _Word()
+        self._request(PTRACE_GETEVENTMSG, 0, message)
+        return int(message[0])
 
     def blocked_signals(self) -> int:
-        mask = ctypes.c_uint64()
-        self._request(PTRACE_GETSIGMASK, linux.SIGSET_SIZE, ctypes.addressof(mask))
-        return mask.value
+        mask = _Word()
+        self._request(PTRACE_GETSIGMASK, linux.SIGSET_SIZE, mask)
+        return int(mask[0])
 
     def block_signals(self, signals: int) -> None:
         """Replace the thread's signal mask."""
-        mask = ctypes.c_uint64(signals)
-        self._request(PTRACE_SETSIGMASK, linux.SIGSET_SIZE, ctypes.addressof(mask))
+        mask = _Word(signals)
+        self._request(PTRACE_SETSIGMASK, linux.SIGSET_SIZE, mask)
 
     def siginfo(self) -> bytes:
         """At a signal's stop, return its `siginfo_t`."""
         buffer = ctypes.create_string_buffer(linux.SIGINFO_SIZE)
-        self._request(PTRACE_GETSIGINFO, 0, ctypes.addressof(buffer))
+        self._request(PTRACE_GETSIGINFO, 0, buffer)
         return buffer.raw
 
     def pending_siginfos(self) -> Iterator[bytes]:
@@ -280,10 +281,10 @@ class Tracee:
         for flags in (0, PTRACE_PEEKSIGINFO_SHARED):
             for position in itertools.count():
                 query = ctypes.create_string_buffer(struct.pack("QIi", position, flags, 1))
-                if self._ptrace(PTRACE_PEEKSIGINFO, self.tid, ctypes.addressof(query), ctypes.addressof(buffer)) <= 0:
+                if self._ptrace(PTRACE_PEEKSIGINFO, self.tid, query, buffer) <= 0:
                     break
                 yield buffer.raw
 
     def replace_siginfo(self, siginfo: bytes) -> None:
         buffer = ctypes.create_string_buffer(siginfo, linux.SIGINFO_SIZE)
-        self._request(PTRACE_SETSIGINFO, 0, ctypes.addressof(buffer))
+        self._request(PTRACE_SETSIGINFO, 0, buffer)

@@ -92,6 +92,7 @@ class Syscall(IntEnum):
     SYMLINK = 88
     READLINK = 89
     CHMOD = 90
+    FCHMOD = 91
     CHOWN = 92
     FCHOWN = 93
     LCHOWN = 94
@@ -155,12 +156,14 @@ class Syscall(IntEnum):
     GETTID = 186
     SETXATTR = 188
     LSETXATTR = 189
+    FSETXATTR = 190
     GETXATTR = 191
     LGETXATTR = 192
     LISTXATTR = 194
     LLISTXATTR = 195
     REMOVEXATTR = 197
     LREMOVEXATTR = 198
+    FREMOVEXATTR = 199
     TKILL = 200
     TIME = 201
     FUTEX = 202
@@ -184,6 +187,7 @@ class Syscall(IntEnum):
     EPOLL_WAIT = 232
     TGKILL = 234
     UTIMES = 235
+    MQ_OPEN = 240
     MQ_TIMEDSEND = 242
     MQ_TIMEDRECEIVE = 243
     WAITID = 247
@@ -194,6 +198,7 @@ class Syscall(IntEnum):
     MKDIRAT = 258
     MKNODAT = 259
     FCHOWNAT = 260
+    FUTIMESAT = 261
     NEWFSTATAT = 262
     UNLINKAT = 263
     RENAMEAT = 264
@@ -257,6 +262,8 @@ class Syscall(IntEnum):
     FUTEX_WAKE = 454
     FUTEX_WAIT = 455
     FUTEX_REQUEUE = 456
+    SETXATTRAT = 463
+    REMOVEXATTRAT = 466
 
 
 # Indexes into `struct user_regs_struct` of <sys/user.h>, as an array of 64-bit words.

@@ -26,6 +26,7 @@ _FEW_CLIENTS = {"concurrency": 10, "rate_per_second": 20}
 # Many patient clients leave requests pending at an isolated replica, while the others continue to make progress.
 _MANY_CLIENTS = {"concurrency": 30, "rate_per_second": 50, "timeout_seconds": 5}
 _FIRST_SHAPE_EVERY = 4
+_TWO_CPUS_EVERY = 5  # has no common factor with `_FIRST_SHAPE_EVERY`
 _TWO_FAULTS_SHARE = 0.2
 _NETWORKS: tuple[dict[str, float], ...] = ({}, {}, {"jitter_ms": 5})
 
@@ -77,6 +78,8 @@ class _VirtualPlan(Plan):
         entry["clients"] = {**clients, **subject.fixed_keys.get("clients", {})}
         if subject.networks:
             entry["simulation"] = rng.choice(_NETWORKS)
+        if (number + 1) % _TWO_CPUS_EVERY:
+            entry["simulation"] = {"cpus": 1, **entry.get("simulation", {})}
         return {**entry, "seeds": seed}
 
 

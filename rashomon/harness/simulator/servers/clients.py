@@ -20,7 +20,7 @@ from rashomon.harness.simulator.servers.machine import ServerMachine
 from rashomon.harness.simulator.servers.stack import HUNG_UP, READABLE, WRITABLE, FarEnd
 from rashomon.harness.systems.client import RequestId
 from rashomon.harness.systems.death import last_line
-from rashomon.harness.systems.executables import clients
+from rashomon.harness.systems.executables import clients, shared_state
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.external_client import OperationFormat, parse_response, response_seconds
 from rashomon.harness.systems.redact import redact
@@ -105,7 +105,7 @@ class ClientSession:
 class ClientRunner:
     """The process that runs the client class on one machine, and its idle sessions."""
 
-    def __init__(self, machine: ServerMachine, system: ExternalSystem, replicas: Sequence[str]) -> None:
+    def __init__(self, machine: ServerMachine, system: ExternalSystem, replicas: Sequence[str], emulation: int) -> None:
         self._machine = machine
         self._system = system
         self._output = bytearray()
@@ -113,6 +113,8 @@ class ClientRunner:
         """By the name of the client and the replica."""
         python, *arguments = system.client_command
         variables = {"REPLICAS": " ".join(replicas), **system.client_variables}
+        if emulation == 1:
+            variables[shared_state.FIRST_EMULATION] = "1"
         self._program = machine.start([python, clients.__file__, _SOCKET_NAME, *arguments], variables, self._add_output)
 
     def _add_output(self, data: bytes) -> None:

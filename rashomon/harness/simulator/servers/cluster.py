@@ -52,9 +52,9 @@ class ServerCluster(BaseCluster):
         self._membership = ClusterMembership(self._replicas, lambda: reported_members(self))
         self._is_changing_members = False
         self._deaths: list[Death] = []
-        self.clients = ClientRunner(site.machines[CLIENT], system, self.replicas)
-        prober = ClientRunner(site.machines[HARNESS], system, self.replicas)
-        system.poller = StatusPoller(site.world.loop, prober, system, host.replicas)
+        self.clients = ClientRunner(site.machines[CLIENT], system, self.replicas, site.emulation)
+        prober = ClientRunner(site.machines[HARNESS], system, self.replicas, site.emulation)
+        system.poller = StatusPoller(site.world.loop, prober, system, host.replicas, site.emulation)
 
     def start(self) -> None:
         """Run the scripts of the setup, and wait until the cluster is healthy. Raises `ClusterError`."""

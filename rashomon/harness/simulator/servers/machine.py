@@ -15,11 +15,14 @@ from rashomon.harness.simulator.servers.stack import NetworkStack
 from rashomon.harness.simulator.servers.tcp import TcpSocket
 from rashomon.harness.simulator.servers.udp import UdpSocket
 from rashomon.harness.simulator.world import BaseWorld
+from rashomon.harness.spec.simulation import SERVER_EMULATION
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.virtual_time.audit import Audit
-from rashomon.harness.virtual_time.file_view import FileView, InodeTable
+from rashomon.harness.virtual_time.file_view import VIRTUAL_RUN_DIRECTORY, FileView, InodeTable
 from rashomon.harness.virtual_time.host import HostDisk, NetworkSocket, ProgramHost
+from rashomon.harness.virtual_time.overlay import FileOverlay
 from rashomon.harness.virtual_time.server.process import ServerProcess
+from rashomon.harness.virtual_time.server.table import CALLS_BY_EMULATION
 
 _EXIT_NOT_FOUND = 127
 
@@ -35,12 +38,15 @@ class Site:
         root: Path,
         cleanup: ExitStack,
         *,
+        emulation: int = SERVER_EMULATION,
         audit: Audit | None = None,
         interrupt: threading.Event | None = None,
     ) -> None:
         self.world = world
         world.network.carries_packets = True
         self.root = root
+        self.emulation = emulation
+        """See `RunSpec.server_emulation`."""
         self.audit = audit
         self.interrupt = interrupt or threading.Event()
         self.failure: VirtualTimeUnavailable | None = None
@@ -48,9 +54,11 @@ class Site:
         self.variables = environment.inherited_variables(system)
         self.accounts = environment.password_file(system.description.user, self.variables["HOME"])
         self.inodes = InodeTable(root)
+        self.overlay = FileOverlay(root, self.inodes.add_copy)
         self.names_by_address = {f"10.0.0.{number}": name for number, name in enumerate(names, 1)}
         self.stacks_by_address: dict[str, NetworkStack] = {}
-        self.shared_mounts = {"/rashomon-shared": root / "shared", **environment.shell_safe_mounts(system)}
+        self.shared_mounts = {VIRTUAL_RUN_DIRECTORY: root} if emulation > 1 else {}
+        self.shared_mounts |= {"/rashomon-shared": root / "shared", **environment.shell_safe_mounts(system)}
         self.needed_paths = environment.needed_paths(system, self.variables)
         self.machines: dict[str, ServerMachine] = {}
         for address, name in self.names_by_address.items():
@@ -94,7 +102,9 @@ class ServerMachine:
         """How often the tracer has stopped the programs that have ended, which is a measure of their cost."""
         self._site = site
         self._loop = site.world.loop
-        self._files = FileView(site.inodes, {**self.make_private_files(), **site.shared_mounts}, site.needed_paths)
+        self._files = FileView(
+            site.inodes, site.overlay, {**self.make_private_files(), **site.shared_mounts}, site.needed_paths
+        )
         self._starts = 0
         self._is_woken = False
         self._due_ns: int | None = None
@@ -126,9 +136,11 @@ class ServerMachine:
             on_stdout=on_output,
             on_stderr=on_output,
         )
-        host = ProgramHost(self.network, self._files, disk, user_id)
+        host = ProgramHost(self.network, self._files, disk, user_id, site.world.settings.cpus)
         try:
-            program.process = ServerProcess(launch, self._loop.now, host, site.audit)
+            program.process = ServerProcess(
+                launch, self._loop.now, host, site.audit, CALLS_BY_EMULATION[site.emulation]
+            )
         except VirtualTimeUnavailable as error:
             site.fail(self.name, error)
         except (FileNotFoundError, PermissionError) as error:

@@ -95,7 +95,14 @@ class _ServerSimulation(Simulation):
         record.data.mkdir(parents=True, exist_ok=True)
         names, audit = (*spec.replica_names, CLIENT, HARNESS), _open_audit(directory, cleanup)
         self._site = Site(
-            world, system, names, record.data.resolve(), cleanup, audit=audit, interrupt=controls.interrupt
+            world,
+            system,
+            names,
+            record.data.resolve(),
+            cleanup,
+            emulation=spec.server_emulation,
+            audit=audit,
+            interrupt=controls.interrupt,
         )
         self._host = ServerHost(self._site, spec.replica_names, logs, spec.needs_sync_tracing, cleanup)
         self._host.on_output = controls.on_output

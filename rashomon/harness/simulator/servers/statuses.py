@@ -17,7 +17,10 @@ from rashomon.harness.systems.place import PING_SECONDS, Place
 from rashomon.harness.systems.system import System
 from rashomon.node.protocol import Outcome
 
-POLL_NS = 250 * MILLISECOND
+_POLL_NS = 250 * MILLISECOND
+_STEADY_POLL_NS = 500 * MILLISECOND
+"""The interval for a replica whose status has not changed. A real cluster is sampled equally often."""
+_MEMBERS_EVERY = 10
 _CLIENT = "status"
 _CONNECT_FAILURE = connect_failure("ConnectionError: ")
 
@@ -26,11 +29,18 @@ class StatusPoller:
     """Keeps the last status that each replica has reported since it was started or resumed."""
 
     def __init__(
-        self, loop: EventLoop, runner: ClientRunner, system: ExternalSystem, replicas: Mapping[str, ServerReplica]
+        self,
+        loop: EventLoop,
+        runner: ClientRunner,
+        system: ExternalSystem,
+        replicas: Mapping[str, ServerReplica],
+        emulation: int,
     ) -> None:
         self.runner = runner
         self.errors: dict[str, str] = {}
         """Why the last request to each replica has failed."""
+        self.is_eager = emulation == 1
+        """Whether every poll asks for the members, and follows the last poll soon. That costs as much as a workload."""
         self._loop = loop
         self._system = system
         self._replicas = replicas
@@ -60,7 +70,7 @@ class StatusPoller:
         replica = self._replicas[name]
         self._polls[name] += 1
         if replica.state != "up" or replica.is_preparing:
-            self._loop.call_later(POLL_NS, self._poll, name)
+            self._loop.call_later(_POLL_NS, self._poll, name)
             return
         if self.status(name) is None:
             self.runner.close_sessions(_CLIENT, name)  # the connection may be broken
@@ -73,18 +83,26 @@ class StatusPoller:
         def on_members(members: Response) -> None:
             self._finish(name, wakings, {**status, "members": list(map(str, members.get("ok", ())))}, members)
 
-        if "ok" in response and self._system.changes_members:
-            self.runner.request(_CLIENT, name, {"members": True}, PING_SECONDS, on_members)
-        else:
+        if "ok" not in response or not self._system.changes_members:
             self._finish(name, wakings, status, response)
+        elif not self.is_eager and self._polls[name] % _MEMBERS_EVERY and (members := self._usual_members(name)):
+            self._finish(name, wakings, {**status, "members": members}, response)
+        else:
+            self.runner.request(_CLIENT, name, {"members": True}, PING_SECONDS, on_members)
+
+    def _usual_members(self, name: str) -> list[str]:
+        """Return the members that a replica last reported if they are all replicas, and otherwise an empty list."""
+        members: list[str] = (self.status(name) or {}).get("members", [])
+        return members if set(members) == set(self._replicas) else []
 
     def _finish(self, name: str, wakings: int, status: dict[str, Any], response: Response) -> None:
+        is_steady = "ok" in response and status == self.status(name) and not self.is_eager
         self._statuses[name] = wakings, status if "ok" in response else None
         if "ok" in response:
             self._responded_at[name] = wakings
         else:
             self.errors[name] = next(iter(response.values())).removeprefix(_CONNECT_FAILURE)
-        self._loop.call_later(POLL_NS, self._poll, name)
+        self._loop.call_later(_STEADY_POLL_NS if is_steady else _POLL_NS, self._poll, name)
 
 
 class PolledSystem(ExternalSystem):
@@ -104,6 +122,7 @@ class PolledSystem(ExternalSystem):
     ) -> Outcome:
         if self._is_idle(place.replica):
             return Outcome.fail(f"{place.replica} is no member")
+        self.poller.is_eager = True
         responses: list[Response] = []
         self.poller.runner.request(f, place.replica, {"change": [f, other.replica]}, timeout_seconds, responses.append)
         wait_until(lambda: bool(responses), float("inf"))

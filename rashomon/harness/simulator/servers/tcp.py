@@ -279,7 +279,7 @@ class TcpSocket(StreamSocket):
     # ---- sending
 
     def _send_new(self) -> None:
-        if not self._retries:
+        if not self._retries and (self._outbox or self._end is not None):
             self._send_outbox()
 
     def _send_outbox(self) -> None:

@@ -56,7 +56,6 @@ It does cover `OSError` and its subclasses.
 from __future__ import annotations
 
 import ast
-import asyncio
 import binascii
 import dis
 import functools
@@ -81,6 +80,8 @@ from pathlib import Path
 from types import SimpleNamespace, TracebackType
 from typing import TYPE_CHECKING, Any
 
+if TYPE_CHECKING or "RASHOMON_FIRST_EMULATION" in os.environ:  # see `shared_state.FIRST_EMULATION`
+    import asyncio
 if TYPE_CHECKING or __package__:
     from rashomon.harness.history import operation_errors
 else:  # this Python may not have Rashomon installed
@@ -315,6 +316,8 @@ class Session:
                 self.client.request_id = self.request_id
         result = getattr(self.client, method)(*values)
         if inspect.isawaitable(result):
+            import asyncio  # slow to import
+
             self.loop = self.loop or asyncio.new_event_loop()
             result = self.loop.run_until_complete(result)
         return result

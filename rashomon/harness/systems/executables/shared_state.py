@@ -14,6 +14,7 @@ operation. This file runs under the client's Python interpreter, so it imports o
 from __future__ import annotations
 
 import gc
+import os
 import re
 import sys
 from collections import deque
@@ -31,6 +32,9 @@ _MAX_TRACKED_KEYS = 100
 client that caches keys will also have cached some of the first keys.
 """
 _MAX_OBJECTS = 100_000
+_STANDARD_LIBRARY = f"{Path(os.__file__).parent}{os.sep}"
+FIRST_EMULATION = "RASHOMON_FIRST_EMULATION"
+"""This variable is set in the replay of an older run in virtual time, whose timing depends on the number of system calls."""
 
 
 class SharedState:
@@ -88,6 +92,12 @@ class SharedState:
         """Return whether the module's file is in or below the client's directory, and is not an installed package."""
         file = getattr(module, "__file__", None) if type(module) is ModuleType else None
         if self._directory is None or file is None:
+            return False
+        if (
+            str(file).startswith(_STANDARD_LIBRARY)
+            and "-packages" not in str(file)
+            and FIRST_EMULATION not in os.environ
+        ):
             return False
         path = Path(file).resolve()
         return self._directory in path.parents and "-packages" not in str(path.relative_to(self._directory))

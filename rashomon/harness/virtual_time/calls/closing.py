@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from rashomon.harness.virtual_time.calls.call import CallHandler, SystemCall
-from rashomon.harness.virtual_time.calls.timer_files import release_closed_timers
+from rashomon.harness.virtual_time.calls.timer_files import release_closed_timers, timer_file_of
+from rashomon.harness.virtual_time.linux import int32
 from rashomon.harness.virtual_time.x86_64 import Syscall
 
 _UNSIGNED = 0xFFFFFFFF
@@ -11,11 +12,12 @@ _UNSIGNED = 0xFFFFFFFF
 
 def _forget(call: SystemCall, first: int, last: int) -> int | None:
     """Drop the copies of a range of descriptors. If the call then fails, the copies are simply made again."""
+    may_close_timer = call.program.timer_files and (first != last or timer_file_of(call, int32(first)))
     if dropped := call.process.descriptors.drop(first & _UNSIGNED, last & _UNSIGNED):
         for thread in call.process.threads:
             if thread.watched_files and not thread.watched_files.numbers.isdisjoint(dropped):
                 call.program.scheduler.wake(thread)
-    if not call.program.timer_files:
+    if not may_close_timer:
         return None
     result = call.execute()
     release_closed_timers(call.program)

@@ -1,6 +1,7 @@
 """Shows every program the same machine: two CPUs, 4 GiB of free memory, no load, and random bytes from the seed.
 
-Runtimes size their thread pools and heaps by these numbers. Two CPUs keep them multi-threaded, with few threads.
+Runtimes size their thread pools and heaps by these numbers. Two CPUs keep them multi-threaded, with few threads. The host of
+a server can have another number of CPUs.
 """
 
 from __future__ import annotations
@@ -16,7 +17,6 @@ from rashomon.harness.virtual_time.program import TracedProgram
 from rashomon.harness.virtual_time.tasks import TracedThread
 from rashomon.harness.virtual_time.x86_64 import RAX, RCX, RDX, RIP, Syscall
 
-CPU_COUNT = 2
 MEMORY_BYTES = 4 << 30
 
 _CPU_MASK_SIZE = 8
@@ -27,8 +27,11 @@ _SYSINFO = (
 _SIGACTION_SIZE = 32
 _SIG_IGN = 1  # SIG_DFL is 0, and any larger value is a handler
 
-_CPU_LIST = f"0-{CPU_COUNT - 1}\n"
 _CPU_TIMES = " 0" * 10
+
+
+def _cpu_list(program: TracedProgram) -> str:
+    return f"0-{program.cpus - 1}\n" if program.cpus > 1 else "0\n"
 
 
 def _random_uuid(program: TracedProgram) -> str:
@@ -36,12 +39,14 @@ def _random_uuid(program: TracedProgram) -> str:
 
 
 REPLACED_FILES: dict[bytes, Callable[[TracedProgram], str]] = {
-    b"/sys/devices/system/cpu/online": lambda _: _CPU_LIST,
-    b"/sys/devices/system/cpu/possible": lambda _: _CPU_LIST,
-    b"/sys/devices/system/cpu/present": lambda _: _CPU_LIST,
-    b"/proc/cpuinfo": lambda _: "".join(f"processor\t: {cpu}\nmodel name\t: virtual\n\n" for cpu in range(CPU_COUNT)),
-    b"/proc/stat": lambda _: (
-        f"cpu {_CPU_TIMES}\n" + "".join(f"cpu{cpu}{_CPU_TIMES}\n" for cpu in range(CPU_COUNT)) + "btime 0\n"
+    b"/sys/devices/system/cpu/online": _cpu_list,
+    b"/sys/devices/system/cpu/possible": _cpu_list,
+    b"/sys/devices/system/cpu/present": _cpu_list,
+    b"/proc/cpuinfo": lambda program: "".join(
+        f"processor\t: {cpu}\nmodel name\t: virtual\n\n" for cpu in range(program.cpus)
+    ),
+    b"/proc/stat": lambda program: (
+        f"cpu {_CPU_TIMES}\n" + "".join(f"cpu{cpu}{_CPU_TIMES}\n" for cpu in range(program.cpus)) + "btime 0\n"
     ),
     b"/proc/meminfo": lambda _: "".join(
         f"Mem{name}: {MEMORY_BYTES >> 10} kB\n" for name in ("Total", "Free", "Available")
@@ -75,7 +80,7 @@ def _sched_getaffinity(call: SystemCall) -> int:
         return -errno.EINVAL
     if linux.int32(thread_id) and call.program.real_id(linux.int32(thread_id)) is None:
         return -errno.ESRCH
-    call.memory.pack("Q", address, (1 << CPU_COUNT) - 1)
+    call.memory.pack("Q", address, (1 << call.program.cpus) - 1)
     return _CPU_MASK_SIZE
 
 

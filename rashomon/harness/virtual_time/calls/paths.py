@@ -1,7 +1,7 @@
 """Handlers for the calls that take or return a path.
 
 A program sees its directory as `VIRTUAL_DIRECTORY`, its processes under their virtual IDs in /proc, and the files of
-`machine.REPLACED_FILES`. All other files are the machine's real files.
+`machine.REPLACED_FILES`. All other files are the machine's real files, which a server sees through its `FileView`.
 """
 
 from __future__ import annotations
@@ -13,7 +13,8 @@ import re
 from rashomon.harness.virtual_time import linux
 from rashomon.harness.virtual_time.calls.call import CallFailed, CallHandler, SystemCall
 from rashomon.harness.virtual_time.calls.machine import HIDDEN_PATHS, REPLACED_FILES
-from rashomon.harness.virtual_time.file_view import GENERATED_INODE
+from rashomon.harness.virtual_time.calls.path_uses import use_of_path
+from rashomon.harness.virtual_time.file_view import GENERATED_INODE, VIRTUAL_RUN_DIRECTORY
 from rashomon.harness.virtual_time.program import VIRTUAL_DIRECTORY, TracedProgram
 from rashomon.harness.virtual_time.x86_64 import Syscall
 
@@ -23,7 +24,7 @@ _INODE_OF_PSEUDO_FILE = re.compile(rb"^(pipe|socket):\[\d+\]$")
 _PATH_FIRST = """OPEN CREAT STAT LSTAT STATFS ACCESS TRUNCATE CHDIR MKDIR RMDIR UNLINK CHMOD CHOWN LCHOWN UTIME UTIMES MKNOD
     READLINK SETXATTR LSETXATTR GETXATTR LGETXATTR LISTXATTR LLISTXATTR REMOVEXATTR LREMOVEXATTR EXECVE"""
 _PATH_SECOND = """OPENAT OPENAT2 NEWFSTATAT STATX FACCESSAT FACCESSAT2 MKDIRAT MKNODAT UNLINKAT FCHMODAT FCHMODAT2 FCHOWNAT
-    UTIMENSAT READLINKAT INOTIFY_ADD_WATCH EXECVEAT"""
+    UTIMENSAT FUTIMESAT READLINKAT INOTIFY_ADD_WATCH EXECVEAT"""
 _NAMES_BY_PATH_ARGUMENTS = {
     (0,): _PATH_FIRST,
     (1,): _PATH_SECOND,
@@ -37,6 +38,7 @@ _PATH_ARGUMENTS: dict[int, tuple[int, ...]] = {
 """For each call, the indexes of the arguments that are paths."""
 _WITHOUT_DIRECTORY_DESCRIPTOR = (Syscall.RENAME, Syscall.LINK, Syscall.SYMLINK, Syscall.INOTIFY_ADD_WATCH)
 _SYMLINK_CALLS = (Syscall.SYMLINK, Syscall.SYMLINKAT)
+_LINKED_DIRECTORIES = (VIRTUAL_DIRECTORY, VIRTUAL_RUN_DIRECTORY.encode())
 _AT_FDCWD = -100
 
 
@@ -68,31 +70,49 @@ def _starts_at_root(call: SystemCall, index: int) -> bool:
     return os.path.realpath(path_for_tracer(call, b"", index)) == b"/"
 
 
+def located_path(call: SystemCall, path: bytes, index: int = 0) -> bytes:
+    """Return the path that the kernel must get instead of a path that the call has in the argument `index`."""
+    host = call.program.host
+    may_be_mounted = path.startswith(VIRTUAL_DIRECTORY[1:]) or (host and host.files.may_be_mounted(b"/" + path))
+    if may_be_mounted and _starts_at_root(call, index):
+        path = b"/" + path
+    path = real_path(call.program, path)
+    if host is None or not path:
+        return path
+    follows_link, change = use_of_path(call, index)
+    if change is None and host.files.overlay.is_empty:
+        return path
+    try:
+        return (
+            host.files.overlay.locate(path_for_tracer(call, path, index), call.tracee.tid, follows_link, change) or path
+        )
+    except OSError as error:
+        raise CallFailed(error.errno or errno.EIO) from None
+
+
 def translate_paths(call: SystemCall) -> list[int]:
     """Return the call's arguments with real paths, or an empty list if the paths are real already."""
-    arguments, host = list(call.arguments), call.program.host
-    changed = False
+    arguments, changed = list(call.arguments), False
     for slot, index in enumerate(_PATH_ARGUMENTS[call.number]):
         if arguments[index]:
             path = call.memory.read_path(arguments[index])
-            if slot == 0 and call.number in _SYMLINK_CALLS and not path.startswith(VIRTUAL_DIRECTORY):
-                continue  # the target of a link is stored without being looked up
-            may_be_mounted = path.startswith(VIRTUAL_DIRECTORY[1:]) or (host and host.files.may_be_mounted(b"/" + path))
-            if may_be_mounted and _starts_at_root(call, index):
-                path = b"/" + path
-            if (real := real_path(call.program, path)) != path:
+            if slot == 0 and call.number in _SYMLINK_CALLS:  # the target of a link is stored without being looked up
+                real = real_path(call.program, path) if path.startswith(_LINKED_DIRECTORIES) else path
+            else:
+                real = located_path(call, path, index)
+            if real != path:
                 arguments[index], changed = call.store_path(real, slot), True
     return arguments if changed else []
 
 
-def _use_path(call: SystemCall) -> int | None:
+def use_path(call: SystemCall) -> int | None:
     arguments = translate_paths(call)
     return call.execute(*arguments) if arguments else None
 
 
 def open_file(call: SystemCall) -> int | None:
     generate = REPLACED_FILES.get(call.memory.read_path(call.arguments[path_index(call)]))
-    return _use_path(call) if generate is None else open_generated(call, generate(call.program))
+    return use_path(call) if generate is None else open_generated(call, generate(call.program))
 
 
 def open_generated(call: SystemCall, text: str) -> int:
@@ -143,7 +163,7 @@ def _getcwd(call: SystemCall) -> int:
 
 
 HANDLERS: dict[int, CallHandler] = {
-    **dict.fromkeys(_PATH_ARGUMENTS, _use_path),
+    **dict.fromkeys(_PATH_ARGUMENTS, use_path),
     Syscall.OPEN: open_file,
     Syscall.OPENAT: open_file,
     Syscall.READLINK: _readlink,

@@ -9,20 +9,20 @@ from __future__ import annotations
 
 import os
 import select
-from contextlib import suppress
 from pathlib import Path
 
+from rashomon.harness.virtual_time.calls.call import SystemCall
+from rashomon.harness.virtual_time.descriptors import OpenFileKind, eventfd_id
 from rashomon.harness.virtual_time.linux import POLLIN
-from rashomon.harness.virtual_time.program import TracedProgram
+from rashomon.harness.virtual_time.program import TimerFile, TracedProgram
 
 
-def eventfd_id(process: int | str, descriptor: int | str) -> int | None:
-    """Return the number by which the kernel identifies an eventfd, or None for another file. All eventfds share one inode."""
-    with suppress(FileNotFoundError):
-        _, found, rest = Path(f"/proc/{process}/fdinfo/{descriptor}").read_text().partition("eventfd-id:")
-        if found:
-            return int(rest.split()[0])
-    return None
+def timer_file_of(call: SystemCall, number: int) -> TimerFile | None:
+    """Return the timer behind a descriptor of the calling process, or None if that is another file or is not open."""
+    file = call.process.descriptors.get(number)
+    if file is None or file.kind is not OpenFileKind.STREAM or file.eventfd_id is None:
+        return None
+    return call.program.timer_files.get(file.eventfd_id)
 
 
 def reset_counter(descriptor: int) -> None:

@@ -15,7 +15,7 @@ from rashomon.harness.virtual_time import linux
 from rashomon.harness.virtual_time.calls.call import CallFailed, CallHandler, SystemCall
 from rashomon.harness.virtual_time.calls.signals import SI_KERNEL, SI_TIMER, post_signal, timers_with_pending_signal
 from rashomon.harness.virtual_time.calls.sleeping import TIMER_ABSTIME
-from rashomon.harness.virtual_time.calls.timer_files import eventfd_id, reset_counter
+from rashomon.harness.virtual_time.calls.timer_files import reset_counter, timer_file_of
 from rashomon.harness.virtual_time.clocks import MONOTONIC_CLOCK_IDS, WALL_CLOCK_IDS, ClockDeadline, is_cpu_clock
 from rashomon.harness.virtual_time.linux import MICROSECOND, SECOND, int32
 from rashomon.harness.virtual_time.program import TimerFile
@@ -137,11 +137,11 @@ def _timerfd_create(call: SystemCall) -> int:
         return -errno.EINVAL
     number = call.execute(0, flags, number=Syscall.EVENTFD2)  # TFD_NONBLOCK and TFD_CLOEXEC equal the flags of eventfd
     if number >= 0:
-        copy, identity = call.process.descriptors.get(number), eventfd_id(call.tracee.tid, number)
-        assert copy is not None and identity is not None
+        copy = call.process.descriptors.get(number)
+        assert copy is not None and copy.eventfd_id is not None
         descriptor = os.dup(copy.descriptor)
         timer = ProgramTimer(lambda expirations: os.eventfd_write(descriptor, expirations), clock_id)
-        call.program.timer_files[identity] = TimerFile(descriptor, timer)
+        call.program.timer_files[copy.eventfd_id] = TimerFile(descriptor, timer)
     return number
 
 
@@ -149,10 +149,9 @@ def _timer_file(call: SystemCall) -> TimerFile:
     number = int32(call.arguments[0])
     if call.process.descriptors.get(number) is None:
         raise CallFailed(errno.EBADF)
-    identity = eventfd_id(call.tracee.tid, number)
-    if identity is None or identity not in call.program.timer_files:
+    if (timer_file := timer_file_of(call, number)) is None:
         raise CallFailed(errno.EINVAL)
-    return call.program.timer_files[identity]
+    return timer_file
 
 
 def _timerfd_settime(call: SystemCall) -> int:

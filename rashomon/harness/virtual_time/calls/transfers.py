@@ -185,9 +185,10 @@ def write(call: SystemCall) -> int | WaitingResult | None:
         return None
     call.thread.polls_since_progress = 0
     if file.kind is OpenFileKind.SOCKET:
-        with as_socket(file) as wrapper:
-            if wrapper.family not in (_AF_UNIX, _AF_NETLINK):  # the kernel responds to netlink requests at once
-                raise VirtualTimeUnavailable(_USES_NETWORK)
+        if call.program.host is None:  # a server has only Unix sockets
+            with as_socket(file) as wrapper:
+                if wrapper.family not in (_AF_UNIX, _AF_NETLINK):  # the kernel responds to netlink requests at once
+                    raise VirtualTimeUnavailable(_USES_NETWORK)
         if destination(call)[2:].startswith(VIRTUAL_DIRECTORY + b"/"):
             raise VirtualTimeUnavailable("the program sends a datagram to a Unix socket by its absolute path")
     elif call.number in _FLAGS_ARGUMENT:

@@ -4,6 +4,7 @@
 |---|---|
 | process      | `ServerProcess`, the public class |
 | table        | all handlers of a server, and its seccomp filter |
+| go_shortcuts | lets Go poll and read its connections without a stop |
 | sockets      | TCP and UDP sockets, each of which is one end of a Unix socket pair |
 | unix_sockets | keeps Unix sockets within the simulated machine |
 | interfaces   | the list of network interfaces, through netlink and ioctl |
@@ -24,5 +25,7 @@ These features behave differently than in Linux, in addition to those that `virt
 - UDP: has no broadcast and no multicast
 - the sender's address of a datagram on a Unix socket: is not the name that the sender has bound
 - files: all belong to the program's user, and a time that the program sets with `utimensat` may be ignored
+- directories outside the run that existed before it: cannot be renamed (`EXDEV`), and ignore changes of mode and time
+- files outside the run: a descriptor that was opened before the first change keeps the old content
 - resource limits, priorities, capabilities, memory locks and changes of owner: are accepted, but have no effect
 """

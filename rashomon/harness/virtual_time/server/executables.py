@@ -16,9 +16,9 @@ _FIRST_LINE_BYTES = 256
 
 def _execve(call: SystemCall) -> int | None:
     path_address, arguments_address, environment_address, *_ = call.arguments
-    path = paths.real_path(call.program, call.memory.read_path(path_address))
+    path = paths.located_path(call, call.memory.read_path(path_address))
     if interpreter := _interpreter_of(paths.path_for_tracer(call, path)):
-        real_interpreter = paths.real_path(call.program, interpreter[0])
+        real_interpreter = paths.located_path(call, interpreter[0])
         if (path, real_interpreter) != (call.memory.read_path(path_address), interpreter[0]):
             path, arguments_address = real_interpreter, _store_script_arguments(call, interpreter)
     if path == call.memory.read_path(path_address):

@@ -10,16 +10,24 @@ import struct
 from pathlib import Path
 
 from rashomon.harness.virtual_time.calls import paths
-from rashomon.harness.virtual_time.calls.call import CallHandler, SystemCall
+from rashomon.harness.virtual_time.calls.call import CallFailed, CallHandler, SystemCall
 from rashomon.harness.virtual_time.clocks import EPOCH_NS
 from rashomon.harness.virtual_time.descriptors import DescriptorCopy, OpenFileKind, opened_by_tracer
 from rashomon.harness.virtual_time.file_view import GENERATED_INODE
 from rashomon.harness.virtual_time.host import HostDisk
-from rashomon.harness.virtual_time.linux import SECOND, int32
+from rashomon.harness.virtual_time.linux import (
+    AT_EMPTY_PATH,
+    AT_SYMLINK_NOFOLLOW,
+    O_CREAT,
+    O_TRUNC,
+    O_WRITING,
+    SECOND,
+    int32,
+)
 from rashomon.harness.virtual_time.server import proc_files
 from rashomon.harness.virtual_time.x86_64 import Syscall
 
-_STAT = struct.Struct("QQQIII4xQqqq6q")  # `struct stat` of <asm/stat.h>, up to its three times
+_STAT = struct.Struct("QQQIII4xQqqq6q24x")  # `struct stat` of <asm/stat.h>
 _DIRENT = struct.Struct("QqHB")  # d_ino, d_off, d_reclen, d_type; see getdents(2)
 _DT_DIR, _DT_REG, _DT_LNK, _DT_UNKNOWN = 4, 8, 10, 0
 _END_OF_LISTING = 0x7FFFFFFF
@@ -27,7 +35,8 @@ _BLOCK_BYTES = 4096
 _EXT4_MAGIC = 0xEF53
 _FREE_BLOCKS = 1 << 24
 _BEFORE_RUN_NS = EPOCH_NS - 86_400 * SECOND
-_O_WRITING, _O_CREAT, _O_TRUNC, _O_TMPFILE = 0o3, 0o100, 0o1000, 0o20000000
+_WITH_OPTIONAL_PATH = (Syscall.UTIMENSAT, Syscall.FUTIMESAT, Syscall.FCHMODAT2)
+_O_TMPFILE = 0o20000000
 
 
 @functools.cache
@@ -46,14 +55,36 @@ def note_change(call: SystemCall, file: DescriptorCopy) -> None:
     call.host.files.inodes.of(file.identity).changed_ns = call.program.clock.wall_ns
 
 
+def _status_by_tracer(call: SystemCall) -> os.stat_result | None:
+    """Execute the usual forms of newfstatat in the tracer, which saves a stop. Returns None for any other call."""
+    number, path_address, _, flags, *_ = call.arguments
+    if call.number != Syscall.NEWFSTATAT or not path_address or int32(flags) & ~(AT_EMPTY_PATH | AT_SYMLINK_NOFOLLOW):
+        return None
+    if not (path := call.memory.read_path(path_address)):
+        file = call.process.descriptors.get(int32(number))
+        return os.fstat(file.descriptor) if file and flags & AT_EMPTY_PATH else None
+    if not path.startswith(b"/") or path.startswith((b"/proc", b"/dev")):
+        return None
+    try:
+        status = os.lstat(paths.located_path(call, path, 1))
+    except OSError as error:
+        raise CallFailed(error.errno or errno.EIO) from None
+    return None if stat.S_ISLNK(status.st_mode) else status  # a link may lead to /proc/self
+
+
 def _stat(call: SystemCall) -> int:
-    if (result := call.execute(*(() if call.number == Syscall.FSTAT else paths.translate_paths(call)))) < 0:
-        return result
     address, inodes = call.arguments[2 if call.number == Syscall.NEWFSTATAT else 1], call.host.files.inodes
-    device, inode, links, mode, _, _, special, size, *_, seconds, nanoseconds, _, _ = _STAT.unpack(
-        call.memory.read(address, _STAT.size)
-    )
-    number, changed_ns = GENERATED_INODE, seconds * SECOND + nanoseconds
+    if status := _status_by_tracer(call):
+        device, inode, links, mode = status.st_dev, status.st_ino, status.st_nlink, status.st_mode
+        special, size, changed_ns = status.st_rdev, status.st_size, status.st_mtime_ns
+    elif (result := call.execute(*(() if call.number == Syscall.FSTAT else paths.translate_paths(call)))) < 0:
+        return result
+    else:
+        device, inode, links, mode, _, _, special, size, *_, seconds, nanoseconds, _, _ = _STAT.unpack(
+            call.memory.read(address, _STAT.size)
+        )
+        changed_ns = seconds * SECOND + nanoseconds
+    number = GENERATED_INODE
     if device in _generated_devices():
         changed_ns = _BEFORE_RUN_NS
     else:
@@ -67,7 +98,7 @@ def _stat(call: SystemCall) -> int:
     owner, times = call.host.user_id, divmod(changed_ns, SECOND) * 3
     sizes = size, _BLOCK_BYTES, (size + 511) // 512
     call.memory.write(address, _STAT.pack(1, number, links, mode, owner, owner, special, *sizes, *times))
-    return result
+    return 0
 
 
 def _statfs(call: SystemCall) -> int:
@@ -77,20 +108,29 @@ def _statfs(call: SystemCall) -> int:
     return result
 
 
+def change_attributes(call: SystemCall) -> int | None:
+    """Handle the calls that can change a file through a descriptor for reading. They have no effect on a real file."""
+    if call.number in _WITH_OPTIONAL_PATH and call.arguments[1] and call.memory.read_path(call.arguments[1]):
+        return paths.use_path(call)
+    file = call.process.descriptors.get(int32(call.arguments[0]))
+    is_real = file is not None and call.host.files.overlay.is_real(file.path) and os.fstat(file.descriptor).st_nlink
+    return 0 if is_real else None
+
+
 # ---- new files
 
 
 def _open(call: SystemCall) -> int | None:
     index = paths.path_index(call)
-    flags = _O_CREAT | _O_TRUNC if call.number == Syscall.CREAT else call.arguments[index + 1]
+    flags = O_CREAT | O_TRUNC if call.number == Syscall.CREAT else call.arguments[index + 1]
     path = call.memory.read_path(call.arguments[index])
-    if not flags & (_O_WRITING | _O_CREAT | _O_TRUNC):
+    if not flags & (O_WRITING | O_CREAT | O_TRUNC):
         text = proc_files.generated_text(call, path)
         return paths.open_file(call) if text is None else paths.open_generated(call, text)
     arguments = paths.translate_paths(call)
     real_path = _path_for_tracer(call, arguments)
     is_new = bool(flags & _O_TMPFILE) or not os.access(real_path, os.F_OK)
-    if flags & _O_TRUNC and not is_new:
+    if flags & O_TRUNC and not is_new:
         with opened_by_tracer(real_path) as old:
             if old.kind is OpenFileKind.STORAGE and (disk := disk_of(call, old)):
                 disk.before_change(old, needs_space=False)
@@ -98,11 +138,11 @@ def _open(call: SystemCall) -> int | None:
     if number >= 0 and (file := call.process.descriptors.get(number)) and file.kind is OpenFileKind.STORAGE:
         if is_new:
             call.host.files.inodes.add(file.identity)
-        if is_new or flags & _O_TRUNC:
+        if is_new or flags & O_TRUNC:
             note_change(call, file)
         if disk := disk_of(call, file):
             disk.record_open(file)
-            if flags & _O_TRUNC and not is_new:
+            if flags & O_TRUNC and not is_new:
                 disk.record_size(file)
     return number
 
@@ -155,8 +195,8 @@ def _list_directory(call: SystemCall) -> int | None:
 
 def _entries(call: SystemCall, file: DescriptorCopy) -> list[tuple[bytes, int]]:
     """Return the names and types of a directory's entries, with the first name last."""
-    with os.scandir(b"/proc/self/fd/%d" % file.descriptor) as listing:
-        entries = [(entry.name, _entry_type(entry)) for entry in listing]
+    listing = call.host.files.overlay.entries(file.path, b"/proc/self/fd/%d" % file.descriptor)
+    entries = [(entry.name, _entry_type(entry)) for entry in listing]
     if file.path == b"/proc" or (file.path.startswith(b"/proc/") and file.path.endswith(b"/task")):
         virtual_ids = {b"%d" % thread.tracee.tid: thread.virtual_id for thread in call.program.threads.values()}
         entries = [(b"%d" % virtual_ids[name], kind) for name, kind in entries if name in virtual_ids]
@@ -175,5 +215,6 @@ HANDLERS: dict[int, CallHandler] = {
     **dict.fromkeys((Syscall.OPEN, Syscall.OPENAT, Syscall.CREAT), _open),
     **dict.fromkeys((Syscall.MKDIR, Syscall.MKDIRAT, Syscall.MKNOD, Syscall.MKNODAT), _create),
     **dict.fromkeys((Syscall.SYMLINK, Syscall.SYMLINKAT), _create),
+    **dict.fromkeys(_WITH_OPTIONAL_PATH, change_attributes),
     Syscall.GETDENTS64: _list_directory,
 }

@@ -13,7 +13,6 @@ from rashomon.harness.virtual_time.calls.signals import SI_USER, post_signal
 from rashomon.harness.virtual_time.calls.waiting import end_delays
 from rashomon.harness.virtual_time.process import VirtualProcess
 from rashomon.harness.virtual_time.server.accounts import DEFAULT_LIMITS, STACK_LIMIT
-from rashomon.harness.virtual_time.server.table import SERVER_CALLS
 from rashomon.harness.virtual_time.startup import CallInjector
 from rashomon.harness.virtual_time.tracing import Tracee, TraceeMemory
 from rashomon.harness.virtual_time.x86_64 import Syscall
@@ -22,9 +21,8 @@ _UMASK = 0o022
 
 
 class ServerProcess(VirtualProcess):
-    """A program with sockets and files. It must be created with a `ProgramHost`."""
+    """A program with sockets and files. It must be created with a `ProgramHost`, and with calls from `table.py`."""
 
-    _calls = SERVER_CALLS
     _patience = 4  # a server has no fallback to real time, and may initialize a database or start a JVM
 
     def _configure(self, placeholder: Tracee) -> None:

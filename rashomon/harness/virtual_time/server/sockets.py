@@ -296,7 +296,7 @@ def _option_value(file: DescriptorCopy, sock: NetworkSocket, option: tuple[int, 
 # ---- reading and writing
 
 
-def _read(call: SystemCall) -> int | WaitingResult | None:
+def read(call: SystemCall) -> int | WaitingResult | None:
     if (found := find_socket(call)) is None:
         return interfaces.receive(call) if interfaces.is_netlink(call) else transfers.read(call)
     file, sock = found
@@ -374,5 +374,5 @@ HANDLERS: dict[int, CallHandler] = {
     Syscall.GETSOCKOPT: _get_option,
     **dict.fromkeys((Syscall.ACCEPT, Syscall.ACCEPT4), _accept),
     **dict.fromkeys((Syscall.GETSOCKNAME, Syscall.GETPEERNAME), _name),
-    **dict.fromkeys((Syscall.READ, Syscall.READV, Syscall.RECVFROM, Syscall.RECVMSG), _read),
+    **dict.fromkeys((Syscall.READ, Syscall.READV, Syscall.RECVFROM, Syscall.RECVMSG), read),
 }

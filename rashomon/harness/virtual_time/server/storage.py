@@ -16,13 +16,13 @@ from rashomon.harness.virtual_time.calls.call import CallHandler, SystemCall, Wa
 from rashomon.harness.virtual_time.calls.waiting import WaitEnd, sleep_uninterrupted, wait_until
 from rashomon.harness.virtual_time.descriptors import DescriptorCopy, OpenFileKind, opened_by_tracer
 from rashomon.harness.virtual_time.host import HostDisk
-from rashomon.harness.virtual_time.linux import ERESTARTSYS, MILLISECOND, int32, status_flags
+from rashomon.harness.virtual_time.linux import ERESTARTSYS, MILLISECOND, O_APPEND, int32, status_flags
 from rashomon.harness.virtual_time.seccomp import ArgumentTest
 from rashomon.harness.virtual_time.server import interfaces, sockets, unix_sockets
 from rashomon.harness.virtual_time.server.metadata import disk_of, note_change
 from rashomon.harness.virtual_time.x86_64 import Syscall
 
-_O_APPEND, _O_DSYNC = 0o2000, 0o10000
+_O_DSYNC = 0o10000
 _RWF_DSYNC_OR_SYNC = 0x6
 _MS_SYNC = 4
 _PUNCH_HOLE = 2
@@ -61,7 +61,7 @@ def _write_file(call: SystemCall, file: DescriptorCopy) -> int | WaitingResult |
         return None
     if (length := call.execute()) <= 0:
         return length
-    if flags & _O_APPEND:
+    if flags & O_APPEND:
         offset = os.fstat(file.descriptor).st_size - length
     elif call.number in _POSITIONED and call.arguments[3] >= 0:
         offset = call.arguments[3]

@@ -8,14 +8,30 @@ from rashomon.harness.virtual_time.calls import table
 from rashomon.harness.virtual_time.calls.call import CallHandler, SystemCall, WaitingResult
 from rashomon.harness.virtual_time.linux import int32
 from rashomon.harness.virtual_time.seccomp import ArgumentTest
-from rashomon.harness.virtual_time.server import accounts, executables, interfaces, ipc, metadata, sockets, storage
+from rashomon.harness.virtual_time.server import (
+    accounts,
+    executables,
+    go_shortcuts,
+    interfaces,
+    ipc,
+    metadata,
+    sockets,
+    storage,
+)
 from rashomon.harness.virtual_time.x86_64 import Syscall
 
-_ABSENT = (Syscall.STATX, Syscall.OPENAT2, Syscall.COPY_FILE_RANGE, Syscall.GETDENTS)
+_ABSENT = (
+    Syscall.STATX,
+    Syscall.OPENAT2,
+    Syscall.COPY_FILE_RANGE,
+    Syscall.GETDENTS,
+    Syscall.SETXATTRAT,
+    Syscall.REMOVEXATTRAT,
+)
 """Calls that fail with ENOSYS, so that C libraries and runtimes use the older calls that are handled."""
 
 _DENIED = (Syscall.IO_SETUP, Syscall.SENDMMSG, Syscall.RECVMMSG, Syscall.ADJTIMEX, Syscall.CLOCK_ADJTIME)
-_UNSUPPORTED = (Syscall.SEMGET, Syscall.MSGGET)  # their objects would outlive the run
+_UNSUPPORTED = (Syscall.SEMGET, Syscall.MSGGET, Syscall.MQ_OPEN)  # their objects would outlive the run
 _FORBIDDEN = (Syscall.UNSHARE, Syscall.SETNS, Syscall.MOUNT, Syscall.CHROOT, Syscall.PERF_EVENT_OPEN)
 """Calls that fail with EPERM, as they do in a container. They would undo the translation of paths, or measure real time."""
 
@@ -39,7 +55,7 @@ _HANDLERS: dict[int, CallHandler] = {
     **dict.fromkeys(_FORBIDDEN, lambda _: -errno.EPERM),
 }
 
-SERVER_CALLS = table.PROGRAM_CALLS.extended(
+_FIRST_CALLS = table.PROGRAM_CALLS.extended(
     _HANDLERS,
     absent=_ABSENT,
     conditional={
@@ -47,3 +63,14 @@ SERVER_CALLS = table.PROGRAM_CALLS.extended(
         Syscall.FCNTL: (_fcntl, [*storage.WAITING_LOCKS, *(ArgumentTest(1, command) for command in _SET_OWNER)]),
     },
 )
+
+_LATER_HANDLERS: dict[int, CallHandler] = {
+    **go_shortcuts.HANDLERS,
+    **dict.fromkeys((Syscall.FCHMOD, Syscall.FSETXATTR, Syscall.FREMOVEXATTR), metadata.change_attributes),
+}
+
+CALLS_BY_EMULATION = {
+    1: _FIRST_CALLS,
+    2: _FIRST_CALLS.extended(_LATER_HANDLERS, (), go_shortcuts.CONDITIONAL),
+}
+"""The calls for each value of `RunSpec.server_emulation`. Preemption counts stops, so a stored run needs its own table."""

@@ -46,7 +46,7 @@ def _kernel_name(call: SystemCall, name: bytes) -> Iterator[bytes]:
     if name.startswith(b"\0"):
         yield b"\0%x-%x" % (os.getpid(), id(call.host.files)) + name
         return
-    directory, base = os.path.split(paths.path_for_tracer(call, paths.real_path(call.program, name)))
+    directory, base = os.path.split(paths.path_for_tracer(call, paths.located_path(call, name)))
     try:
         descriptor = os.open(directory, O_PATH)
     except OSError as error:
