@@ -153,7 +153,7 @@ def _client_bug(spec: RunSpec) -> str | None:
     """Return the bug that the last check found in the client of the run's system, unless the client has changed since."""
     source = source_of(spec.system.name)
     has_description = source.copied_file is not None and source.find() is not None
-    return known_failure(spec.system.name, spec.workload) if has_description else None
+    return known_failure(spec.system.name, spec.workload, spec.cluster_kind.runs_servers) if has_description else None
 
 
 def _effect_of_change(original: RunResult, replayed: RunResult) -> str:

@@ -18,6 +18,10 @@ again.
 """
 FAILED = f"{PASSED}-failed"
 """The name of the directory with a JSON file for each client that failed the check: `[workload, bug description]`."""
+_VIRTUAL = "-virtual"
+"""Ends the names of these directories for checks in virtual time. Such a check has fewer operations, so its success does not
+count for real time. A failure in real time may be due to the machine's load, so it does not count for virtual time.
+"""
 
 
 def marker_file(system: str, directory: str = PASSED) -> Path:
@@ -32,22 +36,26 @@ def marker_file(system: str, directory: str = PASSED) -> Path:
     return path / source[1]
 
 
-def mark_passed(system: str) -> None:
-    marker_file(system).touch()
-    marker_file(system, FAILED).unlink(missing_ok=True)
+def mark_passed(system: str, in_virtual_time: bool = False) -> None:
+    marker_file(system, PASSED + _VIRTUAL * in_virtual_time).touch()
+    marker_file(system, FAILED + _VIRTUAL).unlink(missing_ok=True)
+    if not in_virtual_time:
+        marker_file(system, FAILED).unlink(missing_ok=True)
 
 
-def mark_failed(system: str, workload: Named, sentence: str) -> None:
-    write_atomically(marker_file(system, FAILED), json.dumps([_workload_key(workload), sentence]))
+def mark_failed(system: str, workload: Named, sentence: str, in_virtual_time: bool = False) -> None:
+    write_atomically(
+        marker_file(system, FAILED + _VIRTUAL * in_virtual_time), json.dumps([_workload_key(workload), sentence])
+    )
 
 
-def known_failure(system: str, workload: Named) -> str | None:
+def known_failure(system: str, workload: Named, in_virtual_time: bool = False) -> str | None:
     """Return the description of the bug that the client's last check found, or None.
 
     The result is also None if that check used a different workload, or if the system's files have changed since.
     """
     try:
-        stated, sentence = json.loads(marker_file(system, FAILED).read_text("utf-8"))
+        stated, sentence = json.loads(marker_file(system, FAILED + _VIRTUAL * in_virtual_time).read_text("utf-8"))
     except (OSError, ValueError):
         return None
     return str(sentence) if stated == _workload_key(workload) else None
@@ -57,5 +65,7 @@ def _workload_key(workload: Named) -> str:
     return json.dumps([workload.name, {name: workload.options.get(name) for name in sorted(workload.stated)}])
 
 
-def has_passed(system: str) -> bool:
-    return is_description_path(system) and source_of(system).find() is not None and marker_file(system).exists()
+def has_passed(system: str, in_virtual_time: bool = False) -> bool:
+    if not is_description_path(system) or source_of(system).find() is None:
+        return False
+    return marker_file(system).exists() or (in_virtual_time and marker_file(system, PASSED + _VIRTUAL).exists())

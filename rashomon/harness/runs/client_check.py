@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import math
 import re
-import sys
 import threading
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -33,7 +32,7 @@ from rashomon.harness.history.operation_errors import NO_ROLLBACK
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.report.page import is_http
 from rashomon.harness.run_result import RunResult
-from rashomon.harness.runs.checked_clients import known_failure, mark_failed, mark_passed, marker_file
+from rashomon.harness.runs.checked_clients import has_passed, known_failure, mark_failed, mark_passed
 from rashomon.harness.runs.run import run_quietly
 from rashomon.harness.spec.run import Named, RunSpec
 from rashomon.harness.systems.by_name import make_system
@@ -101,17 +100,19 @@ class ClientCheck:
 
         Systems that require several replicas are skipped. If an operation of a client never worked, the client is
         checked again every time, because the cause may lie outside its files, for example in an environment variable.
+        If all cases of a system run in virtual time, so does its check.
         """
         checked = CheckedClients()
         for name, case in {case.system.name: case for case in reversed(cases) if _has_clients(case)}.items():
-            if not _needs_check(name):
+            of_system = [other for other in cases if other.system.name == name]
+            in_virtual_time = all(other.cluster_kind.runs_servers for other in of_system)
+            if not _needs_check(name) or has_passed(name, in_virtual_time):
                 continue
-            if problem := known_failure(name, case.workload):
+            if problem := known_failure(name, case.workload, in_virtual_time):
                 self.show_earlier_failure(name, problem)
                 checked.bug_by_system[name] = problem
                 continue
-            of_system = [other for other in cases if other.system.name == name]
-            verdict = self.check(name, case.workload, case.clients.timeout_seconds, _lacks_real_time(case), of_system)
+            verdict = self.check(name, case.workload, case.clients.timeout_seconds, in_virtual_time, of_system)
             if self.interrupt.is_set() or verdict.exit_code in (EXIT_BAD_INPUT, EXIT_RUN_FAILED):
                 checked.blocking = verdict
                 break
@@ -164,10 +165,10 @@ class ClientCheck:
         if problem := describe_unusable_operation(outcome):
             return ClientVerdict(EXIT_BAD_INPUT, problem, hint, directory)
         if problem := describe_client_bug(outcome):
-            mark_failed(system, case.workload, problem)
+            mark_failed(system, case.workload, problem, case.cluster_kind.runs_servers)
             return ClientVerdict(EXIT_VIOLATION, problem, hint, directory)
         if outcome.verdict == "valid":
-            mark_passed(system)
+            mark_passed(system, case.cluster_kind.runs_servers)
             return ClientVerdict(EXIT_AS_EXPECTED, "", hint, directory)
         # The machine was overloaded, the replica crashed, or the system itself is at fault.
         return ClientVerdict(EXIT_UNKNOWN, "", hint, directory)
@@ -182,15 +183,6 @@ def _with_lowest_load(check: RunSpec, cases: Sequence[RunSpec]) -> RunSpec:
     return check.model_copy(update={"clients": check.clients.model_copy(update=load), "minimum_operations": minimum})
 
 
-def _lacks_real_time(case: RunSpec) -> bool:
-    """Return whether a case runs servers in virtual time, on a machine that could not run them in real time."""
-    if not case.cluster_kind.runs_servers or sys.platform != "linux":
-        return False
-    from rashomon.harness.clusters.networks import wire_process  # cannot be imported on Windows
-
-    return wire_process.why_no_namespaces() is not None
-
-
 def _has_clients(case: RunSpec) -> bool:
     """Return whether a case uses the operations that a check would test. Flows test their own requests."""
     return not WORKLOADS[case.workload.name].runs_flows
@@ -198,7 +190,7 @@ def _has_clients(case: RunSpec) -> bool:
 
 def _needs_check(system: str) -> bool:
     has_client = make_system(system).client_interface is not None and make_system(system).needs_client_check
-    return has_client and supports_single_replica(system) and not marker_file(system).exists()
+    return has_client and supports_single_replica(system)
 
 
 def supports_single_replica(system: str) -> bool:

@@ -169,7 +169,7 @@ class RunRecord:
             caveats=self.caveats if verdict != "violation" else [],
             headline=self.headline,
             question=self.question,
-            client_checked=has_passed(spec.system.name),
+            client_checked=has_passed(spec.system.name, spec.cluster_kind.runs_servers),
             kept=self.kept,
             gone=next((check.gone for check in self.checks if check.gone and verdict == "violation"), None),
             interrupted=self.interrupted,

@@ -128,7 +128,7 @@ class SimulationSpec(ExtensibleSpec):
         ge=1,
         le=64,
         description="The number of CPUs that the servers of a system description see. With 1, runtimes start fewer threads, "
-        "so a run is faster but has fewer interleavings. Unless it is set, `rashomon explore` uses 1 in four of five runs.",
+        "so a run is faster but has fewer interleavings. Unless it is set, `rashomon explore` uses 1 in six of seven runs.",
     )
 
     @field_validator("between_places_ms", mode="before")

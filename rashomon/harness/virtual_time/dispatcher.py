@@ -68,7 +68,7 @@ class ThreadDispatcher:
                     if next(thread.suspended_call, _ENDED) is not _ENDED:
                         program.scheduler.park(thread)
                         if monitor := thread.process.go_monitor:
-                            go_runtime.notice_parked(monitor, thread, program.clock.monotonic_ns, program.cpus)
+                            go_runtime.notice_parked(monitor, thread, program.clock.monotonic_ns)
                         return
                     thread.suspended_call = None
                 stop = tracee.resume(signal) if self._audit is None else self._audit.resume(program, thread, signal)

@@ -19,27 +19,30 @@ _BUILD_ID_NOTE = b"\4\0\0\0Go\0\0"  # the type and name of a note that Go's link
 _HEADERS_SIZE = 4096
 _NAP_NS = 20 * MICROSECOND
 _MAX_NEEDED_DELAY_NS = 10 * MILLISECOND  # the monitor's own longest nap
-_UNNEEDED_DELAY_NS = 50 * MILLISECOND
-_SHORT_SYNC_NS = 3 * MILLISECOND
-"""On a machine with one CPU, a thread keeps the processor for this long while it syncs. Passing it on costs six stops."""
 _SYNCS = frozenset({Syscall.FSYNC, Syscall.FDATASYNC})
 _FUTEX_WAIT_PRIVATE = 128
 _FUTEX, _EPOLL_PWAIT, _NANOSLEEP = Syscall.FUTEX.value, Syscall.EPOLL_PWAIT.value, Syscall.NANOSLEEP.value
 
 
-def nap_delay_ns(thread: TracedThread, duration_ns: int) -> int:
+def nap_delay_ns(thread: TracedThread, duration_ns: int, cpus: int) -> int:
     """Return by how much to lengthen a call of nanosleep. The monitor is recognized by its first nap."""
     process = thread.process
     if process.go_monitor is None and duration_ns == _NAP_NS and _is_go(process.pid):
-        process.go_monitor = GoMonitor(thread)
+        process.go_monitor = _new_monitor(thread, cpus)
     monitor = process.go_monitor
     if monitor is None or monitor.thread is not thread:
         return 0
     if not monitor.is_needed:
-        return _UNNEEDED_DELAY_NS
+        return monitor.unneeded_delay_ns
     delay_ns = min(_NAP_NS * ((1 << 2 * monitor.naps) - 1), _MAX_NEEDED_DELAY_NS)
     monitor.naps += delay_ns < _MAX_NEEDED_DELAY_NS
     return max(delay_ns, monitor.min_delay_ns)
+
+
+def _new_monitor(thread: TracedThread, cpus: int) -> GoMonitor:
+    if cpus == 1:  # such a run trades interleavings for speed, and passing on a processor costs six stops
+        return GoMonitor(thread, unneeded_delay_ns=200 * MILLISECOND, sync_delay_ns=3 * MILLISECOND)
+    return GoMonitor(thread, unneeded_delay_ns=50 * MILLISECOND, sync_delay_ns=0)
 
 
 def _is_go(pid: int) -> bool:
@@ -52,7 +55,7 @@ def epoll_delay_ns(thread: TracedThread, timeout_ms: int) -> int:
     return MILLISECOND if thread.process.go_monitor and timeout_ms > 1 else 0
 
 
-def notice_parked(monitor: GoMonitor, thread: TracedThread, monotonic_ns: int, cpus: int) -> None:
+def notice_parked(monitor: GoMonitor, thread: TracedThread, monotonic_ns: int) -> None:
     """Shorten or lengthen the monitor's nap, depending on the call in which another thread of its process has just parked."""
     sleeper, registers = monitor.thread, thread.tracee.registers
     if thread is sleeper:
@@ -66,10 +69,9 @@ def notice_parked(monitor: GoMonitor, thread: TracedThread, monotonic_ns: int, c
     if is_needed == monitor.is_needed and number != Syscall.READ:
         return
     monitor.is_needed, monitor.naps = is_needed, 0
-    monitor.min_delay_ns = _SHORT_SYNC_NS if cpus == 1 and number in _SYNCS else 0
+    monitor.min_delay_ns = monitor.sync_delay_ns if number in _SYNCS else 0
     if sleeper.suspended_call and sleeper.tracee.registers[ORIG_RAX] == _NANOSLEEP:
+        delay_ns = max(_NAP_NS, monitor.min_delay_ns) if is_needed else monitor.unneeded_delay_ns
         deadline_ns = sleeper.wake_at_ns - sleeper.added_delay_ns
-        sleeper.wake_at_ns = max(
-            deadline_ns, monotonic_ns + (max(_NAP_NS, monitor.min_delay_ns) if is_needed else _UNNEEDED_DELAY_NS)
-        )
+        sleeper.wake_at_ns = max(deadline_ns, monotonic_ns + delay_ns)
         sleeper.added_delay_ns = sleeper.wake_at_ns - deadline_ns

@@ -58,6 +58,8 @@ class NetworkSocket(ABC):
         """The values that the program has set, by level and name."""
         self.writes = 0
         """The number of calls with which the program has written to the socket."""
+        self.has_unseen_writes = False
+        """Whether `writes` may count only the calls that have failed; see `server/go_shortcuts.py`."""
 
     def before_write(self) -> None:
         """Take note that the program is about to write to the socket."""

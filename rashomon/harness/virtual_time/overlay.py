@@ -97,7 +97,7 @@ class FileOverlay:
         if (target := self._real_links.get(location)) is not None:
             return target
         try:
-            target = os.readlink(location)
+            target = os.readlink(location)  # noqa: PTH115 (a `Path` is several times slower)
         except OSError:
             target = b""
         if self.is_real(location):

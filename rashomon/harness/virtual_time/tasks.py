@@ -42,9 +42,12 @@ class GoMonitor:
     """The monitor thread of a Go process; see `go_runtime`."""
 
     thread: TracedThread
+    unneeded_delay_ns: int
+    sync_delay_ns: int
+    """How long a thread keeps its processor while it syncs a file."""
+    min_delay_ns: int = 0
     is_needed: bool = True
     naps: int = 0
-    min_delay_ns: int = 0
 
 
 @dataclass(eq=False, slots=True)

@@ -26,7 +26,7 @@ _FEW_CLIENTS = {"concurrency": 10, "rate_per_second": 20}
 # Many patient clients leave requests pending at an isolated replica, while the others continue to make progress.
 _MANY_CLIENTS = {"concurrency": 30, "rate_per_second": 50, "timeout_seconds": 5}
 _FIRST_SHAPE_EVERY = 4
-_TWO_CPUS_EVERY = 5  # has no common factor with `_FIRST_SHAPE_EVERY`
+_TWO_CPUS_EVERY = 7  # has no common factor with `_FIRST_SHAPE_EVERY`
 _TWO_FAULTS_SHARE = 0.2
 _NETWORKS: tuple[dict[str, float], ...] = ({}, {}, {"jitter_ms": 5})
 

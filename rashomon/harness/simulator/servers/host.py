@@ -42,6 +42,7 @@ class ServerReplica:
         self.wakings = 0
         """How often the replica was started or resumed."""
         self.woken_ns = 0
+        self.last_output_ns: int | None = None
         self.programs: dict[MachineProgram, str] = {}
         """The running programs, with their names."""
         self.variables: Mapping[str, str] = {}
@@ -132,6 +133,7 @@ class ServerHost(Host):
     def _on_output(self, replica: ServerReplica, data: bytes) -> None:
         data = redact(data.decode("utf-8", "surrogateescape")).encode("utf-8", "surrogateescape")
         replica.log.add(data)
+        replica.last_output_ns = self._world.loop.now
         replica.output_file.write(data)
         if self.on_output is not None:
             self.on_output(self._world.loop.now, replica.machine.name, "stderr", data)

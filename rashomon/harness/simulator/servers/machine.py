@@ -217,6 +217,8 @@ class ServerMachine:
         A program can wake an earlier one through a Unix socket or a pipe, so all must have been idle in a row.
         """
         processes, now = self.processes(), self._loop.now
+        if len(processes) == 1:
+            return processes[0].advance(now)
         due_times: list[int | None] = [None] * len(processes)
         index = idle = 0
         while idle < len(processes):

@@ -24,6 +24,7 @@ from rashomon.harness.simulator.servers.clients import OperationSender, Response
 from rashomon.harness.simulator.servers.cluster import ServerCluster
 from rashomon.harness.simulator.servers.host import ServerHost
 from rashomon.harness.simulator.servers.machine import Site
+from rashomon.harness.simulator.servers.start_progress import describe_start
 from rashomon.harness.simulator.servers.statuses import polled
 from rashomon.harness.simulator.servers.tcp import TcpSocket
 from rashomon.harness.simulator.simulation import RunControls, Simulation, SimulationResult
@@ -120,7 +121,8 @@ class _ServerSimulation(Simulation):
                 super().run()
             finally:
                 if self._site.failure is not None:  # whatever else has happened may be a consequence
-                    raise NeedsRealTime(str(self._site.failure))
+                    progress = "" if self.world.begun else f". {describe_start(self.cluster)}"
+                    raise NeedsRealTime(f"{self._site.failure}{progress}")
         delays_ns = self._delays_ns()
         self._added_delay_ns = max(delays_ns[name] - self._setup_delays_ns.get(name, 0) for name in delays_ns)
         if (audit := self._site.audit) is not None:
@@ -138,7 +140,7 @@ class _ServerSimulation(Simulation):
             name = error.replica or self.cluster.replicas[0]
             line = first_error_of(self._host.end_of_log(name))
             quoted = f"; the first error in the log of {name}: {line}" if line not in str(error) else ""
-            raise ServersDidNotStart(f"in virtual time, {error}{quoted}") from error
+            raise ServersDidNotStart(f"in virtual time, {error}{quoted}. {describe_start(self.cluster)}") from error
         self._setup_delays_ns = self._delays_ns()
 
     def _delays_ns(self) -> dict[str, int]:

@@ -132,9 +132,9 @@ class NetworkStack:
 
     def collect(self) -> bool:
         """Take what the programs have written or closed, in a repeatable order. Returns whether a thread may be unblocked."""
-        ready = [
-            (self.far_ends[descriptor], events) for descriptor, events in self.epoll.poll(0, len(self.far_ends) + 1)
-        ]
+        if not (polled := self.epoll.poll(0, len(self.far_ends) + 1)):
+            return False
+        ready = [(self.far_ends[descriptor], events) for descriptor, events in polled]
         ready.sort(key=lambda item: item[0].number)
         may_unblock = False
         for far_end, events in ready:

@@ -142,8 +142,9 @@ class TcpSocket(StreamSocket):
         if not events & (READABLE | HUNG_UP):
             return False
         size, has_unread_input = len(self._outbox), self._read_far_end()
+        harmless_writes = 0 if self.has_unseen_writes else _HARMLESS_WRITES
         may_unblock = (
-            len(self._outbox) - size > _HARMLESS_BYTES or self.writes - self._collected_writes > _HARMLESS_WRITES
+            len(self._outbox) - size > _HARMLESS_BYTES or self.writes - self._collected_writes > harmless_writes
         )
         self._collected_writes = self.writes
         is_hung_up = bool(events & HUNG_UP)

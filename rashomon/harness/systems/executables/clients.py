@@ -377,7 +377,8 @@ def _is_timeout(error: BaseException | None) -> bool:
     and do not count.
     """
     while error is not None:
-        if isinstance(error, (TimeoutError, asyncio.TimeoutError)) and getattr(error, "errno", None) is None:
+        of_asyncio = getattr(sys.modules.get("asyncio"), "TimeoutError", TimeoutError)  # differs before Python 3.11
+        if isinstance(error, (TimeoutError, of_asyncio)) and getattr(error, "errno", None) is None:
             return True
         error = error.__cause__ or error.__context__
     return False

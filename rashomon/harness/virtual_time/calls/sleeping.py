@@ -21,7 +21,7 @@ _RUSAGE_SIZE = 144
 def _nanosleep(call: SystemCall) -> WaitingResult:
     duration_address, remainder_address, *_ = call.arguments
     duration_ns = call.read_time(duration_address)
-    delay_ns = nap_delay_ns(call.thread, duration_ns)
+    delay_ns = nap_delay_ns(call.thread, duration_ns, call.program.cpus)
     return _sleep_for(call, duration_ns, remainder_address, delay_ns)
 
 

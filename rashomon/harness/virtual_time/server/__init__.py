@@ -4,7 +4,7 @@
 |---|---|
 | process      | `ServerProcess`, the public class |
 | table        | all handlers of a server, and its seccomp filter |
-| go_shortcuts | lets Go poll and read its connections without a stop |
+| go_shortcuts | lets Go poll, read and write its connections without a stop |
 | sockets      | TCP and UDP sockets, each of which is one end of a Unix socket pair |
 | unix_sockets | keeps Unix sockets within the simulated machine |
 | interfaces   | the list of network interfaces, through netlink and ioctl |
