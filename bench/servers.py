@@ -3,6 +3,7 @@
     python bench/servers.py                       speed, and explored runs in virtual time
     python bench/servers.py speed search real     also the same search in real time
     python bench/servers.py redis pysyncobj       find, replay and shrink a known bug, with the commands of a user
+    python bench/servers.py rabbitmq              form a cluster of three RabbitMQ nodes, and replay that run
 
 `--systems` and `--runs` choose a smaller or larger sample. CPU time includes the servers, the clients and the harness.
 """
@@ -13,6 +14,7 @@ import argparse
 import ctypes
 import json
 import os
+import re
 import subprocess
 import sys
 import tempfile
@@ -44,6 +46,7 @@ REDIS_BUG = {
     "recovery_seconds": 5,
 }
 PYSYNCOBJ_BUG = {"systems": {"pysyncobj": {"snapshot_entries": 50}}}
+RABBITMQ = str(Path(__file__).resolve().parent / "rabbitmq" / "rabbitmq.yaml")
 
 
 @dataclass
@@ -120,9 +123,13 @@ def check_client(directory: Path, system: str) -> None:
     )
 
 
-def replay_and_shrink(run: str, times: int, directory: Path) -> None:
+def replay(run: str, directory: Path) -> None:
     replayed, cost = command(directory, "replay", run)
     print(f"  replay: {'the same' if replayed['same'] else 'DIFFERENT'}, {cost}", flush=True)
+
+
+def replay_and_shrink(run: str, times: int, directory: Path) -> None:
+    replay(run, directory)
     shrunk, cost = command(directory, "shrink", run)
     sizes = f"{shrunk['before']['operations']} -> {shrunk['after']['operations']} operations"
     print(f"  shrink: {sizes} in {shrunk['attempts']} attempts, {cost}", flush=True)
@@ -148,21 +155,33 @@ def pysyncobj(directory: Path) -> None:
         replay_and_shrink(case["findings"][0]["folder"], 10, directory)
 
 
+def rabbitmq(directory: Path) -> None:
+    keys = {"systems": RABBITMQ, "cluster": "simulated", "replicas": 3, "faults": "none", "duration_seconds": 5}
+    (spec,) = load_entry(keys)
+    with measured() as cost:
+        result, run = run_quietly(spec, directory, threading.Event())
+    logs = [log.read_text() for log in run.glob("logs/n?.log")]
+    peers = [len(set(re.findall(r"rabbit on node (\S+) up", log))) for log in logs]
+    print(f"rabbitmq: {getattr(result, 'verdict', result)}, peers {peers}, {cost.cpu_seconds:.0f} CPU-s", flush=True)
+    replay(str(run), directory)
+
+
 def main() -> None:
-    by_system, bugs = {"speed": speed, "search": search, "real": real}, {"redis": redis, "pysyncobj": pysyncobj}
+    by_system = {"speed": speed, "search": search, "real": real}
+    examples = {"redis": redis, "pysyncobj": pysyncobj, "rabbitmq": rabbitmq}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("parts", nargs="*", default=["speed", "search"], help=", ".join([*by_system, *bugs]))
+    parser.add_argument("parts", nargs="*", default=["speed", "search"], help=", ".join([*by_system, *examples]))
     parser.add_argument("--systems", default="etcd,redis")
     parser.add_argument("--runs", type=int, default=8)
     arguments = parser.parse_args()
     ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
     for part in arguments.parts:
-        for system in [part] if part in bugs else arguments.systems.split(","):
+        for system in [part] if part in examples else arguments.systems.split(","):
             with tempfile.TemporaryDirectory() as directory:
                 try:
-                    check_requirements(load_entry({"systems": system}))
-                    if part in bugs:
-                        bugs[part](Path(directory))
+                    check_requirements(load_entry({"systems": RABBITMQ if part == "rabbitmq" else system}))
+                    if part in examples:
+                        examples[part](Path(directory))
                     else:
                         print(
                             f"{system}, {part}: {by_system[part](system, arguments.runs, Path(directory))}", flush=True

@@ -8,5 +8,6 @@ prepare: |
   for n in $REPLICAS; do echo "cluster_formation.classic_config.nodes.$n = rabbit@$n"; done >> rabbitmq.conf
   echo secret > .erlang.cookie; chmod 600 .erlang.cookie
 run: |
-  export HOME=$PWD RABBITMQ_CONFIG_FILE=$PWD/rabbitmq.conf RABBITMQ_MNESIA_BASE=$PWD/data RABBITMQ_LOGS=-
+  export HOME=$PWD RABBITMQ_CONFIG_FILE=$PWD/rabbitmq.conf RABBITMQ_MNESIA_BASE=$PWD/data
+  export RABBITMQ_LOGS=- RABBITMQ_LOG_BASE=$PWD/logs
   exec /usr/lib/rabbitmq/bin/rabbitmq-server

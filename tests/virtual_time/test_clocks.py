@@ -11,6 +11,7 @@ from rashomon.harness.call_server import machine_code
 from rashomon.harness.clusters.interception import launcher
 from rashomon.harness.virtual_time import x86_64
 from rashomon.harness.virtual_time.linux import MILLISECOND, SECOND
+from rashomon.harness.virtual_time.server import go_shortcuts
 from tests.support.programs import program
 from tests.virtual_time.support import Start, python, shell
 
@@ -139,7 +140,9 @@ def test_nodes_read_different_times_at_their_start_and_at_the_same_event(start: 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "listing", [x86_64.VDSO_LISTING, machine_code.LISTING, launcher.LISTING], ids=["virtual", "shifted", "launcher"]
+    "listing",
+    [x86_64.VDSO_LISTING, machine_code.LISTING, launcher.LISTING, go_shortcuts.LISTING],
+    ids=["virtual", "shifted", "launcher", "go"],
 )
 def test_machine_code_matches_its_source(tmp_path: Path, listing: str) -> None:
     program("c/probe")  # skips the test without a C toolchain

@@ -78,12 +78,16 @@ class FileView:
         self._mounts = [(os.fsencode(seen), os.fsencode(real)) for seen, real in mounts.items()]
         self._mounted = tuple(seen for seen, _ in self._mounts)
         self._unmounted = (inodes.run_directory, *(os.fsencode(path) + b"/" for path in unmounted))
+        self._crossing = (*(seen[1:] for seen in self._mounted), *(os.fsencode(path.name) for path in unmounted))
 
-    def may_be_mounted(self, path: bytes) -> bool:
-        return path.startswith(self._mounted)
+    def may_cross_mount(self, relative_path: bytes) -> bool:
+        return relative_path.startswith(self._crossing)
+
+    def is_exempt(self, path: bytes) -> bool:
+        return (path + b"/").startswith(self._unmounted)
 
     def real_path(self, path: bytes) -> bytes:
-        if path.startswith(self._mounted) and not (path + b"/").startswith(self._unmounted):
+        if path.startswith(self._mounted) and not self.is_exempt(path):
             for seen, real in self._mounts:
                 if (moved := replace_prefix(path, seen, real)) is not None:
                     path = moved

@@ -124,7 +124,7 @@ class FileOverlay:
             if not stat.S_ISDIR(mode):
                 raise _error(errno.EROFS)
             if list(self.entries(path, path)):
-                raise _error(errno.ENOTEMPTY)
+                return self._run_directory  # is not empty either, so the call fails in the same way
         (copy if stat.S_ISDIR(mode) else copy.parent).mkdir(parents=True, exist_ok=True)
         if is_file:
             shutil.copy2(real, copy, follow_symlinks=False)

@@ -126,10 +126,11 @@ class VirtualProcess(NodeProcess):
         if now_ns < self._program.start_ns:
             return self._program.start_ns
         self._watchdog.virtual_second = now_ns // linux.SECOND
-        start_seconds = time.thread_time()
+        start_seconds = time.thread_time() if self._watchdog.is_measuring else None
         try:
             due_ns = self._dispatcher.run_until_idle(now_ns)
-            self._watchdog.tracer_cpu_seconds += time.thread_time() - start_seconds
+            if start_seconds is not None:
+                self._watchdog.tracer_cpu_seconds += time.thread_time() - start_seconds
         except OSError as error:
             if error.errno not in _TRACER_ERRORS:
                 raise

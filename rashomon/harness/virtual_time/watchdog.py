@@ -39,8 +39,9 @@ class StallWatchdog:
         self.reason: str | None = None
         """Why the watchdog killed the program, if it did."""
         self.virtual_second = 0
+        self.is_measuring = False
         self.tracer_cpu_seconds = 0.0
-        """The owner keeps this and `virtual_second` up to date."""
+        """The owner keeps `virtual_second` up to date, and adds to this time while `is_measuring` is set."""
         self._tracer = tracer
         self._program_cpu_seconds = program_cpu_seconds
         self._sampled_second = -1
@@ -66,7 +67,8 @@ class StallWatchdog:
 
     def _check_speed(self) -> str | None:
         """Return a reason if the current virtual second has cost too much. A fast program causes no reading of /proc."""
-        if self._sampled_second != self.virtual_second:
+        self.is_measuring = self._sampled_second == self.virtual_second
+        if not self.is_measuring:
             self._sampled_second, self._first_cpu_seconds = self.virtual_second, None
             return None
         cpu_seconds = self.tracer_cpu_seconds + self._program_cpu_seconds()

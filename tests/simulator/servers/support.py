@@ -13,7 +13,7 @@ from rashomon.harness.simulator.event_loop import SECOND, EventLoop
 from rashomon.harness.simulator.servers.disks import ServerDisk
 from rashomon.harness.simulator.servers.machine import MachineProgram, Site
 from rashomon.harness.simulator.world import BaseWorld
-from rashomon.harness.spec.run import SimulationSpec
+from rashomon.harness.spec.simulation import SimulationSpec
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.harness.virtual_time.audit import Audit
@@ -46,13 +46,13 @@ def connect(host, port):
 class Machines:
     """The machines n1 and n2, each with a disk."""
 
-    def __init__(self, directory: Path, cleanup: ExitStack, audit: Audit | None = None) -> None:
+    def __init__(self, directory: Path, cleanup: ExitStack, audit: Audit | None = None, cpus: int = 2) -> None:
         names, root, here = ("n1", "n2"), directory / "machines", directory / "system"
         root.mkdir(parents=True)
         here.mkdir()
         (here / "system.yaml").write_text(f"run: exec sleep 1000{HTTP}")
         system: ExternalSystem = load_external_system(str(here / "system.yaml"))()
-        self.world = BaseWorld(EventLoop(), dict.fromkeys(names, "server"), 1, SimulationSpec())
+        self.world = BaseWorld(EventLoop(), dict.fromkeys(names, "server"), 1, SimulationSpec(cpus=cpus))
         self.site = Site(self.world, system, names, root, cleanup, audit=audit)
         self.disks = {name: ServerDisk(self.world, root / name, self.site.inodes, True) for name in names}
         self._output = bytearray()

@@ -60,9 +60,16 @@ def test_explored_runs_follow_from_their_seed_and_keep_the_settings_of_the_campa
     assert runs[4] == generate_run(case, 5)
     assert {fault for run in runs for fault in run.allowed_faults} >= {"partition", "pause", "kill", "reset"}
     assert any(run.loses_power for run in runs)
+    assert [run.seed for run in runs if run.simulation.cpus != 1] == [7, 14]
     for seed, spec in enumerate(runs, 1):
         assert spec.cluster_kind.runs_servers
         assert (spec.seed, spec.replicas, spec.clients.rate_per_second, spec.expect) == (seed, 2, 15, "violation")
+
+
+@pytest.mark.slow
+def test_an_exploration_keeps_the_cpus_of_the_campaign(tmp_path: Path) -> None:
+    (case,) = load_server_cases(write_campaign(tmp_path, simulation={"cpus": 2}), None)
+    assert generate_run(case, 1).simulation.cpus == 2
 
 
 def test_an_exploration_rejects_a_mix_of_servers_and_protocols(tmp_path: Path) -> None:
@@ -130,10 +137,10 @@ def test_a_lost_write_is_explored_shrunk_replayed_and_fixed(tmp_path: Path, monk
 
 @pytest.mark.long
 def test_a_finding_that_does_not_repeat_is_not_replayable(tmp_path: Path) -> None:
-    script = f"echo >> $HERE/starts; wc -l < $HERE/starts; {STORE['run']}"
+    script = f"cksum < /proc/softirqs; {STORE['run']}"
     result = execute(tmp_path, {**UNSYNCED, "run": script}, **POWER_LOSS)
     assert (result.verdict, result.replayable) == ("violation", False)
-    assert re.match(r"during the setup, n\d printed `\d` to its log in the first run", str(result.divergence))
+    assert re.match(r"during the setup, n\d printed `\d+ \d+` to its log in the first run", str(result.divergence))
 
 
 @pytest.mark.long
@@ -145,7 +152,7 @@ def test_a_crash_or_a_stall_counts_only_if_real_time_confirms_it(
     tmp_path: Path, failure: str, anomaly: str, is_real: bool
 ) -> None:
     require_networks()
-    condition = "True" if is_real else "os.getcwd() == '/rashomon-node'"
+    condition = "True" if is_real else "os.getcwd() == '/rashomon-run/n1'"
     spec = load(tmp_path, duration_seconds=2, recovery_seconds=3, faults="none", replicas=1)
     program = tmp_path / "store.py"
     failing = f"        if len(journal.read_bytes()) > 50 and {condition}:\n            {failure}\n        try:\n"
@@ -162,7 +169,7 @@ def test_a_crash_or_a_stall_counts_only_if_real_time_confirms_it(
 @pytest.mark.slow
 def test_a_server_that_starts_only_in_real_time_gives_unknown(tmp_path: Path) -> None:
     require_networks()
-    result = execute(tmp_path, {"run": f"test $(pwd -P) != /rashomon-node || exit 70; {STORE['run']}"}, replicas=1)
+    result = execute(tmp_path, {"run": f"test $(pwd -P) != /rashomon-run/n1 || exit 70; {STORE['run']}"}, replicas=1)
     assert result.verdict == "unknown"
     assert snapshot("start only in real time (in virtual time, n1 crashed: exit code 70") in wording(result.reason)
     assert result.reason.endswith(f"rashomon replay {result.directory} --cluster local")

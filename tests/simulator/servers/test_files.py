@@ -54,6 +54,14 @@ def test_looking_up_the_user_does_not_depend_on_who_started_the_run(machines: Ma
     assert machines.run() == ["0.0 s: /rashomon-node /rashomon-node []"]
 
 
+@pytest.mark.parametrize("cpus", [1, 3])
+def test_a_server_sees_the_chosen_number_of_cpus(tmp_path: Path, cpus: int) -> None:
+    with ExitStack() as cleanup:
+        machines = Machines(tmp_path, cleanup, cpus=cpus)
+        machines.execute("n1", "sh", "-c", "nproc; getconf _NPROCESSORS_ONLN; grep -c processor /proc/cpuinfo")
+        assert machines.run() == [str(cpus)] * 3
+
+
 def test_calls_accept_the_virtual_id_of_the_process(machines: Machines) -> None:
     machines.python(
         "n1",
@@ -92,7 +100,7 @@ def test_scripts_in_private_directories_see_only_virtual_paths(machines: Machine
         $PWD/script a 'b c'; ./script || true; cd /; /rashomon-node/script
     """
     program = machines.execute("n1", "/bin/sh", "-ec", commands)
-    assert machines.run() == ["37", "/rashomon-node/script e a b c", "./script e", "/rashomon-node/script e"]
+    assert machines.run() == ["37", "/rashomon-run/n1/script e a b c", "./script e", "/rashomon-node/script e"]
     assert program.exit_code == 0
 
 

@@ -15,10 +15,9 @@ import yaml
 from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import Overrides, load_campaign
-from rashomon.harness.clusters.networks import wire_process
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.run_result import RunResult
-from rashomon.harness.runs.checked_clients import has_passed
+from rashomon.harness.runs.checked_clients import has_passed, mark_failed
 from rashomon.harness.runs.client_check import ClientCheck
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.simulator.run import simulate
@@ -172,21 +171,40 @@ def test_scripts_and_kinds_run_on_the_simulated_machines(tmp_path: Path) -> None
         "assemble": "touch $SHARED/assembled; test -e n1/journal",
         "ready": "test -e $SHARED/assembled",
         "recover": "touch $SHARED/recovered",
-        "assertions": {"recovered": {"run": "ls $SHARED/recovered", "output": "/rashomon-shared/recovered"}},
+        "assertions": {"recovered": {"run": "ls $SHARED/recovered", "output": "/rashomon-run/shared/recovered"}},
     }
     assert_valid_with_evidence(execute(tmp_path, description, **in_turn({"kill": {"target": "n1"}})), 1)
 
 
 @pytest.mark.long
-def test_without_network_namespaces_the_client_is_checked_in_virtual_time(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(wire_process, "why_no_namespaces", lambda: "they are forbidden")
-    spec = load(tmp_path)
+def test_the_client_of_a_simulated_run_is_checked_in_virtual_time(tmp_path: Path) -> None:
+    spec = load(tmp_path, {"description": str(tmp_path)})  # unlike any description that was checked before
+    mark_failed(spec.system.name, spec.workload, "it failed in real time, on a busy machine")
     checked = ClientCheck(tmp_path / "results", threading.Event()).check_new([spec])
     assert (checked.blocking, checked.bug_by_system) == (None, {})
-    assert has_passed(spec.system.name)
+    assert has_passed(spec.system.name, in_virtual_time=True) and not has_passed(spec.system.name)
     assert "cluster: simulated" in next(tmp_path.glob("results/*/*/run.yaml")).read_text()
+
+
+def test_a_stored_run_keeps_its_layout(tmp_path: Path) -> None:
+    new = load(tmp_path, {"setup": "true", "prepare": "echo $PWD $SHARED"}, replicas=1)
+    stored = RunSpec.model_validate(new.model_dump(exclude={"server_emulation"}))
+    assert simulate(new, until_ns=0).logs["n1"][0].endswith(" /rashomon-run/n1 /rashomon-run/shared")
+    assert simulate(stored, until_ns=0).logs["n1"][0].endswith(" /rashomon-node /rashomon-shared")
+
+
+def test_a_start_that_times_out_says_how_far_each_replica_got(tmp_path: Path) -> None:
+    description = {
+        "prepare": "test $ME != n3 || sleep 99",
+        "run": f"test $ME = n1 || (sleep 1; echo loading; sleep 99); {STORE['run']}",
+        "ready_seconds": 3,
+    }
+    with pytest.raises(RunFailed) as raised:
+        simulate(load(tmp_path, description, replicas=3))
+    assert snapshot(
+        "After 3 s of virtual time, n1 had responded to the client; n2 listened on no port and had last logged at 1 s; "
+        "n3 had not finished `prepare` and had logged nothing"
+    ) in wording(str(raised.value))
 
 
 def test_an_unsupported_call_gives_unknown(tmp_path: Path) -> None:

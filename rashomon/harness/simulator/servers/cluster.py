@@ -54,7 +54,7 @@ class ServerCluster(BaseCluster):
         self._deaths: list[Death] = []
         self.clients = ClientRunner(site.machines[CLIENT], system, self.replicas, site.emulation)
         prober = ClientRunner(site.machines[HARNESS], system, self.replicas, site.emulation)
-        system.poller = StatusPoller(site.world.loop, prober, system, host.replicas, site.emulation)
+        system.poller = StatusPoller(site, prober, system, host.replicas)
 
     def start(self) -> None:
         """Run the scripts of the setup, and wait until the cluster is healthy. Raises `ClusterError`."""

@@ -9,17 +9,16 @@ from typing import Any, Literal
 
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.history.operation_errors import connect_failure
-from rashomon.harness.simulator.event_loop import MILLISECOND, EventLoop
+from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND
 from rashomon.harness.simulator.servers.clients import ClientRunner, Response
 from rashomon.harness.simulator.servers.host import ServerReplica
+from rashomon.harness.simulator.servers.machine import Site
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.place import PING_SECONDS, Place
 from rashomon.harness.systems.system import System
 from rashomon.node.protocol import Outcome
 
 _POLL_NS = 250 * MILLISECOND
-_STEADY_POLL_NS = 500 * MILLISECOND
-"""The interval for a replica whose status has not changed. A real cluster is sampled equally often."""
 _MEMBERS_EVERY = 10
 _CLIENT = "status"
 _CONNECT_FAILURE = connect_failure("ConnectionError: ")
@@ -29,19 +28,16 @@ class StatusPoller:
     """Keeps the last status that each replica has reported since it was started or resumed."""
 
     def __init__(
-        self,
-        loop: EventLoop,
-        runner: ClientRunner,
-        system: ExternalSystem,
-        replicas: Mapping[str, ServerReplica],
-        emulation: int,
+        self, site: Site, runner: ClientRunner, system: ExternalSystem, replicas: Mapping[str, ServerReplica]
     ) -> None:
         self.runner = runner
         self.errors: dict[str, str] = {}
         """Why the last request to each replica has failed."""
-        self.is_eager = emulation == 1
+        self.is_eager = site.emulation == 1
         """Whether every poll asks for the members, and follows the last poll soon. That costs as much as a workload."""
-        self._loop = loop
+        self._steady_poll_ns = SECOND if site.world.settings.cpus == 1 else SECOND // 2
+        """The interval for a replica whose status has not changed. A real cluster is sampled twice a second too."""
+        self._loop = site.world.loop
         self._system = system
         self._replicas = replicas
         self._statuses: dict[str, tuple[int, dict[str, Any] | None]] = {}
@@ -102,7 +98,7 @@ class StatusPoller:
             self._responded_at[name] = wakings
         else:
             self.errors[name] = next(iter(response.values())).removeprefix(_CONNECT_FAILURE)
-        self._loop.call_later(_STEADY_POLL_NS if is_steady else _POLL_NS, self._poll, name)
+        self._loop.call_later(self._steady_poll_ns if is_steady else _POLL_NS, self._poll, name)
 
 
 class PolledSystem(ExternalSystem):

@@ -65,18 +65,20 @@ def path_for_tracer(call: SystemCall, path: bytes, index: int = 0) -> bytes:
     return path if path.startswith(b"/") else b"/proc/%d/%b/%b" % (call.tracee.tid, link, path)
 
 
-def _starts_at_root(call: SystemCall, index: int) -> bool:
-    """Say whether a relative path is resolved from the root directory, as when `mkdir -p` descends one name at a time."""
-    return os.path.realpath(path_for_tracer(call, b"", index)) == b"/"
+def _with_mount_point(call: SystemCall, path: bytes, index: int) -> bytes:
+    """Make a relative path absolute if it enters or leaves a mount, as when `mkdir -p` descends one name at a time."""
+    files = call.program.host.files if call.program.host else None
+    if not (path.startswith(VIRTUAL_DIRECTORY[1:]) or (files and files.may_cross_mount(path))):
+        return path
+    if (start := os.path.realpath(path_for_tracer(call, b"", index))) == b"/":
+        return b"/" + path
+    return absolute if files and files.is_exempt(absolute := files.visible_path(start) + b"/" + path) else path
 
 
 def located_path(call: SystemCall, path: bytes, index: int = 0) -> bytes:
     """Return the path that the kernel must get instead of a path that the call has in the argument `index`."""
     host = call.program.host
-    may_be_mounted = path.startswith(VIRTUAL_DIRECTORY[1:]) or (host and host.files.may_be_mounted(b"/" + path))
-    if may_be_mounted and _starts_at_root(call, index):
-        path = b"/" + path
-    path = real_path(call.program, path)
+    path = real_path(call.program, _with_mount_point(call, path, index))
     if host is None or not path:
         return path
     follows_link, change = use_of_path(call, index)

@@ -1,9 +1,9 @@
 """Lets a Go server poll, read and write its TCP connections without a stop. These calls would be half of its stops.
 
-None of them can block, but a seccomp filter cannot tell a non-blocking connection from any other descriptor. So the tracer marks
-a connection with O_APPEND, which has no effect on a socket, and patches the function through which Go 1.19 and later make system
-calls. For a marked descriptor, the patch uses a call that the filter passes. At an error or at the end of the stream, the
-original call follows, and is handled as usual.
+None of them can block, but a seccomp filter cannot tell a non-blocking connection from any other descriptor. So the tracer
+marks a connection with O_APPEND, which has no effect on a socket, and patches the function through which Go 1.19 and later
+make system calls. For a marked descriptor, the patch uses a call that the filter passes. At an error or at the end of the
+stream, the original call follows, and is handled as usual.
 
 Writes that the tracer does not see are neither counted nor sent in separate segments. They take the shortcut only in a replica
 with one CPU.

@@ -1,0 +1,79 @@
+"""Servers see the directories of a real cluster, and nothing that they write outlives the run."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from rashomon.harness.clusters.records import ClusterRecord
+from tests.simulator.servers.support import PYTHON, Machines
+
+pytestmark = pytest.mark.slow
+
+SCRIPTS = {
+    "content": "echo new >> file; echo over > tree/leaf; truncate -s 2 link; echo made > dangling; echo >/dev/null",
+    "directories": "mkdir -p $PWD/a/b empty/c; mkdir tree; cd a/b; echo up >> ../../file; basename $(pwd -P); ls ../..",
+    "removal": "rmdir tree; unlink tree; rm -r tree link; mkdir tree; touch empty/x; rmdir empty; rm missing; touch no/x",
+    "renaming": "mv file moved; cat link; mv tree forest; echo new > x; mv x file; sed -i s/old/new/ moved",
+    "links": "ln file hard; echo a >> hard; ln -s $PWD/tree $OWN/in; echo b > $OWN/in/x; ln -s loop loop; cat loop",
+    "attributes": "chmod 600 link; touch -h link; touch tree; chmod 700 tree; chmod 755 tree; stat -c %a file",
+    "descriptors": "exec 3< file 4< tree; echo a >> /dev/fd/3; echo b > /proc/self/fd/4/x; echo c > /dev/stdout",
+    "programs": 'cp /bin/echo say; ./say a; echo "#!$PWD/say" > script; chmod +x script; ./script; rm say script',
+    "permissions": "echo a >> protected; touch closed/x",
+    "other calls": f"""{PYTHON} -Sc 'import os; from _socket import *
+listener = socket(AF_UNIX); listener.bind("socket"); listener.listen(); socket(AF_UNIX).connect("socket")
+file = os.open("file", os.O_RDONLY); os.fchmod(file, 0o600); os.utime(file, (0, 0)); os.mkfifo("pipe")'""",
+}
+
+
+def make_tree(root: Path) -> Path:
+    for name in ("tree/inner", "empty", "closed"):
+        (root / name).mkdir(parents=True)
+    for name in ("file", "tree/leaf", "tree/inner/deep", "protected"):
+        (root / name).write_text("old\n")
+    for name in ("closed", "protected"):
+        (root / name).chmod(0o555)
+    (root / "link").symlink_to("file")
+    (root / "dangling").symlink_to(root / "target")
+    return root
+
+
+def times_of_change(root: Path) -> dict[Path, int]:
+    return {path: path.lstat().st_ctime_ns for path in (root, *root.rglob("*"))}
+
+
+@pytest.mark.parametrize("script", SCRIPTS.values(), ids=SCRIPTS)
+def test_changes_outside_the_run_work_as_in_linux_but_leave_the_real_files_alone(
+    machines: Machines, tmp_path: Path, script: str
+) -> None:
+    command = ["sh", "-c", f'exec 2>&1; OWN=$PWD; cd "$1"; ({script}); find . | sort; grep -r . | sort', "sh"]
+    variables = {"PATH": os.environ["PATH"], "LANG": "C.UTF-8"}
+    expected = subprocess.check_output([*command, make_tree(tmp_path / "real")], cwd=tmp_path, env=variables, text=True)
+    outside = make_tree(tmp_path / "outside")
+    before = times_of_change(outside)
+    machines.execute("n1", *command, str(outside))
+    assert machines.run() == expected.splitlines()
+    assert times_of_change(outside) == before
+
+
+def test_replicas_are_siblings_and_share_the_files_outside(machines: Machines, tmp_path: Path) -> None:
+    script = (
+        'data=$(dirname $PWD)/n2/data; mkdir -p $data; ln -s $data to; echo a > to/file; echo b > "$0"; readlink to'
+    )
+    machines.execute("n1", "sh", "-ec", script, str(tmp_path / "note"))
+    assert machines.run() == ["/rashomon-run/n2/data"]
+    machines.execute("n2", "cat", "data/file", "/rashomon-node/data/file", str(tmp_path / "note"))
+    assert machines.run() == ["a", "a", "b"]
+    assert not (tmp_path / "note").exists()
+
+
+def test_write_protected_directories_are_removed_with_the_run() -> None:
+    record = ClusterRecord.begin("simulated")
+    (record.data / "n1/closed/inner").mkdir(parents=True)
+    for name in ("n1/closed", "n1"):
+        (record.data / name).chmod(0)
+    record.remove()
+    assert not record.data.exists()
