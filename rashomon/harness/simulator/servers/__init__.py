@@ -8,6 +8,7 @@ runs here on the simulator's clock.
 Each module imports only modules that are listed below it.
 
     run          `simulate_servers`: the setup, the phases and the result
+    startup      describes how far a failed start got
     cluster      the replicas, as faults see them
     statuses     polls the replicas' roles
     clients      the process that runs the user's client class

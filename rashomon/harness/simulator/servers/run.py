@@ -24,7 +24,7 @@ from rashomon.harness.simulator.servers.clients import OperationSender, Response
 from rashomon.harness.simulator.servers.cluster import ServerCluster
 from rashomon.harness.simulator.servers.host import ServerHost
 from rashomon.harness.simulator.servers.machine import Site
-from rashomon.harness.simulator.servers.start_progress import describe_start
+from rashomon.harness.simulator.servers.startup import describe_start
 from rashomon.harness.simulator.servers.statuses import polled
 from rashomon.harness.simulator.servers.tcp import TcpSocket
 from rashomon.harness.simulator.simulation import RunControls, Simulation, SimulationResult

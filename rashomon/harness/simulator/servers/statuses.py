@@ -36,7 +36,7 @@ class StatusPoller:
         self.is_eager = site.emulation == 1
         """Whether every poll asks for the members, and follows the last poll soon. That costs as much as a workload."""
         self._steady_poll_ns = SECOND if site.world.settings.cpus == 1 else SECOND // 2
-        """The interval for a replica whose status has not changed. A real cluster is sampled twice a second too."""
+        """The interval for a replica whose status has not changed. A run with one CPU favors speed."""
         self._loop = site.world.loop
         self._system = system
         self._replicas = replicas
