@@ -40,7 +40,7 @@ handler has SA_RESTART, and otherwise turns the result into EINTR; see signal(7)
 def libc() -> ctypes.CDLL:
     """Return the C library, with the signatures of the functions that this package calls.
 
-    `ptrace` has no `argtypes`, because they double the cost of a call. It must be given arrays instead of their addresses.
+    `ptrace` has no `argtypes`, because they slow every stop down. It must be given arrays instead of their addresses.
     """
     library = ctypes.CDLL(None, use_errno=True)
     library.syscall.argtypes = [ctypes.c_long] * 5

@@ -22,7 +22,7 @@ def _stage(cluster: ServerCluster, name: str) -> str:
         return "had exited" if replica.incarnation else "had not been started"
     if cluster.system.poller.has_responded(name):
         return "had responded to the client"
-    ports = ", ".join(map(str, cluster.host.listening_ports(name)))
+    ports = ", ".join(f"port {port}" for port in cluster.host.listening_ports(name))
     stage = "had not finished `prepare`" if replica.is_preparing else f"listened on {ports or 'no port'}"
     if replica.last_output_ns is None:
         stage += " and had logged nothing"

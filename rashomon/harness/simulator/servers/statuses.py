@@ -9,7 +9,7 @@ from typing import Any, Literal
 
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.history.operation_errors import connect_failure
-from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND
+from rashomon.harness.simulator.event_loop import MILLISECOND
 from rashomon.harness.simulator.servers.clients import ClientRunner, Response
 from rashomon.harness.simulator.servers.host import ServerReplica
 from rashomon.harness.simulator.servers.machine import Site
@@ -34,9 +34,9 @@ class StatusPoller:
         self.errors: dict[str, str] = {}
         """Why the last request to each replica has failed."""
         self.is_eager = site.emulation == 1
-        """Whether every poll asks for the members, and follows the last poll soon. That costs as much as a workload."""
-        self._steady_poll_ns = SECOND if site.world.settings.cpus == 1 else SECOND // 2
-        """The interval for a replica whose status has not changed. A run with one CPU favors speed."""
+        """Whether no poll is skipped, and each asks for the members too. That costs as much as a workload."""
+        self._steady_skips = 3 if site.world.settings.cpus == 1 else 1
+        """The number of polls that are skipped after an unchanged status. A run with one CPU favors speed."""
         self._loop = site.world.loop
         self._system = system
         self._replicas = replicas
@@ -62,7 +62,10 @@ class StatusPoller:
         polls = dict(self._polls)
         wait_until(lambda: all(self._polls[name] > count + 1 for name, count in polls.items()), float("inf"))
 
-    def _poll(self, name: str) -> None:
+    def _poll(self, name: str, skips: int = 0) -> None:
+        if skips and self.status(name) is not None:  # a restart or a pause discards the status
+            self._loop.call_later(_POLL_NS, self._poll, name, skips - 1)
+            return
         replica = self._replicas[name]
         self._polls[name] += 1
         if replica.state != "up" or replica.is_preparing:
@@ -98,7 +101,7 @@ class StatusPoller:
             self._responded_at[name] = wakings
         else:
             self.errors[name] = next(iter(response.values())).removeprefix(_CONNECT_FAILURE)
-        self._loop.call_later(self._steady_poll_ns if is_steady else _POLL_NS, self._poll, name)
+        self._loop.call_later(_POLL_NS, self._poll, name, self._steady_skips if is_steady else 0)
 
 
 class PolledSystem(ExternalSystem):
