@@ -7,12 +7,16 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from rashomon.harness.virtual_time.overlay import FileOverlay
+
 FileIdentity = tuple[int, int]
 """The real device and inode of a file."""
 
 GENERATED_INODE = 1
 """The inode number of all files in /proc and /sys."""
 _FIRST_INODE = 1000
+VIRTUAL_RUN_DIRECTORY = "/rashomon-run"
+"""The path under which servers see the directory that contains the directories of all replicas."""
 
 
 @dataclass(slots=True)
@@ -48,6 +52,10 @@ class InodeTable:
         facts = self._facts[identity] = FileFacts(_FIRST_INODE + self._count)
         return facts
 
+    def add_copy(self, original: os.stat_result, copy: os.stat_result) -> None:
+        """Register a file that takes the place of another file, and keeps its inode number."""
+        self._facts[copy.st_dev, copy.st_ino] = self.of((original.st_dev, original.st_ino))
+
 
 class FileView:
     """The paths and files of one machine.
@@ -55,8 +63,11 @@ class FileView:
     `mounts` maps the paths that programs see to real paths. Paths that start with one of `unmounted` are exempt.
     """
 
-    def __init__(self, inodes: InodeTable, mounts: Mapping[str, Path], unmounted: Collection[Path]) -> None:
+    def __init__(
+        self, inodes: InodeTable, overlay: FileOverlay, mounts: Mapping[str, Path], unmounted: Collection[Path]
+    ) -> None:
         self.inodes = inodes
+        self.overlay = overlay
         self.unix_names: dict[bytes, bytes] = {}
         """The names that programs gave to their Unix sockets, by the names that the kernel knows."""
         self.unix_files: set[FileIdentity] = set()
@@ -67,12 +78,16 @@ class FileView:
         self._mounts = [(os.fsencode(seen), os.fsencode(real)) for seen, real in mounts.items()]
         self._mounted = tuple(seen for seen, _ in self._mounts)
         self._unmounted = (inodes.run_directory, *(os.fsencode(path) + b"/" for path in unmounted))
+        self._crossing = (*(seen[1:] for seen in self._mounted), *(os.fsencode(path.name) for path in unmounted))
 
-    def may_be_mounted(self, path: bytes) -> bool:
-        return path.startswith(self._mounted)
+    def may_cross_mount(self, relative_path: bytes) -> bool:
+        return relative_path.startswith(self._crossing)
+
+    def is_exempt(self, path: bytes) -> bool:
+        return (path + b"/").startswith(self._unmounted)
 
     def real_path(self, path: bytes) -> bytes:
-        if path.startswith(self._mounted) and not (path + b"/").startswith(self._unmounted):
+        if path.startswith(self._mounted) and not self.is_exempt(path):
             for seen, real in self._mounts:
                 if (moved := replace_prefix(path, seen, real)) is not None:
                     path = moved
@@ -81,6 +96,7 @@ class FileView:
         return path
 
     def visible_path(self, path: bytes) -> bytes:
+        path = self.overlay.original_path(path)
         for seen, real in self._mounts:
             if (moved := replace_prefix(path, real, seen)) is not None:
                 return moved

@@ -58,6 +58,8 @@ class NetworkSocket(ABC):
         """The values that the program has set, by level and name."""
         self.writes = 0
         """The number of calls with which the program has written to the socket."""
+        self.has_unseen_writes = False
+        """Whether `writes` may count only the calls that have failed; see `server/go_shortcuts.py`."""
 
     def before_write(self) -> None:
         """Take note that the program is about to write to the socket."""
@@ -148,6 +150,7 @@ class ProgramHost:
     disk: HostDisk | None
     """The disk whose faults affect the program. A script has none."""
     user_id: int
+    cpus: int
     limits: dict[int, tuple[int, int]] = field(default_factory=dict)
     """The resource limits that the program has set."""
     segment_sizes: list[int] = field(default_factory=list)

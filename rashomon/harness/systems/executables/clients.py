@@ -56,7 +56,6 @@ It does cover `OSError` and its subclasses.
 from __future__ import annotations
 
 import ast
-import asyncio
 import binascii
 import dis
 import functools
@@ -81,6 +80,8 @@ from pathlib import Path
 from types import SimpleNamespace, TracebackType
 from typing import TYPE_CHECKING, Any
 
+if TYPE_CHECKING or "RASHOMON_FIRST_EMULATION" in os.environ:  # see `shared_state.FIRST_EMULATION`
+    import asyncio
 if TYPE_CHECKING or __package__:
     from rashomon.harness.history import operation_errors
 else:  # this Python may not have Rashomon installed
@@ -315,6 +316,8 @@ class Session:
                 self.client.request_id = self.request_id
         result = getattr(self.client, method)(*values)
         if inspect.isawaitable(result):
+            import asyncio  # slow to import
+
             self.loop = self.loop or asyncio.new_event_loop()
             result = self.loop.run_until_complete(result)
         return result
@@ -374,7 +377,8 @@ def _is_timeout(error: BaseException | None) -> bool:
     and do not count.
     """
     while error is not None:
-        if isinstance(error, (TimeoutError, asyncio.TimeoutError)) and getattr(error, "errno", None) is None:
+        of_asyncio = getattr(sys.modules.get("asyncio"), "TimeoutError", TimeoutError)  # differs before Python 3.11
+        if isinstance(error, (TimeoutError, of_asyncio)) and getattr(error, "errno", None) is None:
             return True
         error = error.__cause__ or error.__context__
     return False
