@@ -8,21 +8,22 @@ Unlike in `request_steps.py`, a held message never arrives after its sender was 
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Sequence
-from concurrent.futures import Executor, Future
+from collections.abc import Sequence
+from concurrent.futures import Executor
 from dataclasses import dataclass
 from functools import partial
+from itertools import repeat
 
 from rashomon.faults.cluster import CLIENT, Link
-from rashomon.faults.services import services_of
+from rashomon.harness.checkers.flows.serial import is_success
 from rashomon.harness.clusters.networks.exchange_watch import SeenExchange
 from rashomon.harness.engine.exchanges import between, by_service, ends_of
 from rashomon.harness.engine.flow_steps import StepSender, TrialSteps
-from rashomon.harness.engine.flow_traffic import POLL_SECONDS, FlowTraffic
+from rashomon.harness.engine.flow_traffic import FlowTraffic
 from rashomon.harness.engine.runtime import drive
 from rashomon.harness.engine.step_injector import StepInjector
 from rashomon.harness.fault_catalog import fault_traits
-from rashomon.harness.history.flow_trials import ActionResponse, HoldPoint, Schedule, StepFault, TrialResult
+from rashomon.harness.history.flow_trials import HoldPoint, Schedule, StepFault, TrialResult
 from rashomon.harness.history.request_steps import Exchange
 from rashomon.harness.spec.run import FaultChoice
 
@@ -42,14 +43,13 @@ class RequestInterrupter:
     traffic: FlowTraffic
     pool: Executor
     stopped: threading.Event
-    sleep: Callable[[float], None]
 
     def service_of(self, replica: str) -> str:
-        return ends_of(services_of(self.sender.cluster), Link(CLIENT, replica))[1]
+        return ends_of(self.traffic.services, Link(CLIENT, replica))[1]
 
     def choice_for(self, fault: StepFault, point: HoldPoint | None) -> FaultChoice | None:
         """Return the first fault of the campaign that has this name, and whose options allow this step."""
-        cluster, services = self.sender.cluster, services_of(self.sender.cluster)
+        cluster, services = self.sender.cluster, self.traffic.services
         ends = Exchange(fault.service, point.target if point else "", "", 1)
         for choice in self.choices:
             stated = {name: choice.options[name] for name in choice.stated}
@@ -76,10 +76,12 @@ class RequestInterrupter:
         send = partial(steps.act, request, request_id=self.sender.new_request_id())
         first = self.pool.submit(send)
         if schedule.hold is None:
-            status = first.result().status
-            seen = traffic.watch.exchanges() if status is not None and status < 400 else []
+            seen = traffic.watch.exchanges() if is_success(first.result().status) else []
         else:
-            seen = self._wait_until_held(first, quiet_seconds)
+            patience = (3 * quiet_seconds + _WORKER_SECONDS) * 1e9
+            seen = traffic.wait_until_held(lambda: first.done() and traffic.now() > first.result().ended + patience)[
+                ::-1
+            ]
         if seen:
             result.overlap = "interrupted" if self._inject(fault, schedule.hold, seen) else "no effect"
             result.released = self.sender.now()
@@ -87,33 +89,17 @@ class RequestInterrupter:
         for resent in range(_MAX_RESENDS if is_resendable else 0):
             if (response.status is not None and response.status < 500) or self.sender.now() >= give_up:
                 break
-            self.sleep(_RESEND_SECONDS * resent)
+            traffic.sleep(_RESEND_SECONDS * resent)
             result.earlier_attempts.append(response)
             response = send()
         result.responses = [response]
-        seen = traffic.wait_for_silence(quiet_seconds)
-        result.messages = traffic.messages(
-            seen, [0 if traffic.time_of(sent) <= response.ended else None for sent in seen]
-        )
+        result.messages = traffic.messages(traffic.wait_for_silence(quiet_seconds), repeat(0), result.responses)
         return result
-
-    def _wait_until_held(self, request: Future[ActionResponse], quiet_seconds: float) -> list[SeenExchange]:
-        """Return the messages up to the held one, the last first, or none if the work has ended without it."""
-        traffic, now = self.traffic, self.sender.now
-        while True:
-            is_over = request.done() and now() > request.result().ended + (3 * quiet_seconds + _WORKER_SECONDS) * 1e9
-            seen = traffic.watch.exchanges(disarm=is_over)
-            for index, exchange in enumerate(seen):
-                if exchange.is_held:
-                    return seen[index::-1]
-            if is_over:
-                return []
-            self.sleep(POLL_SECONDS)
 
     def _inject(self, fault: StepFault, point: HoldPoint | None, seen: Sequence[SeenExchange]) -> bool:
         """Inject and heal a fault, and return whether its effect was measured."""
         choice, nemesis = self.choice_for(fault, point), self.injector.nemesis
         assert choice is not None
-        exchange = by_service(services_of(self.sender.cluster), seen[::-1])[-1] if point else None
+        exchange = by_service(self.traffic.services, seen[::-1])[-1] if point else None
         drive(self.injector.inject(choice, fault.step, exchange, seen), self.sender.connect, self.stopped)
         return len(nemesis.plan) in nemesis.verified

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import secrets
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -61,23 +60,14 @@ class FlowPhases(Phases):
         replicas = [self._spec.clients.replica] if self._spec.clients.replica else list(self.serving_replicas)
         sender = StepSender(self._cluster, http, replicas[0], self._spec.clients.timeout_seconds, self._history.now)
         traffic = FlowTraffic(self._cluster, self._history.now, self._sleep)
-        prefix = f"u{secrets.randbelow(10)}{secrets.token_hex(3)}"
         spec, history = self._spec, self._history
         faults = [choice for stream in spec.nemesis.streams for choice in stream.choices]
         injector = StepInjector(self._cluster, self.nemesis, traffic.watch, history.now, spec.seed, delivers=False)
-        interrupter = RequestInterrupter(faults, injector, sender, traffic, pool, self._stopped, self._sleep)
+        interrupter = RequestInterrupter(faults, injector, sender, traffic, pool, self._stopped)
         context = TrialContext(
-            sender,
-            traffic,
-            history,
-            self.clients.outcomes,
-            pool,
-            self._sleep,
-            prefix,
-            interrupter,
-            spec.recovery_seconds,
+            sender, traffic, history, self.clients.outcomes, pool, interrupter, spec.recovery_seconds
         )
-        plans = [_plan(name, http, options, prefix, bool(faults)) for name in flows]
+        plans = [_plan(name, http, options, sender.prefix, bool(faults)) for name in flows]
         for plan in plans:
             self._history.append(flow_event(plan))
         try:

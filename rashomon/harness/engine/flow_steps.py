@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import itertools
 import json
+import secrets
 import threading
 from collections.abc import Callable
 from contextlib import closing, suppress
+from dataclasses import dataclass
 from typing import Any
 
 from rashomon.harness.checkers.flows.evidence import describe_response
@@ -32,43 +34,39 @@ class StepFailed(Exception):
     """A step of `setup` or `observe` did not work. The message says which step, and why."""
 
 
+@dataclass
 class StepSender:
     """What the steps of all trials share. `setup` and `observe` go to `first_replica`."""
 
-    def __init__(
-        self,
-        cluster: RealCluster,
-        http: HttpDescription,
-        first_replica: str,
-        timeout_seconds: float,
-        now: Callable[[], int],
-    ) -> None:
-        self.cluster = cluster
-        self.http = http
-        self.first_replica = first_replica
-        self.now = now
-        self._timeout_seconds = timeout_seconds
-        self._numbers = itertools.count()
+    cluster: RealCluster
+    http: HttpDescription
+    first_replica: str
+    timeout_seconds: float
+    now: Callable[[], int]
+
+    def __post_init__(self) -> None:
+        self.prefix = f"u{secrets.randbelow(10)}{secrets.token_hex(3)}"
+        self._requests, self._trials = itertools.count(), itertools.count()
 
     def connect(self) -> Connections:
         """Return new connections. An idle connection that stayed open would block a server with one thread."""
-        return self.cluster.connect(self._timeout_seconds)
+        return self.cluster.connect(self.timeout_seconds)
 
     def new_request_id(self) -> RequestId:
-        return RequestId("flows", next(self._numbers))
+        return RequestId("flows", next(self._requests))
 
-    def begin(self, flow: Flow, unique: str) -> TrialSteps:
-        return TrialSteps(self, flow, unique)
+    def new_unique(self) -> str:
+        return f"{self.prefix}{next(self._trials):05}"
 
 
 class TrialSteps:
     """Executes the steps of one trial, and keeps the values that they save."""
 
-    def __init__(self, sender: StepSender, flow: Flow, unique: str) -> None:
-        self.unique = unique
+    def __init__(self, sender: StepSender, flow: Flow) -> None:
+        self.unique = sender.new_unique()
         self._sender = sender
         self._flow = flow
-        self._saved = SavedValues(sender.http, {"unique": unique})
+        self._saved = SavedValues(sender.http, {"unique": self.unique})
 
     def set_up(self) -> None:
         """Run `setup`, and log in the users of the actions, so that no login happens inside an action."""

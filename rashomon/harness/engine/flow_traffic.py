@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections import Counter, defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from itertools import pairwise
 
 from rashomon.faults.cluster import CLIENT, Link
@@ -12,7 +12,7 @@ from rashomon.faults.services import services_of
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.networks.exchange_watch import Hold, SeenExchange
 from rashomon.harness.engine.exchanges import ends_of
-from rashomon.harness.history.flow_trials import HoldPoint, TrialMessage
+from rashomon.harness.history.flow_trials import ActionResponse, HoldPoint, TrialMessage
 
 POLL_SECONDS = 0.003
 _IDLE_SECONDS = 1.1
@@ -31,10 +31,11 @@ class FlowTraffic:
 
     def __init__(self, cluster: RealCluster, now: Callable[[], int], sleep: Callable[[float], None]) -> None:
         self.watch = cluster.network.watch_exchanges()
+        self.services = services_of(cluster)
+        self.now = now
+        self.sleep = sleep
+        """Waits, and raises an exception if the run is ending."""
         self._cluster = cluster
-        self._services = services_of(cluster)
-        self._now = now
-        self._sleep = sleep
         self._background: set[tuple[Link, int]] = set()
         self._polls: dict[tuple[str, str], float] = {}
         """The interval at which the idle application polls each table, by server and table."""
@@ -42,7 +43,7 @@ class FlowTraffic:
 
     def learn_background(self) -> None:
         self.restart()
-        self._sleep(_IDLE_SECONDS)
+        self.sleep(_IDLE_SECONDS)
         exchanges_by_kind = defaultdict[tuple[Link, int], list[SeenExchange]](list)
         for exchange in self.seen():
             exchanges_by_kind[exchange.link, exchange.statement.shape].append(exchange)
@@ -64,18 +65,18 @@ class FlowTraffic:
         holds = []
         if hold is not None:
             links = self._cluster.network.conditions()
-            chosen = [link for link in links if ends_of(self._services, link) == (hold.source, hold.target)]
+            chosen = [link for link in links if ends_of(self.services, link) == (hold.source, hold.target)]
             holds.append(Hold(chosen, part, hold.text, hold.occurrence))
-        self._began = self._now()
+        self._began = self.now()
         self.watch.restart(*holds, background=self._background)
 
-    def seen(self, disarm: bool = False) -> list[SeenExchange]:
-        return [exchange for exchange in self.watch.exchanges(disarm) if exchange.link.source != CLIENT]
+    def seen(self) -> list[SeenExchange]:
+        return [exchange for exchange in self.watch.exchanges() if exchange.link.source != CLIENT]
 
     def client_request(self) -> HoldPoint | None:
         """Return the last request of a client, if one has passed the packet forwarder."""
         sent = (exchange for exchange in reversed(self.watch.exchanges()) if exchange.link.source == CLIENT)
-        return next((HoldPoint(*ends_of(self._services, last.link), last.text, 1) for last in sent), None)
+        return next((HoldPoint(*ends_of(self.services, last.link), last.text, 1) for last in sent), None)
 
     def foreground(self, seen: Sequence[SeenExchange]) -> list[SeenExchange]:
         """Leave out all polls. `seen` has those that share a connection with other messages."""
@@ -88,24 +89,42 @@ class FlowTraffic:
     def wait_for_silence(self, seconds: float, deadline: int | None = None) -> list[SeenExchange]:
         """Wait until there has been no new message for `seconds`, or for a limited time. Returns all messages."""
         last = time.monotonic()
-        deadline = deadline or self._now() + round((seconds + _MAX_BUSY_SECONDS) * 1e9)
+        deadline = deadline or self.now() + round((seconds + _MAX_BUSY_SECONDS) * 1e9)
         count = len(self.foreground(seen := self.seen()))
-        while (left := last + seconds - time.monotonic()) > 0 and self._now() < deadline:
-            self._sleep(min(left, max(POLL_SECONDS, seconds / 10)))
+        while (left := last + seconds - time.monotonic()) > 0 and self.now() < deadline:
+            self.sleep(min(left, max(POLL_SECONDS, seconds / 10)))
             if (new_count := len(self.foreground(seen := self.seen()))) != count:
                 last, count = time.monotonic(), new_count
         return seen
 
-    def messages(self, seen: Sequence[SeenExchange], requests: Sequence[int | None]) -> list[TrialMessage]:
-        """Return messages as the history records them. `requests` has the index of the request that caused each."""
+    def wait_until_held(self, is_over: Callable[[], bool]) -> list[SeenExchange]:
+        """Return the messages up to the held one, including those of clients, or none if `is_over` is true before that."""
+        while not is_over():
+            seen = self.watch.exchanges()
+            for index, exchange in enumerate(seen):
+                if exchange.is_held:
+                    return seen[: index + 1]
+            self.sleep(POLL_SECONDS)
+        self.watch.exchanges(disarm=True)
+        self.watch.release("deliver")  # a worker may have sent the message
+        return []
+
+    def messages(
+        self, seen: Sequence[SeenExchange], requests: Iterable[int], responses: Sequence[ActionResponse]
+    ) -> list[TrialMessage]:
+        """Return messages as the history records them.
+
+        `requests` has the index of the request that caused each message, provided that its response had not arrived yet.
+        """
         messages, counts = [], Counter[object]()
-        for exchange, request in zip(seen, requests, strict=True):
-            ends, statement = ends_of(self._services, exchange.link), exchange.statement
+        for exchange, index in zip(seen, requests, strict=False):
+            sent = self.time_of(exchange)
+            request = index if index < len(responses) and sent <= responses[index].ended else None
+            ends, statement = ends_of(self.services, exchange.link), exchange.statement
             counts[request, ends, statement.text] += 1
             point = HoldPoint(*ends, statement.text, counts[request, ends, statement.text])
-            tables = tuple(statement.tables)
             messages.append(
-                TrialMessage(request, point, self.time_of(exchange), tables, statement.writes, exchange.is_held)
+                TrialMessage(request, point, sent, (*statement.tables,), statement.writes, exchange.is_held)
             )
         return messages
 

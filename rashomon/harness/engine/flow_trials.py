@@ -2,27 +2,24 @@
 
 from __future__ import annotations
 
-import math
 import threading
 import time
 from collections import defaultdict
-from collections.abc import Callable
-from concurrent.futures import Executor, Future
-from dataclasses import dataclass, field
+from concurrent.futures import Executor
+from dataclasses import dataclass
 from functools import partial
-from itertools import count
+from itertools import repeat
 
 from rashomon.harness.checkers.flows.causes import are_related, find_causes
 from rashomon.harness.checkers.flows.jobs import job_states
 from rashomon.harness.checkers.flows.serial import SerialModel, is_success
 from rashomon.harness.engine.flow_faults import RequestInterrupter
-from rashomon.harness.engine.flow_holds import RequestHolder
+from rashomon.harness.engine.flow_holds import hold_request
 from rashomon.harness.engine.flow_steps import StepFailed, StepSender, TrialSteps
 from rashomon.harness.engine.flow_traffic import FlowTraffic, QuietPeriod
 from rashomon.harness.engine.runtime import History
 from rashomon.harness.history.flow_trials import (
     TRIAL,
-    ActionResponse,
     FlowTrial,
     HoldPoint,
     Schedule,
@@ -60,12 +57,8 @@ class TrialContext:
     outcomes: OutcomeCounts
     pool: Executor
     """Two threads for the actions."""
-    sleep: Callable[[float], None]
-    """Waits, and raises `TrialsStopped` if the run is ending."""
-    prefix: str
     interrupter: RequestInterrupter
     recovery_seconds: float
-    numbers: count[int] = field(default_factory=count)
     process: int = 0
 
 
@@ -75,7 +68,7 @@ class TrialRunner:
     No trial begins or keeps waiting after `deadline`, which is a time of `time.monotonic`.
     """
 
-    def __init__(self, flow: Flow, model: SerialModel, context: TrialContext, deadline: float = math.inf) -> None:
+    def __init__(self, flow: Flow, model: SerialModel, context: TrialContext, deadline: float) -> None:
         self.model = model
         self.context = context
         self.client_requests: dict[str, HoldPoint | None] = {}
@@ -86,7 +79,6 @@ class TrialRunner:
         self.quiet_by_action = defaultdict[str, QuietPeriod](lambda: QuietPeriod(context.traffic, flow.quiet_seconds))
         self._setup_quiet = QuietPeriod(context.traffic, flow.quiet_seconds)
         self._flow = flow
-        self._holder = RequestHolder(context.traffic, context.history.now, context.sleep)
 
     def run(self, schedule: Schedule, patience_seconds: float = 0.0) -> FlowTrial:
         """Run a trial. Raises `StepFailed` if `setup`, an observer or a serial request fails.
@@ -102,7 +94,7 @@ class TrialRunner:
         if "time" not in invoked:
             raise TrialsStopped
         try:
-            steps = context.sender.begin(self._flow, f"{context.prefix}{next(context.numbers):05}")
+            steps = TrialSteps(context.sender, self._flow)
             self._set_up(steps)
             trial = FlowTrial(invoked["index"], schedule, self._send(schedule, steps))
             if trial.result.overlap == "interrupted":
@@ -120,7 +112,7 @@ class TrialRunner:
 
     def pause(self, seconds: float, undecided: str = "") -> None:
         """Wait. Raises `OutOfTime` with the message `undecided` if the deadline passes."""
-        self.context.sleep(max(0.0, min(seconds, self._deadline - time.monotonic())))
+        self.context.traffic.sleep(max(0.0, min(seconds, self._deadline - time.monotonic())))
         if time.monotonic() >= self._deadline:
             raise OutOfTime(undecided)
 
@@ -145,8 +137,7 @@ class TrialRunner:
                 if context.sender.http.uses_request_id(self._flow.actions[request.action]):
                     self.client_requests[request.action] = traffic.client_request()
                 seen = self.quiet_by_action[request.action].wait(response.ended)
-                causes = [index if traffic.time_of(exchange) <= response.ended else None for exchange in seen]
-                result.messages += traffic.messages(seen, causes)
+                result.messages += traffic.messages(seen, repeat(index), result.responses)
             return result
         quiet_seconds = max(self.quiet_by_action[action].seconds for action in schedule.actions)
         if schedule.fault:
@@ -159,17 +150,11 @@ class TrialRunner:
             traffic.restart()
             barrier = threading.Barrier(len(schedule.requests))
             result.responses = list(context.pool.map(partial(steps.act, barrier=barrier), schedule.requests))
-            seen = traffic.wait_for_silence(quiet_seconds)
-            result.messages = traffic.messages(seen, [None] * len(seen))
-            return result
-        starts: list[Callable[[], Future[ActionResponse]]] = [
-            partial(context.pool.submit, steps.act, request) for request in schedule.requests
-        ]
-        usual = self.model.serial[schedule.requests[::-1]][-1] if len(starts) > 1 else None
-        outcome = self._holder.run(schedule.hold, starts, usual, quiet_seconds)
-        result.responses, result.overlap, result.released = outcome.responses, outcome.overlap, outcome.released
-        seen = traffic.wait_for_silence(quiet_seconds)
-        result.messages = traffic.messages(seen, outcome.requests_of(seen, traffic))
+            result.messages = traffic.messages(traffic.wait_for_silence(quiet_seconds), repeat(0), responses=[])
+        else:
+            starts = [partial(context.pool.submit, steps.act, request) for request in schedule.requests]
+            usual = self.model.serial[schedule.requests[::-1]][-1]
+            hold_request(traffic, schedule.hold, starts, usual, quiet_seconds, result)
         return result
 
     def _observe(self, trial: FlowTrial, steps: TrialSteps, patience_seconds: float) -> None:
@@ -184,7 +169,7 @@ class TrialRunner:
         if self.model.plan.until:
             self._wait_for_jobs(trial, steps)
         while context.history.now() < deadline and (deviation := self.model.compare(trial)) and deviation.fields:
-            context.sleep(min(_OBSERVE_AGAIN_SECONDS, (deadline - context.history.now()) / 1e9))
+            context.traffic.sleep(min(_OBSERVE_AGAIN_SECONDS, (deadline - context.history.now()) / 1e9))
             trial.result.state = steps.observe()
 
     def _wait_for_jobs(self, trial: FlowTrial, steps: TrialSteps) -> None:

@@ -23,7 +23,7 @@ from rashomon.harness.checkers.flows.fields import name_of_field
 from rashomon.harness.checkers.flows.serial import Order, is_success
 from rashomon.harness.engine.flow_steps import StepFailed
 from rashomon.harness.engine.flow_trials import OutOfTime
-from rashomon.harness.engine.races import IN_LOOP, MAX_OCCURRENCES, RaceFinder
+from rashomon.harness.engine.races import IN_LOOP, MAX_OCCURRENCES, RaceFinder, common_messages
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.history.flow_trials import FlowEnd, FlowTrial, HoldPoint, Schedule, StepFault, TrialMessage
 
@@ -75,7 +75,7 @@ class HalfDoneFinder(RaceFinder):
     def _steps(self, order: Order) -> Iterator[tuple[Schedule, tuple[_Rank, bool]]]:
         """Yield each schedule that the campaign's faults allow, with the rank of its step and whether it needs a restart."""
         interrupter = self._runner.context.interrupter
-        messages = self._messages_with_workers(order)
+        messages = common_messages(_renumbered(trial.result.messages) for trial in self._model.serial[order])
         totals = Counter(replace(message.point, occurrence=1) for message in messages)
         services = [end for message in messages for end in (message.point.target, message.point.source)]
         services.append(server := interrupter.service_of(order[0].replica))
@@ -108,12 +108,6 @@ class HalfDoneFinder(RaceFinder):
                 else:
                     yield schedule, (rank, not lost)
 
-    def _messages_with_workers(self, order: Order) -> list[TrialMessage]:
-        """Return the messages that every trial of an order has, numbered from the start of the request."""
-        first, *others = (list(_renumbered(trial.result.messages)) for trial in self._model.serial[order])
-        points = [{message.point for message in messages} for messages in others]
-        return [message for message in first if all(message.point in known for known in points)]
-
     def _try(self, schedule: Schedule, patience_seconds: float = 0.0) -> FlowTrial:
         trial = super()._try(schedule, patience_seconds)
         if schedule.fault and trial.result.overlap != "missed":
@@ -144,6 +138,7 @@ class HalfDoneFinder(RaceFinder):
 
 
 def _renumbered(messages: Sequence[TrialMessage]) -> Iterator[TrialMessage]:
+    """Number the messages of a request and of its workers together."""
     counts = Counter[HoldPoint]()
     for message in messages:
         counts[first := replace(message.point, occurrence=1)] += 1

@@ -12,7 +12,7 @@ likely to do so before a write or a commit, because everything that the request 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Literal
 
 from rashomon.harness.checkers.flows.causes import find_causes
@@ -137,10 +137,7 @@ class RaceFinder:
             has_uncommitted = bool(message.tables) and (has_uncommitted or (conflicts and message.writes))
 
     def _usual_messages(self, order: Order) -> list[TrialMessage]:
-        """Return the messages that the first request sends in every trial of an order. The others are background work."""
-        first, *others = (trial.messages_of(0) for trial in self._model.serial[order])
-        points = [{message.point for message in messages} for messages in others]
-        return [message for message in first if all(message.point in known for known in points)]
+        return common_messages(trial.messages_of(0) for trial in self._model.serial[order])
 
     def _writes_unseen(self, order: Order) -> bool:
         """Return whether the first request of an order should change data, but sends no message that does."""
@@ -155,17 +152,9 @@ class RaceFinder:
 
     def _is_wrong(self, trial: FlowTrial) -> bool:
         """Return whether a trial has an anomaly, after running the serial orders that are needed to decide that."""
-
-        def has_anomaly() -> bool:
-            return (
-                trial.is_concurrent
-                and (deviation := self._model.compare(trial)) is not None
-                and bool(deviation.anomaly)
-            )
-
-        if has_anomaly():
+        if self._model.has_anomaly(trial):
             self._learn(self._model.relevant_orders(trial), times=1)
-        return has_anomaly()
+        return self._model.has_anomaly(trial)
 
     def _has_finding(self) -> bool:
         return any(cause.proof for cause in find_causes(self._model))
@@ -200,6 +189,13 @@ class RaceFinder:
             schedules = {deviation.trial.schedule for deviation in cause.deviations}
             if cause.proof is None and len(schedules & self._examined) < _MAX_SCHEDULES_OF_CAUSE:
                 yield from (found for found in cause.deviations if found.trial.schedule not in self._examined)
+
+
+def common_messages(trials: Iterable[Iterable[TrialMessage]]) -> list[TrialMessage]:
+    """Return the messages of the first trial that all trials have. The others are unrelated background work."""
+    first, *others = trials
+    points = [{message.point for message in messages} for messages in others]
+    return [message for message in first if all(message.point in known for known in points)]
 
 
 def _chance(is_possible: bool, is_likely: bool) -> _Chance:

@@ -33,8 +33,6 @@ class StepResponse(NamedTuple):
     """The values that the step has saved. They are not redacted."""
     error: str = ""
     """Why there was no response, or why a value could not be saved."""
-    was_sent: bool = True
-    """False if the step certainly had no effect, because connecting or logging in failed, or a value was missing."""
 
 
 class SavedValues:
@@ -65,7 +63,7 @@ class SavedValues:
     def record(self, step: HttpRequest | None, outcome: Outcome, user: str = "") -> StepResponse:
         """Keep what the outcome of `operation(step, user)` has brought, and return its response."""
         if outcome.type != "ok":
-            return StepResponse(None, None, {}, outcome.error or "", outcome.type != "fail")
+            return StepResponse(None, None, {}, outcome.error or "")
         result = outcome.result
         cookies, values = result["changes"]
         with self._lock:

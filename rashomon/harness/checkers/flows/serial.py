@@ -83,6 +83,9 @@ class SerialModel:
             self._deviations[trial.index] = self._compare(trial)
         return self._deviations[trial.index]
 
+    def has_anomaly(self, trial: FlowTrial) -> bool:
+        return bool(trial.is_concurrent and (deviation := self.compare(trial)) and deviation.anomaly)
+
     def _compare(self, trial: FlowTrial) -> Deviation | None:
         if trial.schedule.fault:
             return self._compare_interrupted(trial)
