@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
 from itertools import repeat
 
 from rashomon.faults.cluster import CLIENT
@@ -44,7 +44,8 @@ def hold_request(
     deadline = min([traffic.now() + round(seconds * 1e9), *_expiries(traffic, before, share=0.5)])
     result.overlap = _wait_for_other(traffic, others[0], len(before), usual, deadline) if others else "ran"
     if result.overlap == "ran":
-        traffic.wait_for_silence(quiet_seconds if others else max(quiet_seconds, _MIN_QUIET_SECONDS), deadline)
+        seconds = quiet_seconds if others else max(quiet_seconds, _MIN_QUIET_SECONDS)
+        traffic.wait_for_silence(seconds, deadline, start=len(before))
     during, has_ended, result.released = traffic.seen(), first.done(), traffic.now()
     traffic.watch.release("deliver")
     result.responses = [future.result() for future in (first, *others)]
@@ -73,7 +74,7 @@ def _wait_for_other(
         seconds = (_BLOCKED_SECONDS if is_waiting else _SILENT_SECONDS) + 2 * _request_seconds(usual)
         if now > min(deadline, progressed + seconds * 1e9):
             return "blocked" if sent else "never started"
-        traffic.sleep(POLL_SECONDS)
+        wait([other], POLL_SECONDS)
     return "ran"
 
 

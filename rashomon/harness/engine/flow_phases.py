@@ -13,6 +13,7 @@ from rashomon.harness.checkers.flows.serial import SerialModel
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.engine.flow_faults import RequestInterrupter
 from rashomon.harness.engine.flow_steps import StepSender
+from rashomon.harness.engine.flow_survey import rules_out_late_work
 from rashomon.harness.engine.flow_traffic import FlowTraffic
 from rashomon.harness.engine.flow_trials import TrialContext, TrialRunner, TrialsStopped
 from rashomon.harness.engine.half_done import HalfDoneFinder
@@ -73,6 +74,7 @@ class FlowPhases(Phases):
         try:
             with closing(traffic.watch):
                 traffic.learn_background()
+                traffic.is_synchronous = not faults and rules_out_late_work(sender, traffic, plans)
                 for number, plan in enumerate(plans):
                     end = time.monotonic() + (self._deadline - time.monotonic()) / (len(plans) - number)
                     runner = TrialRunner(flows[plan.flow], SerialModel(plan), context, end)

@@ -17,7 +17,7 @@ from rashomon.harness.history.flow_trials import ActionResponse, HoldPoint, Tria
 POLL_SECONDS = 0.003
 _IDLE_SECONDS = 1.1
 """How long the idle application is watched. Workers rarely poll less often than once a second."""
-_FIRST_QUIET_SECONDS = 0.3
+FIRST_QUIET_SECONDS = 0.3
 _MIN_QUIET_SECONDS = 0.015
 _WORKER_QUIET_SECONDS = 0.25
 _MAX_QUIET_SECONDS = 2.0
@@ -36,9 +36,13 @@ class FlowTraffic:
         self.sleep = sleep
         """Waits, and raises an exception if the run is ending."""
         self._cluster = cluster
-        self._background: set[tuple[Link, int]] = set()
+        self.background: set[tuple[Link, int]] = set()
         self._polls: dict[tuple[str, str], float] = {}
         """The interval at which the idle application polls each table, by server and table."""
+        self.is_synchronous = False
+        """Whether `flow_survey.py` has found that the application does all its work before it responds."""
+        self._complete: set[object] = set()
+        """The signatures of the series of messages that have been followed by silence."""
         self._began = 0
 
     def learn_background(self) -> None:
@@ -47,16 +51,16 @@ class FlowTraffic:
         exchanges_by_kind = defaultdict[tuple[Link, int], list[SeenExchange]](list)
         for exchange in self.seen():
             exchanges_by_kind[exchange.link, exchange.statement.shape].append(exchange)
-        self._background = set(exchanges_by_kind)
+        self.background = set(exchanges_by_kind)
         for (link, _), exchanges in exchanges_by_kind.items():
             seconds = max((b.seconds - a.seconds for a, b in pairwise(exchanges)), default=_IDLE_SECONDS)
             # A worker that is waiting for a response, as with `BLPOP`, gets its job at once.
             for table in exchanges[-1].statement.tables if exchanges[-1].has_response else ():
                 self._polls[link.target, table] = max(seconds, self._polls.get((link.target, table), 0.0))
 
-    def polling_seconds(self, seen: Sequence[SeenExchange]) -> float:
-        """Return how long a worker that polls may take to notice what these messages have written."""
-        writes = [exchange for exchange in seen if exchange.statement.writes]
+    def polling_seconds(self) -> float:
+        """Return how long a worker that polls may take to notice what the messages have written."""
+        writes = [exchange for exchange in self.seen() if exchange.statement.writes] if self._polls else []
         tables = ((exchange.link.target, table) for exchange in writes for table in exchange.statement.tables)
         return max((self._polls.get(table, 0.0) for table in tables), default=0.0)
 
@@ -68,7 +72,7 @@ class FlowTraffic:
             chosen = [link for link in links if ends_of(self.services, link) == (hold.source, hold.target)]
             holds.append(Hold(chosen, part, hold.text, hold.occurrence))
         self._began = self.now()
-        self.watch.restart(*holds, background=self._background)
+        self.watch.restart(*holds, background=self.background)
 
     def seen(self) -> list[SeenExchange]:
         return [exchange for exchange in self.watch.exchanges() if exchange.link.source != CLIENT]
@@ -80,21 +84,28 @@ class FlowTraffic:
 
     def foreground(self, seen: Sequence[SeenExchange]) -> list[SeenExchange]:
         """Leave out all polls. `seen` has those that share a connection with other messages."""
-        return [exchange for exchange in seen if (exchange.link, exchange.statement.shape) not in self._background]
+        return [exchange for exchange in seen if (exchange.link, exchange.statement.shape) not in self.background]
 
     def time_of(self, exchange: SeenExchange) -> int:
         """Return when a message was sent on the history's clock. The result may be slightly early, but never late."""
         return self._began + round(exchange.seconds * 1e9)
 
-    def wait_for_silence(self, seconds: float, deadline: int | None = None) -> list[SeenExchange]:
-        """Wait until there has been no new message for `seconds`, or for a limited time. Returns all messages."""
+    def wait_for_silence(self, seconds: float, deadline: int | None = None, start: int = 0) -> list[SeenExchange]:
+        """Wait until there has been no new message for `seconds`, or for a limited time. Returns all messages.
+
+        A synchronous application needs no short wait if the messages from the index `start` on are known to be complete.
+        """
         last = time.monotonic()
         deadline = deadline or self.now() + round((seconds + _MAX_BUSY_SECONDS) * 1e9)
         count = len(self.foreground(seen := self.seen()))
+        if self.is_synchronous and seconds <= _MIN_QUIET_SECONDS and signature_of(seen[start:]) in self._complete:
+            return seen
         while (left := last + seconds - time.monotonic()) > 0 and self.now() < deadline:
             self.sleep(min(left, max(POLL_SECONDS, seconds / 10)))
             if (new_count := len(self.foreground(seen := self.seen()))) != count:
-                last, count = time.monotonic(), new_count
+                last, count, self.is_synchronous = time.monotonic(), new_count, False
+        if left <= 0 and seen[start:] and all(exchange.has_response for exchange in seen[start:]):
+            self._complete.add(signature_of(seen[start:]))
         return seen
 
     def wait_until_held(self, is_over: Callable[[], bool]) -> list[SeenExchange]:
@@ -129,6 +140,11 @@ class FlowTraffic:
         return messages
 
 
+def signature_of(seen: Sequence[SeenExchange]) -> tuple[object, ...]:
+    """Return a value that is equal whenever the same statements have been sent and answered."""
+    return tuple((exchange.link, exchange.statement.shape, exchange.has_response) for exchange in seen)
+
+
 class QuietPeriod:
     """Learns how long a silence must last before the work that follows a response can be considered finished."""
 
@@ -142,9 +158,11 @@ class QuietPeriod:
     def wait(self, responded: int) -> list[SeenExchange]:
         """Wait for silence after a response at the time `responded`. Returns all messages. The first wait is longer."""
         traffic = self._traffic
-        polling_seconds = traffic.polling_seconds(traffic.seen())
-        first_seconds = (_FIRST_QUIET_SECONDS + polling_seconds) * self._is_first
-        seen, self._is_first = traffic.wait_for_silence(max(self.seconds, first_seconds)), False
+        polling_seconds = traffic.polling_seconds()
+        first_seconds = 0.0
+        if self._is_first and not traffic.is_synchronous:
+            first_seconds, self._is_first = FIRST_QUIET_SECONDS + polling_seconds, False
+        seen = traffic.wait_for_silence(max(self.seconds, first_seconds))
         work = [
             sent for sent in traffic.foreground(seen) if sent.statement.tables and traffic.time_of(sent) > responded
         ]

@@ -10,6 +10,8 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import repeat
 
+from msgspec.structs import replace
+
 from rashomon.harness.checkers.flows.causes import are_related, find_causes
 from rashomon.harness.checkers.flows.jobs import job_states
 from rashomon.harness.checkers.flows.serial import SerialModel, is_success
@@ -79,6 +81,8 @@ class TrialRunner:
         self.quiet_by_action = defaultdict[str, QuietPeriod](lambda: QuietPeriod(context.traffic, flow.quiet_seconds))
         self._setup_quiet = QuietPeriod(context.traffic, flow.quiet_seconds)
         self._flow = flow
+        self._finished: dict[int, tuple[TrialSteps, float]] = {}
+        """The steps of each trial and the time of its end, by the trial's index."""
 
     def run(self, schedule: Schedule, patience_seconds: float = 0.0) -> FlowTrial:
         """Run a trial. Raises `StepFailed` if `setup`, an observer or a serial request fails.
@@ -108,7 +112,22 @@ class TrialRunner:
         context.history.append({"type": "ok", **event, "result": as_json(trial.result)})
         context.outcomes.add(Outcome.ok(None), invoked["time"], context.history.now())
         self.model.add(trial)
+        self._finished[trial.index] = steps, time.monotonic()
         return trial
+
+    def seconds_since(self, trial: FlowTrial) -> float:
+        return time.monotonic() - self._finished[trial.index][1]
+
+    def has_lasted(self, trial: FlowTrial, seconds: float) -> bool:
+        """Return whether the observers still see the state of an earlier trial when it is at least `seconds` old."""
+        if self.model.noise.counters:  # later trials have changed them
+            return False
+        self.pause(seconds - self.seconds_since(trial))
+        try:
+            result = replace(trial.result, state=self._finished[trial.index][0].observe())
+        except StepFailed:  # a later setup may have removed the data
+            return False
+        return self.model.state(FlowTrial(-1, trial.schedule, result)) == self.model.state(trial)
 
     def pause(self, seconds: float, undecided: str = "") -> None:
         """Wait. Raises `OutOfTime` with the message `undecided` if the deadline passes."""

@@ -61,6 +61,7 @@ class HalfDoneFinder(RaceFinder):
                 if self._has_finding() and (named or ranks[schedule][0] == _Rank.READ):
                     break
                 self._try_holds([schedule])
+                self._confirm()
                 del ranks[schedule]
         except StepFailed as error:
             problem = str(error)

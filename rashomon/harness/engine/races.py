@@ -17,7 +17,7 @@ from typing import Literal
 
 from rashomon.harness.checkers.flows.causes import find_causes
 from rashomon.harness.checkers.flows.evidence import READING_METHODS
-from rashomon.harness.checkers.flows.serial import REPETITIONS, Deviation, Order, orders_of
+from rashomon.harness.checkers.flows.serial import REPETITIONS, Order, orders_of
 from rashomon.harness.engine.flow_steps import StepFailed
 from rashomon.harness.engine.flow_trials import OutOfTime, TrialRunner
 from rashomon.harness.history.flow_trials import FlowEnd, FlowTrial, PlannedRequest, Schedule, TrialMessage
@@ -50,13 +50,12 @@ class RaceFinder:
 
     def run(self) -> FlowEnd:
         plan, problem = self._model.plan, ""
-        actions = list(dict.fromkeys(action for pair in plan.pairs for action in pair))
-        alone = [(action,) for action in actions if not self._options.pair]
+        alone = [(action,) for action in plan.actions if not self._options.pair]
         untested = [*alone, *plan.pairs]
         try:
-            for action in actions:
+            for action in plan.actions:
                 self._try(Schedule("warm-up", self._requests([action])))
-            self._learn([(), *(self._requests([action]) for action in actions)])
+            self._learn([(), *(self._requests([action]) for action in plan.actions)])
             while untested:
                 self._test(self._requests(untested[0]))
                 del untested[0]
@@ -64,7 +63,7 @@ class RaceFinder:
             while self._possible:
                 self._try_holds([self._possible[0]])
                 del self._possible[0]
-            while self._unlikely and not self._has_finding():
+            while not self._has_finding() and self._unlikely:
                 self._try_holds([self._unlikely[0]])
                 del self._unlikely[0]
         except StepFailed as error:
@@ -148,7 +147,7 @@ class RaceFinder:
         for schedule in schedules:
             if self._try(schedule).result.overlap in ("missed", "abandoned"):  # a worker's message may have been held
                 self._try(schedule)
-        self._confirm()
+        self._confirm(_PATIENCE_SECONDS)
 
     def _is_wrong(self, trial: FlowTrial) -> bool:
         """Return whether a trial has an anomaly, after running the serial orders that are needed to decide that."""
@@ -157,38 +156,44 @@ class RaceFinder:
         return self._model.has_anomaly(trial)
 
     def _has_finding(self) -> bool:
+        self._confirm()
         return any(cause.proof for cause in find_causes(self._model))
 
-    def _confirm(self) -> None:
-        """Repeat a few schedules of each cause, until the cause is confirmed or turns out to be noise."""
-        while deviation := next(self._unexamined(), None):
-            trial = deviation.trial
-            self._examined.add(trial.schedule)
-            if not self._is_wrong(trial):
-                continue
-            # A field that depends on the time must get the chance to differ in a serial trial too.
-            responses = trial.result.responses
-            seconds = (
-                max(trial.result.settled, *(response.ended for response in responses)) - responses[0].began
-            ) / 1e9
-            for number, order in enumerate(self._model.relevant_orders(trial)):
-                is_reordered = number > 0 and len(order) > 1  # the first order has given these requests their time
-                self._try(Schedule("serial", order), 0.0 if is_reordered else max(_PATIENCE_SECONDS, seconds))
-            if not self._is_wrong(trial):
-                continue
-            has_repeated = False
-            for tries in range(
-                1, max(_TRIES_TO_REPEAT if trial.schedule.hold_name else 2 * _TRIES_AT_ONCE, self._options.repetitions)
-            ):
-                has_repeated |= self._is_wrong(self._try(trial.schedule, _PATIENCE_SECONDS))
-                if has_repeated and tries + 1 >= self._options.repetitions:
-                    break
+    def _confirm(self, min_age_seconds: float = 0.0) -> None:
+        """Repeat a few schedules of each cause, until the cause is confirmed or turns out to be noise.
 
-    def _unexamined(self) -> Iterator[Deviation]:
+        Trials that are younger than `min_age_seconds` are left for later, so that other holds run instead of a wait.
+        """
+        while (trial := next(self._unexamined(), None)) and self._runner.seconds_since(trial) >= min_age_seconds:
+            self._examined.add(trial.schedule)
+            if self._is_wrong(trial):
+                self._repeat(trial)
+
+    def _repeat(self, trial: FlowTrial) -> None:
+        """Run the serial orders of a trial again, and then its schedule if the trial still looks wrong."""
+        orders, responses = self._model.relevant_orders(trial), trial.result.responses
+        # A wrong state may repair itself, and a serial one may be unfinished. Earlier trials can show that neither changes.
+        earlier = [*(self._model.serial[order][0] for order in orders), trial]
+        is_lasting = all(self._runner.has_lasted(known, _PATIENCE_SECONDS) for known in earlier)
+        patience = 0.0 if is_lasting else _PATIENCE_SECONDS
+        # A field that depends on the time must get the chance to differ in a serial trial too.
+        seconds = (max(trial.result.settled, *(response.ended for response in responses)) - responses[0].began) / 1e9
+        for number, order in enumerate(orders):
+            is_reordered = number > 0 and len(order) > 1  # the first order has given these requests their time
+            self._try(Schedule("serial", order), 0.0 if is_reordered else max(patience, seconds))
+        if not self._is_wrong(trial):
+            return
+        has_repeated, limit = False, _TRIES_TO_REPEAT if trial.schedule.hold_name else 2 * _TRIES_AT_ONCE
+        for tries in range(1, max(limit, self._options.repetitions)):
+            has_repeated |= self._is_wrong(self._try(trial.schedule, patience))
+            if has_repeated and tries + 1 >= self._options.repetitions:
+                break
+
+    def _unexamined(self) -> Iterator[FlowTrial]:
         for cause in find_causes(self._model):
             schedules = {deviation.trial.schedule for deviation in cause.deviations}
             if cause.proof is None and len(schedules & self._examined) < _MAX_SCHEDULES_OF_CAUSE:
-                yield from (found for found in cause.deviations if found.trial.schedule not in self._examined)
+                yield from (found.trial for found in cause.deviations if found.trial.schedule not in self._examined)
 
 
 def common_messages(trials: Iterable[Iterable[TrialMessage]]) -> list[TrialMessage]:

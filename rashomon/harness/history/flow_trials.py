@@ -186,6 +186,10 @@ class FlowPlan(Struct, frozen=True):
     until: dict[str, dict[str, list[Any]]] = {}
     """The final states of background work, by observer and path."""
 
+    @property
+    def actions(self) -> list[str]:
+        return list(dict.fromkeys(action for pair in self.pairs for action in pair))
+
 
 class FlowEnd(Struct, frozen=True):
     flow: str

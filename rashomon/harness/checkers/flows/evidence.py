@@ -49,7 +49,7 @@ def problems_of_serial_trials(model: SerialModel) -> Iterator[str]:
 def problems_of_flow(model: SerialModel) -> Iterator[str]:
     """Yield the reasons why the trials do not show that the flow has no race."""
     yield from problems_of_serial_trials(model)
-    for action in dict.fromkeys(action for pair in model.plan.pairs for action in pair):
+    for action in model.plan.actions:
         if model.plan.methods[action] not in READING_METHODS and not has_visible_effect(model, action):
             noise = f" (ignored as noise: {shorten(', '.join(model.noise.ignored), 150)})" * bool(model.noise.ignored)
             yield f"the observers see no effect of {action}{noise}: add an observer that shows what it changes"

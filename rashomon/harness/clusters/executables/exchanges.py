@@ -30,7 +30,7 @@ request early, could otherwise cancel the request.
 """
 _MAX_WAIT_SECONDS = 0.5
 _MAX_CONNECTIONS = 100_000
-_MAX_EXCHANGES = 3_000
+MAX_EXCHANGES = 3_000
 
 Part = Literal["request", "response"]
 
@@ -251,7 +251,7 @@ class ExchangeRecorder:
         if part == "request":
             statement, seconds = connection.reader.read_request(data), time.monotonic() - self._began
             connection.exchange = RecordedExchange(connection.link, connection.number, statement, seconds)
-            if len(self.exchanges) < _MAX_EXCHANGES and self._counts(connection, statement):
+            if len(self.exchanges) < MAX_EXCHANGES and self._counts(connection, statement):
                 self._add(connection.exchange)
         elif connection.exchange:
             connection.reader.read_response(data)

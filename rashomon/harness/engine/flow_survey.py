@@ -1,0 +1,52 @@
+"""Finds out, with one wait for all flows, whether an application does all its work before it responds.
+
+Otherwise each setup and each action needs a long wait of its own. The steps run without pauses, first in one order and then in
+the reverse order. A late message either follows the last step, or falls into a later step. That step comes earlier in the other
+order, so its two runs then differ.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+
+from rashomon.harness.clusters.executables.exchanges import MAX_EXCHANGES
+from rashomon.harness.engine.flow_steps import StepFailed, StepSender, TrialSteps
+from rashomon.harness.engine.flow_traffic import FIRST_QUIET_SECONDS, FlowTraffic, signature_of
+from rashomon.harness.history.flow_trials import FlowPlan, PlannedRequest
+
+_Step = tuple[str, str | None]
+"""The names of a flow and an action. None stands for the setup."""
+
+
+def rules_out_late_work(sender: StepSender, traffic: FlowTraffic, plans: Sequence[FlowPlan]) -> bool:
+    """Return whether no message follows a response in any setup or action of these flows."""
+    steps: list[_Step] = []
+    for plan in plans:
+        flow = sender.http.flows[plan.flow]
+        if traffic.background or flow.quiet_seconds or plan.until:
+            return False
+        steps += [(plan.flow, action) for action in ([None, *plan.actions] if flow.setup else plan.actions)]
+    deadline = traffic.now() + len(steps) * FIRST_QUIET_SECONDS * 1e9  # separate waits would be faster
+    signatures, count, is_regular = dict[_Step, object](), 0, False
+    traffic.restart()
+    with suppress(StepFailed):  # the first trial reports it
+        for step in _execute(sender, [*steps, *reversed(steps)]):
+            traffic.sleep(0.0)
+            signature = signature_of(traffic.seen()[count:])
+            count += len(signature)
+            if signatures.setdefault(step, signature) != signature or traffic.now() > deadline:
+                break
+        else:
+            is_regular = len(traffic.watch.exchanges()) < MAX_EXCHANGES
+    return len(traffic.wait_for_silence(FIRST_QUIET_SECONDS)) == count and is_regular
+
+
+def _execute(sender: StepSender, steps: Sequence[_Step]) -> Iterator[_Step]:
+    """Run each step on fresh data, and yield after each setup and each action."""
+    for flow, action in steps:
+        (trial := TrialSteps(sender, sender.http.flows[flow])).set_up()
+        yield flow, None
+        if action is not None:
+            trial.act(PlannedRequest(action, sender.first_replica))
+            yield flow, action
