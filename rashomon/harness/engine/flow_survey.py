@@ -29,10 +29,11 @@ def rules_out_late_work(sender: StepSender, traffic: FlowTraffic, plans: Sequenc
         steps += [(plan.flow, action) for action in ([None, *plan.actions] if flow.setup else plan.actions)]
     deadline = traffic.now() + len(steps) * FIRST_QUIET_SECONDS * 1e9  # separate waits would be faster
     signatures, count, is_regular = dict[_Step, object](), 0, False
-    traffic.restart()
     with suppress(StepFailed):  # the first trial reports it
+        if sender.http.login:  # only the first setup has the messages of a login
+            TrialSteps(sender, sender.http.flows[plans[0].flow]).set_up()
+        traffic.restart()
         for step in _execute(sender, [*steps, *reversed(steps)]):
-            traffic.sleep(0.0)
             signature = signature_of(traffic.seen()[count:])
             count += len(signature)
             if signatures.setdefault(step, signature) != signature or traffic.now() > deadline:

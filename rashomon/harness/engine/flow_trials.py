@@ -178,7 +178,6 @@ class TrialRunner:
 
     def _observe(self, trial: FlowTrial, steps: TrialSteps, patience_seconds: float) -> None:
         context = self.context
-        context.traffic.restart()
         if any(response.status is None for response in trial.result.responses):
             patience_seconds = max(patience_seconds, _PENDING_SECONDS)
         deadline = context.history.now() + patience_seconds * 1e9

@@ -6,7 +6,7 @@ import json
 import socket
 import uuid
 import zlib
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Literal
 
@@ -14,8 +14,10 @@ from rashomon.harness.files import short_socket_path
 from rashomon.harness.history.operation_errors import ENDED, OVERRUN
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.systems.client import Client, RequestId
+from rashomon.harness.systems.executables.http_operations import STEP
 from rashomon.harness.systems.redact import learn_secrets, redact
 from rashomon.harness.workloads import workloads_with_operation
+from rashomon.harness.workloads.workload import Workload
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 
@@ -47,7 +49,7 @@ class OperationFormat:
         if operation["f"] == TRANSACTION:
             steps = [[f, self._key_prefix + key, value] for f, key, value in operation["value"]]
             return {"f": TRANSACTION, "value": steps, "request_id": request_id}
-        for workload in workloads_with_operation(operation["f"]):
+        for workload in _workloads_of(operation):
             operation = workload.with_run_suffix(operation, self._run_suffix)
         return {**operation, "key": self._key_prefix + operation["key"], "request_id": request_id}
 
@@ -56,10 +58,15 @@ class OperationFormat:
             return Outcome.ok([[f, key.removeprefix(self._key_prefix), value] for f, key, value in response["ok"]])
         if "ok" in response:
             result = response["ok"]
-            for workload in workloads_with_operation(operation["f"]):
+            for workload in _workloads_of(operation):
                 result = workload.without_run_suffix(operation, result, self._run_suffix)
             return Outcome.ok(result)
         return Outcome.fail(response["fail"]) if "fail" in response else Outcome.info(response["info"])
+
+
+def _workloads_of(operation: Operation) -> Sequence[type[Workload]]:
+    """Return the workloads that may have sent an operation. The first search is slow, because it imports all of them."""
+    return () if operation["f"] == STEP else workloads_with_operation(operation["f"])
 
 
 class ExternalClient(Client):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import difflib
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from functools import cached_property
 from typing import Any
 from urllib.parse import unquote
 
@@ -173,17 +174,17 @@ class HttpDescription(BaseModel):
     def users_with_login(self) -> list[str]:
         return list(dict.fromkeys(step.user for step in self.login))
 
-    @property
+    @cached_property
     def saved_names(self) -> set[str]:
         commands = (command for flow in self.flows.values() for command in flow.commands)
         return _saved_by(self.requests()).union(*(command.save for command in commands))
 
-    @property
+    @cached_property
     def credential_names(self) -> set[str]:
         """The saved values that belong to one user."""
         return _saved_by(self.login) | (self.saved_names & placeholders_in(self.headers))
 
-    @property
+    @cached_property
     def secret_names(self) -> set[str]:
         """The saved values that must not reach a stored file."""
         requests = list(self.requests())
