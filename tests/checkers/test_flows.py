@@ -250,3 +250,21 @@ def test_a_finding_names_the_other_pairs_that_were_grouped_into_it():
     assert finding.sentence.splitlines()[-1] == snapshot(
         "The same hold also showed an anomaly for redeem with withdraw: search again after the fix."
     )
+
+
+def test_a_race_that_shows_both_with_a_hold_and_at_once_is_explained_by_the_hold():
+    run = Run().trial(Schedule("at once", HOLD.requests), (200, 200), 2)
+    (finding,) = run.repeated((200, 200), 2).findings
+    assert "`SELECT FROM coupons` and its `UPDATE coupons`" in finding.sentence
+
+
+def test_a_finding_does_not_hide_that_the_search_ended_early():
+    run = Run()
+    assert "unfinished" not in run.repeated((200, 200), 2).statistics
+    statistics = run.check(FlowEnd("coupons", "the time was up")).statistics
+    assert statistics["unfinished"] == statistics["note"] == ["coupons: the time was up"]
+
+
+def test_a_response_may_end_within_a_surrogate_pair():
+    run = Run(lambda credits, unique: {"credits": credits, "preview": "nice \ud83d"})
+    assert run.repeated((200, 409), 1).verdict == "valid"

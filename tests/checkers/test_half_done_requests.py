@@ -26,22 +26,23 @@ PREFIX = "u1abcdef"
 ORDER = (PlannedRequest("order", "n1"),)
 INSERT, COMMIT = (HoldPoint("api", "db", text, 1) for text in ("INSERT INTO orders", "COMMIT"))
 KILL = Schedule("fault", ORDER, COMMIT, StepFault("kill", "response", "api"))
+RESET = Schedule("fault", ORDER, COMMIT, StepFault("reset", "request", "api"))
 NOTHING, ONCE, HALF = ([], 5), (["COMPLETED"], 4), ([], 4)
 
 
-def check(statuses, state, overlap="interrupted", times=2, finals=("COMPLETED", "FAILED")):
-    """Check a run whose fault leaves `state`: the statuses of the trial's jobs, and the stock."""
+def check(statuses, state, overlap="interrupted", times=2, finals=("COMPLETED", "FAILED"), after_reset=None):
+    """Check a run whose kill leaves `state`: the statuses of the trial's jobs, the stock, and perhaps stray files."""
     until = {"shop": {"jobs.*.status": list(finals)}}
     events = [flow_event(FlowPlan("orders", PREFIX, (("order",),), {"order": "POST"}, (), (409,), until))]
 
     def trial(schedule, statuses, state, overlap=None):
-        unique, (jobs, stock) = f"{PREFIX}{len(events):05}", state
+        unique, (jobs, stock, *files) = f"{PREFIX}{len(events):05}", state
         jobs = [{"name": unique, "status": job} for job in jobs] + [{"name": f"{PREFIX}99999", "status": "RUNNING"}]
         messages = [
             TrialMessage(0, point, 0, (), point is INSERT, point is schedule.hold) for point in (INSERT, COMMIT)
         ]
         responses = [ActionResponse(status, None, 0, 1) for status in statuses]
-        seen = {"shop": ObservedValue(200, {"jobs": jobs, "stock": stock})}
+        seen = {"shop": ObservedValue(200, {"jobs": jobs, "stock": stock}), "files": ObservedValue(None, files)}
         result = TrialResult(unique, responses[-1:], messages, seen, overlap, earlier_attempts=responses[:-1])
         event = {"process": 0, "f": "trial", "key": "orders", "value": as_json(schedule)}
         events.append({"type": "invoke", "index": len(events), **event})
@@ -52,6 +53,8 @@ def check(statuses, state, overlap="interrupted", times=2, finals=("COMPLETED", 
         trial(Schedule("serial", ORDER), (201,), ONCE)
         if 0 < number <= times:
             trial(KILL, statuses, state, overlap)
+            if after_reset:
+                trial(RESET, statuses, after_reset, overlap)
     return FlowsChecker().check([*events, flow_event(FlowEnd("orders"))], CheckOptions())
 
 
@@ -108,3 +111,10 @@ def test_the_responses_decide_which_states_are_allowed(statuses, state, verdict)
 def test_what_is_not_confirmed_or_measured_is_unknown(state, options, reason):
     result = check((500,), state, **options)
     assert (result.verdict, reason in result.sentence) == ("unknown", True), result.sentence
+
+
+def test_faults_share_a_finding_only_if_the_same_observers_see_their_damage():
+    (finding,) = check((500,), HALF, after_reset=([], 3)).findings
+    assert finding.sentence.endswith("Other faults left a similar state: reset api before COMMIT.")
+    _, second = check((500,), HALF, after_reset=(*HALF, "invoice.tmp")).findings
+    assert "invoice.tmp" in second.sentence

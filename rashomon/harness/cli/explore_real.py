@@ -279,6 +279,8 @@ def _run(
     if result.verdict == "violation" and result.faults and 0 < result.faults.ineffective == result.faults.injected:
         outcome = replace(outcome, reason=f"{result.reason}\nNo fault of this run took effect.")
     if trial.purpose == "flow":
+        for problem in result.statistics("flows").get("unfinished", ()):
+            print_indented(out, f"  [yellow]unfinished[/]: {escape(problem)}", "    ")
         return replace(outcome, overhead_seconds=None, flow_findings=flow_findings(result))
     if not case.has_request_steps:
         return outcome

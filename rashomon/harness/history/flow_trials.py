@@ -10,6 +10,7 @@ A trial whose setup or observers fail has the type `info`. All times are nanosec
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable
 from typing import Any, Literal, NamedTuple
 
@@ -206,7 +207,8 @@ class RecordedFlow(NamedTuple):
 
 
 def as_json(value: Struct) -> Any:
-    return msgspec.json.decode(msgspec.json.encode(value))
+    # msgspec cannot encode half of a surrogate pair, which JavaScript leaves behind when it shortens a text.
+    return json.loads(json.dumps(msgspec.to_builtins(value)), parse_constant=lambda _: None)
 
 
 def flow_event(part: FlowPlan | FlowEnd) -> Event:

@@ -55,6 +55,9 @@ def are_related(model: SerialModel, first: Deviation, second: Deviation) -> bool
     if len({schedule.fault.is_background for schedule in schedules if schedule.fault and schedule.hold}) > 1:
         return False  # a request and its worker need separate fixes
     shares_field = not set(first.fields).isdisjoint(second.fields)
+    if schedules[0].fault and schedules[0] != schedules[1]:
+        # Every early fault also omits the last write, so one common field says little about the cause.
+        shares_field &= {path[0] for path in first.fields} == {path[0] for path in second.fields}
     if sorted(schedules[0].actions) == sorted(schedules[1].actions):
         # With write skew, the same state differs from each serial order in another field.
         is_same_state = model.state(first.trial) == model.state(second.trial)

@@ -6,7 +6,8 @@ The statistics have an item in `races` for each finding, in the same order::
      "note": ["..."], "races": [{"flow": "coupons", "pair": ["redeem", "redeem"], "hold": "redeem before UPDATE coupons",
      "trial": 31, "serial_trial": 11, "rows": [["credits", "2", {"one at a time": "1"}]], "shown": 2, "tried": 2}]}
 
-`trial` and `serial_trial` are the indexes of invocations in the history.
+`trial` and `serial_trial` are the indexes of invocations in the history. If the search ended early in a run with findings,
+`unfinished` lists the reasons.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from typing import Any
 
 from rashomon.faults.cluster import CLIENT
 from rashomon.harness.checkers.checker import Checker, CheckOptions
-from rashomon.harness.checkers.flows.causes import RaceCause, find_causes
+from rashomon.harness.checkers.flows.causes import RaceCause, find_causes, held_message
 from rashomon.harness.checkers.flows.evidence import REASON_BY_OVERLAP, problems_of_flow
 from rashomon.harness.checkers.flows.fields import LENGTH, STATUS, FieldPath, name_of_field
 from rashomon.harness.checkers.flows.serial import Deviation, SerialModel
@@ -65,6 +66,8 @@ class FlowsChecker(Checker):
             doubts += [f"{flow.plan.flow}: {doubt}" for doubt in _doubts(flow, model, causes)]
             _add_statistics(statistics, flow, model)
         if findings:
+            if problems := [f"{flow.plan.flow}: {flow.end.problem}" for flow in flows if flow.end and flow.end.problem]:
+                statistics |= {"unfinished": problems, "note": [*problems, *statistics.get("note", ())]}
             return CheckResult(self.name, "violation", first_line(findings[0].sentence), findings, statistics)
         if doubts:
             return CheckResult(self.name, "unknown", doubts[0], statistics=statistics, unmet=OPERATIONS_WORKED)
@@ -157,7 +160,7 @@ def _finding(model: SerialModel, cause: RaceCause, proof: Deviation, races: list
         *[f"  and {len(rows) - _MAX_ROWS:,} more fields"] * (len(rows) > _MAX_ROWS),
         # Every finding has been repeated once, so only other counts are news.
         *[f"This schedule showed it in {shown} of {counted(tried, 'trial')}."] * (tried > 2),
-        *_describe_other_pairs(cause, proof.trial),
+        *_describe_merged(cause, proof.trial),
     ]
     ended = max(response.ended for response in proof.trial.result.responses)
     return Finding(FlowsChecker.name, str(proof.anomaly), "\n".join(lines), model.plan.flow, prefix_end=ended)
@@ -176,11 +179,18 @@ def _without_repeated_elements(model: SerialModel, deviation: Deviation) -> Devi
     return deviation._replace(fields=tuple(path for path in deviation.fields if not is_implied(path)))
 
 
-def _describe_other_pairs(cause: RaceCause, trial: FlowTrial) -> Iterator[str]:
-    """Name the other pairs that were grouped into a finding, because only a fix can show that they have the same cause."""
+def _describe_merged(cause: RaceCause, trial: FlowTrial) -> Iterator[str]:
+    """Name the other pairs and faults of a finding, because only a fix can show that they have the same cause."""
     pairs = dict.fromkeys(tuple(sorted(found.trial.schedule.actions)) for found in cause.deviations)
     if others := [" with ".join(pair) for pair in pairs if pair != tuple(sorted(trial.schedule.actions))]:
         yield f"The same hold also showed an anomaly for {_listed(others)}: search again after the fix."
+    schedules = dict.fromkeys(found.trial.schedule for found in cause.deviations)
+    if faults := [
+        schedule.hold_name.rpartition(": ")[2]
+        for schedule in schedules
+        if schedule.fault and schedule != trial.schedule
+    ]:
+        yield f"Other faults left a similar state: {_listed(faults)}."
 
 
 def _describe_schedule(cause: RaceCause, trial: FlowTrial) -> str:
@@ -199,7 +209,7 @@ def _describe_schedule(cause: RaceCause, trial: FlowTrial) -> str:
     blocked = ", and waited until that was released" * (trial.result.overlap == "blocked")
     # The window opens at the last relevant message before the earliest hold that shows the anomaly.
     same = (found.trial for found in cause.deviations if found.trial.schedule.requests == schedule.requests)
-    earliest = min(same, key=lambda candidate: len(_before_hold(candidate)))
+    earliest = min(filter(held_message, same), key=lambda candidate: len(_before_hold(candidate)))
     earlier, competing = _before_hold(earliest), earliest.messages_of(1)
     if not earlier:
         return f"{other} {verb} before {owner} {schedule.hold.quoted}{blocked}."
@@ -227,11 +237,7 @@ def _rows_of_allowed_states(model: SerialModel, deviation: Deviation) -> list[La
         _rows(model, deviation._replace(closest=serial, fields=fields), serials.values()) for serial in serials.values()
     ]
     rows = [
-        (
-            row[0][0],
-            row[0][1],
-            {label: value for label, (_, _, value) in zip(serials, row, strict=True)},
-        )
+        (*row[0][:2], {label: value for label, (_, _, value) in zip(serials, row, strict=True)})
         for row in zip(*tables, strict=True)
     ]
     attempts = [*trial.result.earlier_attempts[:_MAX_LISTED], *trial.result.responses]
@@ -243,8 +249,7 @@ def _rows_of_allowed_states(model: SerialModel, deviation: Deviation) -> list[La
 
 
 def _before_hold(trial: FlowTrial) -> list[TrialMessage]:
-    messages = trial.messages_of(0)
-    return messages[: next(index for index, message in enumerate(messages) if message.is_held)]
+    return list(takewhile(lambda message: not message.is_held, trial.messages_of(0)))
 
 
 def _rows(model: SerialModel, deviation: Deviation, others: Iterable[FlowTrial] = ()) -> list[Row]:
