@@ -77,11 +77,8 @@ def test_the_fix_is_valid(trial, name):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    ("quiet_seconds", "reason"),
-    [(0.5, "the time was up before"), (60, "the run ended before all schedules were tried")],
-)
-def test_a_search_ends_with_its_minutes(trial, quiet_seconds, reason):
+@pytest.mark.parametrize("quiet_seconds", [0.5, 60])
+def test_a_search_ends_with_its_minutes(trial, quiet_seconds):
     """The 21 pairs would need several minutes. A trial that waits for a minute of silence is cut short."""
     actions = {f"top up {number}": {"request": "POST /top_up/{coupon}"} for number in range(6)}
     description = {
@@ -93,4 +90,4 @@ def test_a_search_ends_with_its_minutes(trial, quiet_seconds, reason):
     code, output = execute(
         trial, "explore", {"systems": "slow.yaml", "replicas": 1, "faults": "none"}, "--minutes", "0.25"
     )
-    assert (code, reason in wording(output)) == (2, True), output
+    assert (code, "the time was up before" in wording(output)) == (2, True), output

@@ -6,7 +6,7 @@ import math
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, suppress
 from typing import Any, cast
 
 from rashomon.harness.checkers.flows.serial import SerialModel
@@ -15,7 +15,7 @@ from rashomon.harness.engine.flow_faults import RequestInterrupter
 from rashomon.harness.engine.flow_steps import StepSender
 from rashomon.harness.engine.flow_survey import rules_out_late_work
 from rashomon.harness.engine.flow_traffic import FlowTraffic
-from rashomon.harness.engine.flow_trials import TrialContext, TrialRunner, TrialsStopped
+from rashomon.harness.engine.flow_trials import OutOfTime, TrialContext, TrialRunner, TrialsStopped
 from rashomon.harness.engine.half_done import HalfDoneFinder
 from rashomon.harness.engine.phases import Phases, show_phase
 from rashomon.harness.engine.races import RaceFinder
@@ -24,9 +24,6 @@ from rashomon.harness.history.flow_trials import FlowPlan, flow_event
 from rashomon.harness.systems.http_description import HttpDescription
 from rashomon.harness.workloads.flows import FlowsOptions
 
-_MIN_GRACE_SECONDS = 5.0
-"""A trial that is in progress at the deadline gets this long to finish, or a tenth of the run's time."""
-
 
 class FlowPhases(Phases):
     """The working phase lasts until all schedules have been tried, or `duration_seconds` are over."""
@@ -34,7 +31,7 @@ class FlowPhases(Phases):
     _cluster: RealCluster
 
     def __init__(self, *arguments: Any, deadline: float = math.inf, **options: Any) -> None:
-        """Take the arguments of `Phases`. No trial begins after `deadline`, which is a time of `time.monotonic`."""
+        """Take the arguments of `Phases`. The trials end at `deadline`, which is a time of `time.monotonic`."""
         super().__init__(*arguments, **options)
         self._deadline = deadline
         self._stopped = threading.Event()
@@ -43,12 +40,10 @@ class FlowPhases(Phases):
         show_phase(self._progress, "working")
         began = time.monotonic()
         self._deadline = min(self._deadline, began + self._spec.duration_seconds)
-        grace_seconds = max(_MIN_GRACE_SECONDS, (self._deadline - began) / 10)
         with ThreadPoolExecutor(3, "trials") as pool:
             trials = pool.submit(self._run_flows, pool)
             try:
                 self._runtime.wait(self._deadline - began, trials.done, self._tick)
-                self._runtime.wait(grace_seconds, trials.done, lambda _: self._tick(0.0))
             finally:
                 self._stopped.set()
         self.seconds["work"] = round(time.monotonic() - began, 3)
@@ -71,21 +66,19 @@ class FlowPhases(Phases):
         plans = [_plan(name, http, options, sender.prefix, bool(faults)) for name in flows]
         for plan in plans:
             self._history.append(flow_event(plan))
-        try:
-            with closing(traffic.watch):
+        with suppress(TrialsStopped), closing(traffic.watch):
+            with suppress(OutOfTime):  # each flow reports it
                 traffic.learn_background()
                 traffic.is_synchronous = not faults and rules_out_late_work(sender, traffic, plans)
-                for number, plan in enumerate(plans):
-                    end = time.monotonic() + (self._deadline - time.monotonic()) / (len(plans) - number)
-                    runner = TrialRunner(flows[plan.flow], SerialModel(plan), context, end)
-                    finder = (HalfDoneFinder if faults else RaceFinder)(runner, replicas, options)
-                    history.append(flow_event(finder.run()))
-        except TrialsStopped:
-            pass
+            for number, plan in enumerate(plans):
+                end = time.monotonic() + (self._deadline - time.monotonic()) / (len(plans) - number)
+                runner = TrialRunner(flows[plan.flow], SerialModel(plan), context, end)
+                finder = (HalfDoneFinder if faults else RaceFinder)(runner, replicas, options)
+                history.append(flow_event(finder.run()))
 
     def _sleep(self, seconds: float) -> None:
         if self._stopped.wait(seconds):
-            raise TrialsStopped
+            raise OutOfTime if time.monotonic() >= self._deadline else TrialsStopped
 
 
 def _plan(name: str, http: HttpDescription, options: FlowsOptions, prefix: str, has_faults: bool) -> FlowPlan:

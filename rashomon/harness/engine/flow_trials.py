@@ -6,6 +6,7 @@ import threading
 import time
 from collections import defaultdict
 from concurrent.futures import Executor
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from itertools import repeat
@@ -131,7 +132,8 @@ class TrialRunner:
 
     def pause(self, seconds: float, undecided: str = "") -> None:
         """Wait. Raises `OutOfTime` with the message `undecided` if the deadline passes."""
-        self.context.traffic.sleep(max(0.0, min(seconds, self._deadline - time.monotonic())))
+        with suppress(OutOfTime):
+            self.context.traffic.sleep(max(0.0, min(seconds, self._deadline - time.monotonic())))
         if time.monotonic() >= self._deadline:
             raise OutOfTime(undecided)
 

@@ -21,12 +21,13 @@ from rashomon.harness.checkers.flows.serial import REPETITIONS, Order, orders_of
 from rashomon.harness.engine.flow_steps import StepFailed
 from rashomon.harness.engine.flow_trials import OutOfTime, TrialRunner
 from rashomon.harness.history.flow_trials import FlowEnd, FlowTrial, PlannedRequest, Schedule, TrialMessage
-from rashomon.harness.text import join_names
+from rashomon.harness.text import list_first
 from rashomon.harness.workloads.flows import FlowsOptions
 
 _TRIES_AT_ONCE = 40
 _TRIES_TO_REPEAT = 3
 _MAX_SCHEDULES_OF_CAUSE = 3
+_MAX_LISTED = 5
 MAX_OCCURRENCES = 4
 """A statement in a loop is held in its first rounds and in the last one."""
 _PATIENCE_SECONDS = 0.4
@@ -71,7 +72,7 @@ class RaceFinder:
         except OutOfTime:
             remaining = [*untested, *(schedule.actions for schedule in self._possible)]
             if pairs := [" with ".join(pair) for pair in plan.pairs if any({*rest} <= {*pair} for rest in remaining)]:
-                problem = f"the time was up before {join_names(pairs)} had been tested: allow more time, or list fewer `pairs`"
+                problem = f"the time was up before {list_first(pairs, _MAX_LISTED)} had been tested: allow more time, or list fewer `pairs`"
             elif self._unlikely:
                 self._left_out[_NO_TIME] = [schedule.hold_name for schedule in self._unlikely]
         return FlowEnd(plan.flow, problem, self._left_out)
