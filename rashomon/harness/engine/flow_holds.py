@@ -45,11 +45,11 @@ def hold_request(
     result.overlap = _wait_for_other(traffic, others[0], len(before), usual, deadline) if others else "ran"
     if result.overlap == "ran":
         seconds = quiet_seconds if others else max(quiet_seconds, _MIN_QUIET_SECONDS)
-        traffic.wait_for_silence(seconds, deadline, start=len(before))
+        traffic.wait_for_silence(seconds, deadline, skipped=range(len(before)))
     during, has_ended, result.released = traffic.seen(), first.done(), traffic.now()
     traffic.watch.release("deliver")
     result.responses = [future.result() for future in (first, *others)]
-    seen = traffic.wait_for_silence(quiet_seconds)
+    seen = traffic.wait_for_silence(quiet_seconds, skipped=range(len(before), len(during)))
     if has_ended or any(exchange.is_abandoned for exchange in seen if exchange.is_held):
         result.overlap = "abandoned"
     elif any(expiry < result.responses[0].ended for expiry in _expiries(traffic, during)):

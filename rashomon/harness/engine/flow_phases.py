@@ -66,7 +66,7 @@ class FlowPhases(Phases):
         plans = [_plan(name, http, options, sender.prefix, bool(faults)) for name in flows]
         for plan in plans:
             self._history.append(flow_event(plan))
-        with suppress(TrialsStopped), closing(traffic.watch):
+        with suppress(TrialsStopped), closing(sender), closing(traffic.watch):
             with suppress(OutOfTime):  # each flow reports it
                 traffic.learn_background()
                 traffic.is_synchronous = not faults and rules_out_late_work(sender, traffic, plans)

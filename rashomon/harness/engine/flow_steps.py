@@ -6,8 +6,9 @@ import itertools
 import json
 import secrets
 import threading
+from collections import defaultdict
 from collections.abc import Callable
-from contextlib import closing, suppress
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -25,6 +26,8 @@ from rashomon.harness.systems.http_description import HttpDescription
 from rashomon.harness.systems.http_request import HttpRequest
 from rashomon.harness.systems.http_steps import SavedValues, StepResponse
 from rashomon.harness.systems.redact import redact, redact_json
+from rashomon.node.machine import Operation
+from rashomon.node.protocol import Outcome
 
 _COMMAND_SECONDS = 60.0
 _OBSERVER_ATTEMPTS = 2
@@ -47,10 +50,18 @@ class StepSender:
     def __post_init__(self) -> None:
         self.prefix = f"u{secrets.randbelow(10)}{secrets.token_hex(3)}"
         self._requests, self._trials = itertools.count(), itertools.count()
+        self._connections = defaultdict[int, Connections](self.connect)
 
     def connect(self) -> Connections:
-        """Return new connections. An idle connection that stayed open would block a server with one thread."""
         return self.cluster.connect(self.timeout_seconds)
+
+    def send(self, replica: str, operation: Operation, request_id: RequestId | None = None) -> Outcome:
+        """Send a step through this thread's client, which opens a new connection to the replica for each step."""
+        return self._connections[threading.get_ident()].send(replica, operation, request_id or self.new_request_id())
+
+    def close(self) -> None:
+        for connections in self._connections.values():
+            connections.close()
 
     def new_request_id(self) -> RequestId:
         return RequestId("flows", next(self._requests))
@@ -79,22 +90,19 @@ class TrialSteps:
                 raise StepFailed(f"{name} ({step.request}) failed: {problem}")
         users = {action.user for action in self._flow.actions.values()}
         for user in sorted(users.intersection(self._sender.http.users_with_login)):
-            with closing(self._sender.connect()) as connections:
-                if error := self._log_in(connections, self._sender.first_replica, user):
-                    raise StepFailed(error)
+            if error := _error_of(self._send(None, user)):
+                raise StepFailed(error)
 
     def act(
         self, request: PlannedRequest, barrier: threading.Barrier | None = None, request_id: RequestId | None = None
     ) -> ActionResponse:
-        """Send an action. Requests with the same `barrier` open their connections first, and are then sent together."""
-        step = self._flow.actions[request.action]
-        with closing(self._sender.connect()) as connections:
-            if barrier is not None:
-                self._log_in(connections, request.replica, step.user)
-                barrier.wait()
-            began, operation = self._sender.now(), self._saved.operation(step)
-            outcome = connections.send(request.replica, operation, request_id or self._sender.new_request_id())
-            ended = self._sender.now()
+        """Send an action. Requests with the same `barrier` are sent together."""
+        operation = self._saved.operation(step := self._flow.actions[request.action])
+        if barrier is not None:
+            barrier.wait()
+        began = self._sender.now()
+        outcome = self._sender.send(request.replica, operation, request_id)
+        ended = self._sender.now()
         response = self._saved.record(step, outcome)
         body = _error_of(response) if response.status is None else response.body
         return ActionResponse(response.status, body, began, ended)
@@ -110,15 +118,10 @@ class TrialSteps:
                 return ObservedValue(response.status, response.body)
         raise StepFailed(f"{name} ({step.request}) got no response: {_error_of(response)}")
 
-    def _send(self, step: HttpRequest) -> StepResponse:
-        sender = self._sender
-        with closing(sender.connect()) as connections:
-            outcome = connections.send(sender.first_replica, self._saved.operation(step), sender.new_request_id())
-        return self._saved.record(step, outcome)
-
-    def _log_in(self, connections: Connections, replica: str, user: str) -> str:
-        outcome = connections.send(replica, self._saved.operation(None, user), self._sender.new_request_id())
-        return _error_of(self._saved.record(None, outcome, user))
+    def _send(self, step: HttpRequest | None, user: str = "") -> StepResponse:
+        """Send a step to the first replica, or only log `user` in."""
+        outcome = self._sender.send(self._sender.first_replica, self._saved.operation(step, user))
+        return self._saved.record(step, outcome, user)
 
     def _run_command(self, name: str, step: CommandStep) -> str:
         """Run a command with the saved values as environment variables, and return its output."""

@@ -34,7 +34,7 @@ def rules_out_late_work(sender: StepSender, traffic: FlowTraffic, plans: Sequenc
             TrialSteps(sender, sender.http.flows[plans[0].flow]).set_up()
         traffic.restart()
         for step in _execute(sender, [*steps, *reversed(steps)]):
-            signature = signature_of(traffic.seen()[count:])
+            signature = signature_of(traffic.seen(), skipped=range(count))
             count += len(signature)
             if signatures.setdefault(step, signature) != signature or traffic.now() > deadline:
                 break

@@ -90,22 +90,28 @@ class FlowTraffic:
         """Return when a message was sent on the history's clock. The result may be slightly early, but never late."""
         return self._began + round(exchange.seconds * 1e9)
 
-    def wait_for_silence(self, seconds: float, deadline: int | None = None, start: int = 0) -> list[SeenExchange]:
+    def wait_for_silence(
+        self, seconds: float, deadline: int | None = None, skipped: range = range(0)
+    ) -> list[SeenExchange]:
         """Wait until there has been no new message for `seconds`, or for a limited time. Returns all messages.
 
-        A synchronous application needs no short wait if the messages from the index `start` on are known to be complete.
+        A synchronous application needs no short wait if its messages, except at the indexes `skipped`, are a complete series.
         """
         last = time.monotonic()
         deadline = deadline or self.now() + round((seconds + _MAX_BUSY_SECONDS) * 1e9)
         count = len(self.foreground(seen := self.seen()))
-        if self.is_synchronous and seconds <= _MIN_QUIET_SECONDS and signature_of(seen[start:]) in self._complete:
+        if self.is_synchronous and seconds <= _MIN_QUIET_SECONDS and signature_of(seen, skipped) in self._complete:
             return seen
         while (left := last + seconds - time.monotonic()) > 0 and self.now() < deadline:
             self.sleep(min(left, max(POLL_SECONDS, seconds / 10)))
             if (new_count := len(self.foreground(seen := self.seen()))) != count:
                 last, count, self.is_synchronous = time.monotonic(), new_count, False
-        if left <= 0 and seen[start:] and all(exchange.has_response for exchange in seen[start:]):
-            self._complete.add(signature_of(seen[start:]))
+        if (
+            left <= 0
+            and (signature := signature_of(seen, skipped))
+            and all(is_answered for *_, is_answered in signature)
+        ):
+            self._complete.add(signature)
         return seen
 
     def wait_until_held(self, is_over: Callable[[], bool]) -> list[SeenExchange]:
@@ -140,9 +146,10 @@ class FlowTraffic:
         return messages
 
 
-def signature_of(seen: Sequence[SeenExchange]) -> tuple[object, ...]:
+def signature_of(seen: Sequence[SeenExchange], skipped: range) -> tuple[tuple[Link, int, bool], ...]:
     """Return a value that is equal whenever the same statements have been sent and answered."""
-    return tuple((exchange.link, exchange.statement.shape, exchange.has_response) for exchange in seen)
+    kept = (*seen[: skipped.start], *seen[skipped.stop :])
+    return tuple((exchange.link, exchange.statement.shape, exchange.has_response) for exchange in kept)
 
 
 class QuietPeriod:

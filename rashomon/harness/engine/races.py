@@ -72,7 +72,8 @@ class RaceFinder:
         except OutOfTime:
             remaining = [*untested, *(schedule.actions for schedule in self._possible)]
             if pairs := [" with ".join(pair) for pair in plan.pairs if any({*rest} <= {*pair} for rest in remaining)]:
-                problem = f"the time was up before {list_first(pairs, _MAX_LISTED)} had been tested: allow more time, or list fewer `pairs`"
+                names = list_first(pairs, _MAX_LISTED)
+                problem = f"the time was up before {names} had been tested: allow more time, or list fewer `pairs`"
             elif self._unlikely:
                 self._left_out[_NO_TIME] = [schedule.hold_name for schedule in self._unlikely]
         return FlowEnd(plan.flow, problem, self._left_out)

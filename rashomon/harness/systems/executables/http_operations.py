@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import time
+from contextlib import closing
 from http.client import HTTPException
 from typing import TYPE_CHECKING, Any
 
@@ -72,7 +73,8 @@ class HttpOperations:
         self.sender.deadline = time.monotonic() + self._timeout
         values = {"request_id": self.request_id, "unique": http_requests.unique_text(self.request_id)}
         if function == STEP:
-            return self._send_step(values, **arguments["value"])
+            with closing(self.sender):  # an idle connection would block a server with one thread
+                return self._send_step(values, **arguments["value"])
         if self.options["operations"][function]["takes_value"]:
             arguments = {**arguments, **arguments["value"]}
         operation = {**self.options["operations"][function], "arguments": arguments}
