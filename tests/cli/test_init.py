@@ -100,6 +100,12 @@ def test_a_program_is_found_from_the_directory_of_its_replica() -> None:
     assert system.description.run == 'exec python3 "$HERE/server.py" $ME'
 
 
+def test_a_command_may_have_variables_and_absolute_paths() -> None:
+    assert init("--run", "PORT=80 /bin/sh server.py").exit_code == 0
+    _, system = written("store")
+    assert system.description.run == 'exec env PORT=80 /bin/sh "$HERE/server.py"'
+
+
 def test_a_class_to_be_completed() -> None:
     assert init("--run", "./server", "--client", "python", "--port", "99", "--name", "my own").exit_code == 0
     _, system = written("my-own")

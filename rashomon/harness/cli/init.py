@@ -281,8 +281,10 @@ def _as_script(command: str) -> str:
     `$HERE`.
     """
     words = re.split(r"(\s+)", command)
-    script = "".join(f'"$HERE/{word.removeprefix("./")}"' if Path(word).is_file() else word for word in words)
-    return script if re.search(r"[;&|\n]|^exec\b", script) else f"exec {script}"
+    local = {word for word in words if not word.startswith("/") and Path(word).is_file()}
+    script = "".join(f'"$HERE/{word.removeprefix("./")}"' if word in local else word for word in words)
+    prefix = "exec env" if re.match(r"\w+=", script) else "exec"
+    return script if re.search(r"[;&|\n]|^exec\b", script) else f"{prefix} {script}"
 
 
 def _split(names: str) -> list[str]:
