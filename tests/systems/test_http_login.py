@@ -169,7 +169,8 @@ def test_steps_share_values_but_not_credentials(connect):
         return saved.record(step, OperationFormat("", "").outcome(operation, exchange(sessions[0], operation)))
 
     first = send(save={"note": "id", "place": {"header": "Location", "regex": r"\d+"}})
-    assert (first.body, first.saved) == ({"id": 7, "user": "admin", "seen": "***"}, {"note": 7, "place": "7"})
+    assert first.body == {"id": 7, "user": "admin", "seen": "***"}
+    assert (saved.values["note"], saved.values["place"]) == (7, "7")
     body = ["{note}", "{unique}-{note} {text}"]
     assert send(request="PUT /{note}/{name}", body=body, **{"as": "alice"}).body["user"] == "alice"
     assert connect.requests[-1][1:3] == ("/7/a%2Fb", '[7, "from-option-7 {text}"]')

@@ -29,8 +29,6 @@ class StepResponse(NamedTuple):
     """None if there was no response."""
     body: Any
     """The parsed JSON, or else the text, with secrets redacted."""
-    saved: dict[str, Any]
-    """The values that the step has saved. They are not redacted."""
     error: str = ""
     """Why there was no response, or why a value could not be saved."""
 
@@ -63,7 +61,7 @@ class SavedValues:
     def record(self, step: HttpRequest | None, outcome: Outcome, user: str = "") -> StepResponse:
         """Keep what the outcome of `operation(step, user)` has brought, and return its response."""
         if outcome.type != "ok":
-            return StepResponse(None, None, {}, outcome.error or "")
+            return StepResponse(None, None, outcome.error or "")
         result = outcome.result
         cookies, values = result["changes"]
         with self._lock:
@@ -73,4 +71,4 @@ class SavedValues:
             self.values.update(
                 {name: values[name] for name in self._http.saved_names & values.keys()}, **result["saved"]
             )
-        return StepResponse(result["status"], redact_json(result["body"]), result["saved"], redact(result["error"]))
+        return StepResponse(result["status"], redact_json(result["body"]), redact(result["error"]))

@@ -10,6 +10,7 @@ import json
 import os
 import re
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
+from string import punctuation
 from typing import Any
 from urllib.parse import quote
 
@@ -40,7 +41,8 @@ def fill_text(
 
 def fill_path(path: str, values: Mapping[str, Any], options: Container[str], has_variables: bool) -> str:
     """Fill in a path, with percent-encoding. An option may be a part of the path or of the query, such as `stale&wait=5s`."""
-    return fill_text(path, values, has_variables, lambda name, text: quote(text, "/?&=:,;+%" * (name in options)))
+    path = fill_text(path, values, has_variables, lambda name, text: quote(text, "/?&=:,;+%" * (name in options)))
+    return quote(path, punctuation)
 
 
 def fill_form(form: Mapping[str, Any], values: Mapping[str, Any]) -> list[tuple[str, str]]:
