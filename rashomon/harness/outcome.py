@@ -108,8 +108,10 @@ class Tally:
     """For each setting without a valid run, the number of its runs and the latest of them."""
 
     @classmethod
-    def of(cls, name: str, expectation: Expectation, runs: Iterable[ExecutedRun]) -> Tally:
-        tally = cls(name, expectation)
+    def of(
+        cls, name: str, expectation: Expectation, runs: Iterable[ExecutedRun], anomalies: Iterable[str] = ()
+    ) -> Tally:
+        tally = cls(name, expectation, anomalies=list(anomalies))
         for run in runs:
             tally.add(run)
         return tally

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 from xml.etree.ElementTree import Element
 
@@ -43,7 +43,7 @@ from rashomon.harness.report.summary import (
     verified_faults,
 )
 from rashomon.harness.run_result import RunResult
-from rashomon.harness.runs.campaign_junit import UNFINISHED
+from rashomon.harness.runs.campaign_junit import UNFINISHED, record_errors
 from rashomon.harness.runs.campaign_results import explain_run
 from rashomon.harness.runs.directories import campaign_directory
 
@@ -169,12 +169,8 @@ def publish_junit(
 
 def announce_exploration(campaign: str, names: Iterable[str], results: Path) -> None:
     """Enter the cases of an exploration into the campaign's JUnit file as unfinished, so that it shows no old success."""
-    directory = campaign_directory(results, campaign)
-    with suppress(OSError):  # the exploration reports a directory that is not writable
-        directory.mkdir(parents=True, exist_ok=True)
-        update_junit_file(
-            directory, [case_without_run(campaign, f"{_EXPLORE}: {name}", _EXPLORE, UNFINISHED) for name in names]
-        )
+    cases = [case_without_run(campaign, f"{_EXPLORE}: {name}", _EXPLORE, UNFINISHED) for name in names]
+    record_errors(campaign_directory(results, campaign), cases)
 
 
 def publish_exploration(

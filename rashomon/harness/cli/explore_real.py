@@ -57,7 +57,7 @@ from rashomon.harness.explore.saved_searches import describe_retried_seeds
 from rashomon.harness.files import locked
 from rashomon.harness.history.events import SavedHistory
 from rashomon.harness.history.request_steps import describe_request, find_steps, name_of
-from rashomon.harness.outcome import run_set_aside
+from rashomon.harness.outcome import CommandOutcome, Tally, run_set_aside
 from rashomon.harness.report.explanation.request_steps import attribute_findings
 from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummarySection
 from rashomon.harness.runs.directories import campaign_directory, make_results_directory, make_run_directory
@@ -112,13 +112,18 @@ def explore_real(
             notes = _describe_start(resumption)
             _print_plan(out, search, budget, notes)
             _print_estimate(out, search, budget, "estimate")
+            has_failed = False
             try:
                 has_failed = _explore(out, search, budget, directory, campaign, results, interrupt, client_bugs)
             finally:
-                fields.update(_json_fields(search, directory, notes), interrupted=interrupt.is_set())
+                outcome = search.outcome(interrupt.is_set(), EXIT_RUN_FAILED * has_failed)
+                fields.update(search.state.model_dump(mode="json"), campaign=first.campaign, verdict=outcome.verdict)
+                fields.update(directory=str(directory), resume_notes=notes, interrupted=interrupt.is_set())
     remarks = [*_describe_regressions(search, runs_before), *_describe_coverage(search)]
-    _print_summary(out, search, directory, campaign, remarks)
-    summary = _summarize(title, search, directory, campaign)
+    for number in range(len(search.state.findings)):
+        _print_finding(out, search, number, directory, campaign)
+    _print_summary(out, search, outcome, directory, remarks)
+    summary = _summarize(title, search, outcome.tallies, directory, campaign)
     summary.notes += [*notes, *remarks]
     if client_bugs:
         advice = f" of {', '.join(map(short_name, client_bugs))} first: it failed `rashomon check-client`."
@@ -127,7 +132,6 @@ def explore_real(
     if has_failed:
         fields["error"] = f"{_MAX_CONSECUTIVE_FAILURES} runs in a row have failed: {search.state.runs[-1].reason}"
         summary.sections.append(SummarySection("The search failed", fields["error"].splitlines()))
-    outcome = search.outcome(interrupt.is_set(), EXIT_RUN_FAILED * has_failed)
     return publish_exploration(summary, outcome, directory, first.campaign, fields)
 
 
@@ -255,11 +259,8 @@ def _run(
     phases: MakePhases = Phases
     seconds = case.duration_seconds
     if trial.purpose == "flow":
-        observe, phases, seconds = (
-            None,
-            partial(FlowPhases, deadline=deadline),
-            min(seconds, deadline - time.monotonic()),
-        )
+        observe, phases = None, partial(FlowPhases, deadline=deadline)
+        seconds = min(seconds, deadline - time.monotonic())
     try:
         with RunProgress(out, seconds, interrupt) as progress:
             client_bug = client_bugs.get(case.system.name)
@@ -419,11 +420,9 @@ def _print_finding(out: Console, search: Search, number: int, directory: Path, c
     print_plain(out, f"  repeat: {_repeat_command(search, number, directory, campaign)}")
 
 
-def _print_summary(out: Console, search: Search, directory: Path, campaign: Path, remarks: Sequence[str]) -> None:
+def _print_summary(out: Console, search: Search, outcome: CommandOutcome, directory: Path, remarks: list[str]) -> None:
     state = search.state
-    for number in range(len(state.findings)):
-        _print_finding(out, search, number, directory, campaign)
-    verdicts, outcome = Counter(run.verdict for run in state.runs), search.outcome()
+    verdicts = Counter(run.verdict for run in state.runs)
     found = counted(len(state.findings), "distinct finding") if state.findings else "No finding"
     found = "A violation" if verdicts["violation"] and not state.findings else found  # as earlier versions stored it
     counts = ", ".join(f"{count} {verdict}" for verdict, count in verdicts.most_common())
@@ -456,21 +455,10 @@ def _repeat_command(search: Search, number: int, directory: Path, campaign: Path
     return command
 
 
-def _json_fields(search: Search, directory: Path, notes: Sequence[str]) -> JsonFields:
-    return {
-        **search.state.model_dump(mode="json"),
-        "campaign": search.plans[0].subject.cases[0].campaign,
-        "verdict": search.outcome().verdict,
-        "directory": str(directory),
-        "resume_notes": list(notes),
-    }
-
-
-def _summarize(title: str, search: Search, directory: Path, campaign: Path) -> JobSummary:
+def _summarize(title: str, search: Search, tallies: Sequence[Tally], directory: Path, campaign: Path) -> JobSummary:
     """Return the Markdown summary, which has a row for each system and a section for each finding."""
     state = search.state
     summary = JobSummary(title, ("System", "Verdict", "Runs", "Valid runs", "Anomalies"))
-    tallies = search.outcome().tallies
     for tally in tallies:
         verdict = verdict_text(tally.verdict, tally.as_expected, str(tally.expectation))
         cells = tally.name, verdict, f"{tally.runs:,}", f"{tally.counts['valid']:,}", ", ".join(tally.anomalies)

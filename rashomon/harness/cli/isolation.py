@@ -16,13 +16,10 @@ from rich.text import Text
 from rashomon.faults.cluster import ClusterError, NetworkError
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.campaign.load import locate_system
-from rashomon.harness.cli.ci_output import publish, publish_junit
 from rashomon.harness.cli.terminal import LiveDisplay, console, plain_table, print_indented
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.outcome import CommandOutcome, ExecutedRun, Tally, conclude
-from rashomon.harness.report.job_summary import JobSummary, SummaryRow
 from rashomon.harness.runs.directories import campaign_directory
-from rashomon.harness.runs.real import create_cluster
 from rashomon.harness.sources import short_name, source_of
 from rashomon.harness.studies.interleavings import ANOMALIES, Interleavings, LevelResult
 from rashomon.harness.systems.by_name import make_system
@@ -68,6 +65,8 @@ def isolation_command(system: str, explain: bool, as_json: bool, results: Path |
     Exit codes: 0 every test was conclusive, 2 some test was inconclusive or a level was rejected, 3 bad input or a
     rejected login, 4 the database could not be started or reached.
     """
+    from rashomon.harness.clusters.kinds import make_cluster  # unavailable on Windows
+
     name = locate_system(system, Path())
     database = _find_system(name)
     directory = results and campaign_directory(results, "isolation")
@@ -79,7 +78,7 @@ def isolation_command(system: str, explain: bool, as_json: bool, results: Path |
     starting = f"{'connecting to' if database.is_attached else 'starting'} {short_name(name)}"
     with LiveDisplay(out, lambda: Text(f"level {len(levels)}" if levels else starting)) as display:
         try:
-            with create_cluster("local", database.replicas or 1, database) as cluster:
+            with make_cluster("local", database.replicas or 1, database) as cluster:
                 cluster.begin_run("isolation", seed=0)
                 leaders = [
                     replica for replica in cluster.replicas if (cluster.status(replica) or {}).get("leader") == replica
@@ -108,6 +107,9 @@ def _conclude(levels: Sequence[LevelResult]) -> CommandOutcome:
 
 
 def _publish(directory: Path, name: str, levels: Sequence[LevelResult]) -> None:
+    from rashomon.harness.cli.ci_output import publish, publish_junit  # slow, and needed only with --results
+    from rashomon.harness.report.job_summary import JobSummary, SummaryRow
+
     outcome = _conclude(levels)
     summary = JobSummary(f"rashomon isolation {name}", ("Level", "In the literature", "Inconclusive"))
     for level, tally in zip(levels, outcome.tallies, strict=False):

@@ -93,10 +93,6 @@ def replay_command(
     """
     with json_output("replay", print_json) as fields:
         check_replayable(run_directory, trust)
-        if changed := describe_changed_program(read_spec(run_directory), run_directory):
-            console().print(changed, markup=False, soft_wrap=True)
-        elif read_results(run_directory, []).replayable is False:
-            console().print("This run did not repeat when it was recorded, so the replay will probably differ too.")
         with interruptible() as interrupt:
             if times is None:
                 sys.exit(replay_run(run_directory, cluster, results, interrupt, fields))
@@ -109,9 +105,9 @@ def replay_run(
     """Repeat a run, compare the replay with the original, and return the exit code."""
     out, fields = console(), {} if fields is None else fields
     spec = read_spec(directory)
-    is_changed = describe_changed_program(spec, directory) is not None
+    is_changed = _announce_change(out, spec, directory)
     is_exact = spec.cluster_kind.runs_servers and cluster in (None, spec.cluster)
-    spec = _spec_of_replay(directory, cluster)
+    spec = _spec_of_replay(spec, directory, cluster, is_changed)
     print_network(out, [spec])
     with as_repetition() if is_exact and not is_changed else nullcontext():
         outcome, repetition = run_case(out, "replay", spec, results, interrupt, client_bug=_client_bug(spec))
@@ -142,11 +138,18 @@ def replay_run(
     return publish(summary, conclusion, repetition, fields)
 
 
-def _spec_of_replay(directory: Path, cluster: Any) -> RunSpec:
-    original = read_spec(directory)
+def _announce_change(out: Console, spec: RunSpec, directory: Path) -> bool:
+    """Say why the replay is likely to differ, if it is. Returns whether the program has changed."""
+    if changed := describe_changed_program(spec, directory):
+        out.print(changed, markup=False, soft_wrap=True)
+    elif read_results(directory, []).replayable is False:
+        out.print("This run did not repeat when it was recorded, so the replay will probably differ too.")
+    return changed is not None
+
+
+def _spec_of_replay(original: RunSpec, directory: Path, cluster: Any, is_changed: bool) -> RunSpec:
     spec = keep_clock(adapt_to_cluster(original, cluster or original.cluster))
-    is_same = spec.cluster_kind.is_deterministic and describe_changed_program(original, directory) is None
-    return require_proving_operations(spec, directory, may_differ=not is_same)
+    return require_proving_operations(spec, directory, may_differ=is_changed or not spec.cluster_kind.is_deterministic)
 
 
 def _client_bug(spec: RunSpec) -> str | None:
@@ -181,10 +184,10 @@ def replay_several_times(
 ) -> int:
     """Repeat a run `times` times, and print how many ended in a violation. Returns the exit code."""
     spec, out, fields = read_spec(directory), console(), {} if fields is None else fields
-    cluster = cluster or spec.cluster
+    cluster, is_changed = cluster or spec.cluster, _announce_change(out, spec, directory)
     if not spec.system.cluster_kind(cluster).is_deterministic:
         _print_limits(out, directory, spec)
-    spec = _spec_of_replay(directory, cluster)
+    spec = _spec_of_replay(spec, directory, cluster, is_changed)
     print_network(out, [spec])
     runs: list[RunResult] = []
     try:

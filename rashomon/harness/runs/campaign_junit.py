@@ -43,10 +43,15 @@ def starting(cases: Sequence[RunSpec], results: Path) -> Iterator[None]:
 def record_without_run(cases: Sequence[RunSpec], results: Path, reason: str = UNFINISHED) -> None:
     """Enter cases of one campaign as errors, and remove the Markdown summary of an earlier command."""
     directory = campaign_directory(results, cases[0].campaign)
+    record_errors(directory, [_without_run(case, reason) for case in cases])
+    with suppress(OSError):
+        (directory / SUMMARY_FILE).unlink()
+
+
+def record_errors(directory: Path, errors: Sequence[Element]) -> None:
     with suppress(OSError):  # the first run reports a directory that is not writable
         directory.mkdir(parents=True, exist_ok=True)
-        (directory / SUMMARY_FILE).unlink(missing_ok=True)
-        update_junit_file(directory, [_without_run(case, reason) for case in cases])
+        update_junit_file(directory, errors)
 
 
 def record_run(result: RunResult, superseded: Sequence[RunSpec]) -> None:

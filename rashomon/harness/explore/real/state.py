@@ -184,10 +184,7 @@ class SearchState(BaseModel):
         numbered = sorted(enumerate(self.runs, 1), key=lambda item: item[1].folder not in confirmed)
         runs = (run.as_executed(number) for number, run in numbered if run.subject == subject)
         found = (name for finding in self.findings if finding.subject == subject for name in finding.anomalies)
-        tally = Tally(name, expectation, anomalies=list(dict.fromkeys(found)))
-        for run in runs:
-            tally.add(run)
-        return tally
+        return Tally.of(name, expectation, runs, dict.fromkeys(found))
 
     def set_aside_earlier_doubts(self) -> None:
         """Keep a run that could not be checked, perhaps because the machine was busy, from deciding all later invocations."""
