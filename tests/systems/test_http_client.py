@@ -143,12 +143,11 @@ def test_proxy_variables_are_ignored(send, monkeypatch):
         assert send(lambda request: request.respond(200, ROWS), "list")[0] == {"ok": ["a"]}
 
 
-def test_a_path_may_have_any_letters_and_a_header_overrides_another_spelling(tmp_path):
-    http = 'headers: {X-Role: user}\noperations: {write: {request: "PUT /café%21/{key}/{value}", headers: {x-role: admin}}}'
+def test_a_path_may_have_any_letters(tmp_path):
+    http = 'operations: {write: {request: "PUT /café%21/{key}/{value}"}}'
     with (
         service(lambda request: request.respond(200)) as server,
         session_of(described(tmp_path, http, server.server_port)) as session,
     ):
         assert call(session, "write", 1) == {"ok": None}
-    ((_, path, _, headers),) = server.requests
-    assert (path, headers.get_all("X-Role")) == ("/caf%C3%A9%21/k/1", ["admin"])
+    assert server.requests[0][1] == "/caf%C3%A9%21/k/1"

@@ -209,7 +209,8 @@ class HttpDescription(BaseModel):
     def request_for_client(self, request: HttpRequest) -> dict[str, Any]:
         """Return a request as `executables/http_requests.py` takes it."""
         has_type = "content-type" in map(str.lower, request.headers)
-        form_type = {} if request.form is None or has_type else {"Content-Type": "application/x-www-form-urlencoded"}
+        type_header = next((name for name in self.headers if name.lower() == "content-type"), "Content-Type")
+        form_type = {} if request.form is None or has_type else {type_header: "application/x-www-form-urlencoded"}
         return {
             **request.model_dump(mode="json", include={"request", "body", "form", "user"}),
             "method": request.method,

@@ -212,8 +212,7 @@ class UserRequests:
 
     def headers(self, own: Mapping[str, str], values: Mapping[str, Any]) -> dict[str, bytes]:
         """Return the headers of a request. A common header is left out while one of its values has not been saved."""
-        spellings = {name.lower(): name for name in own}
-        common = [(spellings.get(name.lower(), name), text) for name, text in self._options["headers"].items()]
+        common = self._options["headers"].items()
         stated = {**{name: text for name, text in common if templates.placeholders_in(text) <= values.keys()}, **own}
         if "content-type" not in map(str.lower, stated):
             stated["Content-Type"] = "application/json"
