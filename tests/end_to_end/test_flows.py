@@ -108,6 +108,16 @@ def test_a_hold_does_not_break_a_lease(trial, databases):
     assert outcome["verdict"] == "valid", outcome["reason"]
 
 
+def test_a_job_that_follows_the_response_is_awaited(trial, databases):
+    outcome = run_flow(trial, "late jobs", fixed=True)
+    assert outcome["verdict"] == "valid", outcome["reason"]
+    assert "coupon.uses" not in outcome["checks"][0]["statistics"]["ignored_fields"]["late jobs"]
+
+
+def test_a_state_that_repairs_itself_is_not_a_wrong_state(trial, databases):
+    assert "wrong state" not in run_flow(trial, "repairs")["anomalies"]
+
+
 def test_a_deadlock_is_only_a_note(trial, databases):
     outcome = run_flow(trial, "transfers")
     assert outcome["verdict"] == "valid", outcome["reason"]

@@ -14,10 +14,10 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import repeat
 
-from rashomon.faults.cluster import CLIENT, Link
+from rashomon.faults.cluster import CLIENT
 from rashomon.harness.checkers.flows.serial import is_success
 from rashomon.harness.clusters.networks.exchange_watch import SeenExchange
-from rashomon.harness.engine.exchanges import between, by_service, ends_of
+from rashomon.harness.engine.exchanges import between, by_service
 from rashomon.harness.engine.flow_steps import StepSender, TrialSteps
 from rashomon.harness.engine.flow_traffic import FlowTraffic
 from rashomon.harness.engine.runtime import drive
@@ -44,31 +44,23 @@ class RequestInterrupter:
     pool: Executor
     stopped: threading.Event
 
-    def service_of(self, replica: str) -> str:
-        return ends_of(self.traffic.services, Link(CLIENT, replica))[1]
-
     def choice_for(self, fault: StepFault, point: HoldPoint | None) -> FaultChoice | None:
         """Return the first fault of the campaign that has this name, and whose options allow this step."""
-        cluster, services = self.sender.cluster, self.traffic.services
+        services, members = self.traffic.services, (CLIENT, *self.sender.cluster.replicas)
         ends = Exchange(fault.service, point.target if point else "", "", 1)
         for choice in self.choices:
             stated = {name: choice.options[name] for name in choice.stated}
-            source, target = stated.get("from", stated.get("target")), stated.get("to")
-            source, target = (
-                name if name and (services.resolve(name) or name in (CLIENT, *cluster.replicas)) else None
-                for name in (source, target)
-            )
-            if (choice.fault, bool(stated.get("power"))) == (fault.name, fault.power) and between(
-                services, [ends], source, target
-            ):
+            names = stated.get("from", stated.get("target")), stated.get("to")
+            source, target = (name if name and (services.resolve(name) or name in members) else None for name in names)
+            is_same_fault = (choice.fault, bool(stated.get("power"))) == (fault.name, fault.power)
+            if is_same_fault and between(services, [ends], source, target):
                 hit = {"target": fault.service} if fault_traits(fault.name).kills_target else {}
                 return choice.model_copy(update={"options": {**choice.options, **hit}})
         return None
 
-    def run(
-        self, schedule: Schedule, steps: TrialSteps, quiet_seconds: float, is_resendable: bool, give_up: int
-    ) -> TrialResult:
-        """Send the request of a schedule. It is not sent again after the time `give_up`."""
+    def run(self, schedule: Schedule, steps: TrialSteps, quiet_seconds: float, resend_seconds: float) -> TrialResult:
+        """Send the request of a schedule. After an error, it is sent again unless `resend_seconds` have passed."""
+        give_up = self.traffic.now() + resend_seconds * 1e9
         traffic, fault, (request,) = self.traffic, schedule.fault, schedule.requests
         assert fault is not None
         result = TrialResult(steps.unique, [], [], {}, "missed")
@@ -79,14 +71,12 @@ class RequestInterrupter:
             seen = traffic.watch.exchanges() if is_success(first.result().status) else []
         else:
             patience = (3 * quiet_seconds + _WORKER_SECONDS) * 1e9
-            seen = traffic.wait_until_held(lambda: first.done() and traffic.now() > first.result().ended + patience)[
-                ::-1
-            ]
+            seen = traffic.wait_until_held(lambda: first.done() and traffic.now() > first.result().ended + patience)
         if seen:
             result.overlap = "interrupted" if self._inject(fault, schedule.hold, seen) else "no effect"
             result.released = self.sender.now()
         response = first.result()
-        for resent in range(_MAX_RESENDS if is_resendable else 0):
+        for resent in range(_MAX_RESENDS):
             if (response.status is not None and response.status < 500) or self.sender.now() >= give_up:
                 break
             traffic.sleep(_RESEND_SECONDS * resent)
@@ -100,6 +90,7 @@ class RequestInterrupter:
         """Inject and heal a fault, and return whether its effect was measured."""
         choice, nemesis = self.choice_for(fault, point), self.injector.nemesis
         assert choice is not None
-        exchange = by_service(self.traffic.services, seen[::-1])[-1] if point else None
+        exchange = by_service(self.traffic.services, seen)[-1] if point else None
+        seen = seen[::-1] if point else seen  # the held message comes first
         drive(self.injector.inject(choice, fault.step, exchange, seen), self.sender.connect, self.stopped)
         return len(nemesis.plan) in nemesis.verified

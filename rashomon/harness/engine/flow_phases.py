@@ -52,7 +52,6 @@ class FlowPhases(Phases):
     def _run_flows(self, pool: ThreadPoolExecutor) -> None:
         options, http = cast(FlowsOptions, self._workload.options), self._cluster.system.http
         assert http is not None
-        flows = {name: flow for name, flow in http.flows.items() if options.flow in ("", name)}
         replicas = [self._spec.clients.replica] if self._spec.clients.replica else list(self.serving_replicas)
         sender = StepSender(self._cluster, http, replicas[0], self._spec.clients.timeout_seconds, self._history.now)
         traffic = FlowTraffic(self._cluster, self._history.now, self._sleep)
@@ -60,10 +59,10 @@ class FlowPhases(Phases):
         faults = [choice for stream in spec.nemesis.streams for choice in stream.choices]
         injector = StepInjector(self._cluster, self.nemesis, traffic.watch, history.now, spec.seed, delivers=False)
         interrupter = RequestInterrupter(faults, injector, sender, traffic, pool, self._stopped)
-        context = TrialContext(
-            sender, traffic, history, self.clients.outcomes, pool, interrupter, spec.recovery_seconds
-        )
-        plans = [_plan(name, http, options, sender.prefix, bool(faults)) for name in flows]
+        outcomes = self.clients.outcomes
+        context = TrialContext(sender, traffic, history, outcomes, pool, interrupter, spec.recovery_seconds)
+        names = [options.flow] if options.flow else http.flows
+        plans = [_plan(name, http, options, sender.prefix, bool(faults)) for name in names]
         for plan in plans:
             self._history.append(flow_event(plan))
         with suppress(TrialsStopped), closing(sender), closing(traffic.watch):
@@ -72,7 +71,7 @@ class FlowPhases(Phases):
                 traffic.is_synchronous = not faults and rules_out_late_work(sender, traffic, plans)
             for number, plan in enumerate(plans):
                 end = time.monotonic() + (self._deadline - time.monotonic()) / (len(plans) - number)
-                runner = TrialRunner(flows[plan.flow], SerialModel(plan), context, end)
+                runner = TrialRunner(http.flows[plan.flow], SerialModel(plan), context, end)
                 finder = (HalfDoneFinder if faults else RaceFinder)(runner, replicas, options)
                 history.append(flow_event(finder.run()))
 

@@ -128,9 +128,8 @@ class TrialSteps:
         cluster = self._sender.cluster
         place = place_of(step, cluster.replicas, cluster.services)
         variables = {key: as_text(value).replace("\0", "") for key, value in self._saved.values.items()}
-        output, problem = run_command(
-            step.model_copy(update={"service": place}), cluster.scripts, _COMMAND_SECONDS, variables
-        )
+        command = step.model_copy(update={"service": place})
+        output, problem = run_command(command, cluster.scripts, _COMMAND_SECONDS, variables)
         if problem:
             raise StepFailed(f"{name} failed: its command in {place} {problem}")
         for key in step.save:

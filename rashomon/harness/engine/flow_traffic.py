@@ -16,7 +16,10 @@ from rashomon.harness.history.flow_trials import ActionResponse, HoldPoint, Tria
 
 POLL_SECONDS = 0.003
 _IDLE_SECONDS = 1.1
-"""How long the idle application is watched. Workers rarely poll less often than once a second."""
+"""How long the idle application is watched. Workers rarely poll less often than once a second.
+
+No request may precede or overlap this wait, because the messages of its jobs would pass for polls.
+"""
 FIRST_QUIET_SECONDS = 0.3
 _MIN_QUIET_SECONDS = 0.015
 _WORKER_QUIET_SECONDS = 0.25
@@ -106,11 +109,8 @@ class FlowTraffic:
             self.sleep(min(left, max(POLL_SECONDS, seconds / 10)))
             if (new_count := len(self.foreground(seen := self.seen()))) != count:
                 last, count, self.is_synchronous = time.monotonic(), new_count, False
-        if (
-            left <= 0
-            and (signature := signature_of(seen, skipped))
-            and all(is_answered for *_, is_answered in signature)
-        ):
+        signature = signature_of(seen, skipped)
+        if left <= 0 and signature and all(is_answered for *_, is_answered in signature):
             self._complete.add(signature)
         return seen
 
@@ -135,14 +135,12 @@ class FlowTraffic:
         """
         messages, counts = [], Counter[object]()
         for exchange, index in zip(seen, requests, strict=False):
-            sent = self.time_of(exchange)
+            sent, tables = self.time_of(exchange), tuple(exchange.statement.tables)
             request = index if index < len(responses) and sent <= responses[index].ended else None
             ends, statement = ends_of(self.services, exchange.link), exchange.statement
             counts[request, ends, statement.text] += 1
             point = HoldPoint(*ends, statement.text, counts[request, ends, statement.text])
-            messages.append(
-                TrialMessage(request, point, sent, (*statement.tables,), statement.writes, exchange.is_held)
-            )
+            messages.append(TrialMessage(request, point, sent, tables, statement.writes, exchange.is_held))
         return messages
 
 

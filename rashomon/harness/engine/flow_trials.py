@@ -21,14 +21,7 @@ from rashomon.harness.engine.flow_holds import hold_request
 from rashomon.harness.engine.flow_steps import StepFailed, StepSender, TrialSteps
 from rashomon.harness.engine.flow_traffic import FlowTraffic, QuietPeriod
 from rashomon.harness.engine.runtime import History
-from rashomon.harness.history.flow_trials import (
-    TRIAL,
-    FlowTrial,
-    HoldPoint,
-    Schedule,
-    TrialResult,
-    as_json,
-)
+from rashomon.harness.history.flow_trials import TRIAL, FlowTrial, HoldPoint, Schedule, TrialResult, as_json
 from rashomon.harness.systems.flow_description import Flow
 from rashomon.harness.text import join_names, shorten
 from rashomon.harness.workloads.outcome_counts import OutcomeCounts
@@ -151,10 +144,8 @@ class TrialRunner:
                 traffic.restart()
                 result.responses.append(response := steps.act(request))
                 if response.status is None:
-                    advice = "fix the action, or raise `clients.timeout_seconds`"
-                    raise StepFailed(
-                        f"{request.action} got no response although it ran alone ({response.body}): {advice}"
-                    )
+                    problem = f"{request.action} got no response although it ran alone ({response.body})"
+                    raise StepFailed(f"{problem}: fix the action, or raise `clients.timeout_seconds`")
                 if context.sender.http.uses_request_id(self._flow.actions[request.action]):
                     self.client_requests[request.action] = traffic.client_request()
                 seen = self.quiet_by_action[request.action].wait(response.ended)
@@ -162,11 +153,9 @@ class TrialRunner:
             return result
         quiet_seconds = max(self.quiet_by_action[action].seconds for action in schedule.actions)
         if schedule.fault:
-            give_up = context.history.now() + round(
-                min(context.recovery_seconds, self._deadline - time.monotonic()) * 1e9
-            )
-            is_resendable = schedule.actions[0] in self.client_requests
-            return context.interrupter.run(schedule, steps, quiet_seconds, is_resendable, give_up)
+            limit = context.recovery_seconds if schedule.actions[0] in self.client_requests else 0.0
+            resend_seconds = min(limit, self._deadline - time.monotonic())
+            return context.interrupter.run(schedule, steps, quiet_seconds, resend_seconds)
         if schedule.hold is None:
             traffic.restart()
             barrier = threading.Barrier(len(schedule.requests))
@@ -221,9 +210,8 @@ class TrialRunner:
         A state that another schedule has already confirmed as a finding only has to be stable.
         """
         context, model, result = self.context, self.model, trial.result
-        known = [
-            cause.proof for cause in find_causes(model) if cause.proof and cause.proof.trial.schedule != trial.schedule
-        ]
+        proofs = (cause.proof for cause in find_causes(model) if cause.proof)
+        known = [proof for proof in proofs if proof.trial.schedule != trial.schedule]
         seconds = max(_OBSERVE_AGAIN_SECONDS, self.quiet_by_action[trial.schedule.actions[0]].seconds)
         deadline, previous = context.history.now() + context.recovery_seconds * 1e9, None
         while True:

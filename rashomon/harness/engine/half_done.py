@@ -14,13 +14,15 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from enum import IntEnum
-from itertools import count
+from itertools import chain, count
 
 from msgspec.structs import replace
 
+from rashomon.faults.cluster import CLIENT, Link
 from rashomon.harness.checkers.flows.evidence import describe_response, problems_of_serial_trials
 from rashomon.harness.checkers.flows.fields import name_of_field
 from rashomon.harness.checkers.flows.serial import Order, is_success
+from rashomon.harness.engine.exchanges import ends_of
 from rashomon.harness.engine.flow_steps import StepFailed
 from rashomon.harness.engine.flow_trials import OutOfTime
 from rashomon.harness.engine.races import IN_LOOP, MAX_OCCURRENCES, RaceFinder, common_messages
@@ -53,9 +55,7 @@ class HalfDoneFinder(RaceFinder):
                 self._try(Schedule("warm-up", order))
             self._learn([(), *orders])
             if not any(problems_of_serial_trials(self._model)):
-                ranks = dict(
-                    sorted((step for order in orders for step in self._steps(order)), key=lambda step: step[1])
-                )
+                ranks = dict(sorted(chain.from_iterable(map(self._steps, orders)), key=lambda step: step[1]))
             named = [schedule for schedule in ranks if schedule.hold_name == self._options.hold]
             for schedule in dict.fromkeys([*named, *ranks]):
                 if self._has_finding() and (named or ranks[schedule][0] == _Rank.READ):
@@ -79,15 +79,14 @@ class HalfDoneFinder(RaceFinder):
         messages = common_messages(_renumbered(trial.result.messages) for trial in self._model.serial[order])
         totals = Counter(replace(message.point, occurrence=1) for message in messages)
         services = [end for message in messages for end in (message.point.target, message.point.source)]
-        services.append(server := interrupter.service_of(order[0].replica))
+        services.append(server := ends_of(interrupter.traffic.services, Link(CLIENT, order[0].replica))[1])
         workers = set(services) - {server, *(message.point.target for message in messages)}
 
         def is_background(message: TrialMessage) -> bool:
             return message.request is None or message.point.source in workers
 
-        for name, power in dict.fromkeys(
-            (choice.fault, bool(choice.options.get("power"))) for choice in interrupter.choices
-        ):
+        kinds = ((choice.fault, bool(choice.options.get("power"))) for choice in interrupter.choices)
+        for name, power in dict.fromkeys(kinds):
             lost = fault_traits(name).loses_step
             steps: list[tuple[StepFault, HoldPoint | None, _Rank]] = [
                 (StepFault(name, step, message.point.source, is_background(message), power), message.point, rank)
@@ -127,8 +126,8 @@ class HalfDoneFinder(RaceFinder):
                     return
                 problem = f"{after.actions[0]} got {describe_response(response.status, response.body)}"
                 problem += f", and left an unusual {name_of_field(found.fields[0])}" if found and found.fields else ""
-            except StepFailed as error:
-                problem = str(error)
+            except (StepFailed, OutOfTime) as error:  # the pause names the recovery that the deadline has cut short
+                problem = str(error) or problem
             if attempt >= _MIN_RETRIES and context.history.now() >= deadline:
                 break
             self._runner.pause(_RETRY_SECONDS * attempt, f"the recovery from `{after.hold_name}`")

@@ -189,6 +189,21 @@ def work():
                 sql("UPDATE coupons SET state = 'shipped' WHERE name = %s", job[1].decode())
 
 
+def top_up_later(name):
+    """The job follows the response, and no idle worker reveals it."""
+    threading.Timer(0.05, top_up, [name]).start()
+    return 202, {}
+
+
+def show_and_repair(name):
+    """A second credit is visible only once."""
+    response = show(name)
+    with transaction() as sql:
+        for credit in response[1]["credits"][1:]:
+            sql("DELETE FROM credits WHERE id = %s", credit["id"])
+    return response
+
+
 def transfer(source, target):
     """Two opposite transfers deadlock, and PostgreSQL then aborts one of them."""
     with transaction() as sql:

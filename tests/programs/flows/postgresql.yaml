@@ -88,3 +88,16 @@ http:
       actions:
         recount: {request: "POST /recount/{coupon}"}
       observe: *observe
+    late jobs:
+      setup: *setup
+      actions:
+        top up: {request: "POST /top_up_later/{coupon}"}
+        grant: {request: "POST /grant_once/{coupon}"}
+      pairs: [[top up, grant]]
+      observe: *observe
+    repairs:
+      setup: *setup
+      actions:
+        grant: {request: "POST /grant_once/{coupon}"}
+      observe:
+        coupon: {request: "GET /show_and_repair/{coupon}"}

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import takewhile
 from typing import Any
 
@@ -35,10 +35,9 @@ from rashomon.harness.text import counted, join_names, list_first, shorten
 _MAX_ROWS = 6
 _MAX_VALUE_LENGTH = 40
 _MAX_LISTED = 3
+_SERIAL = "one at a time"
 
-Row = tuple[str, str, str]
-"""A name, its value in a trial, and its value in the most similar serial trial."""
-LabeledRow = tuple[str, str, dict[str, str]]
+Row = tuple[str, str, dict[str, str]]
 """A name, its value in a trial, and its value in each allowed outcome, such as `one at a time`."""
 
 
@@ -82,8 +81,8 @@ def _doubts(flow: RecordedFlow, model: SerialModel, causes: Sequence[RaceCause])
     for deviation in (cause.deviations[0] for cause in causes):
         name, seen, serial = _rows(model, deviation)[-1]
         yield (
-            f"{join_names(deviation.trial.schedule.actions)} once left {name} at {seen} instead of {serial}, but did not "
-            "do so again: run it again, or add the field to `ignore` if it is noise"
+            f"{join_names(deviation.trial.schedule.actions)} once left {name} at {seen} instead of {serial[_SERIAL]}, but "
+            "did not do so again: run it again, or add the field to `ignore` if it is noise"
         )
     yield from problems_of_flow(model)
 
@@ -149,8 +148,7 @@ def _finding(model: SerialModel, cause: RaceCause, proof: Deviation, races: list
     else:
         other = pair[1] if len(pair) > 1 else "its background work"
         heading = [f"Race between {pair[0]} and {other}.", _describe_schedule(cause, proof.trial)]
-        differences = _rows(model, _without_repeated_elements(model, proof))
-        rows = [(name, seen, {"one at a time": serial}) for name, seen, serial in differences]
+        rows = _rows(model, _without_repeated_elements(model, proof))
     races.append({**where, **trials, "rows": [list(row) for row in rows]})
     cells = [(name, seen, ", ".join(map(": ".join, allowed.items()))) for name, seen, allowed in rows[:_MAX_ROWS]]
     name_width, value_width = (max(len(row[column]) for row in cells) for column in (0, 1))
@@ -184,12 +182,8 @@ def _describe_merged(cause: RaceCause, trial: FlowTrial) -> Iterator[str]:
     pairs = dict.fromkeys(tuple(sorted(found.trial.schedule.actions)) for found in cause.deviations)
     if others := [" with ".join(pair) for pair in pairs if pair != tuple(sorted(trial.schedule.actions))]:
         yield f"The same hold also showed an anomaly for {_listed(others)}: search again after the fix."
-    schedules = dict.fromkeys(found.trial.schedule for found in cause.deviations)
-    if faults := [
-        schedule.hold_name.rpartition(": ")[2]
-        for schedule in schedules
-        if schedule.fault and schedule != trial.schedule
-    ]:
+    schedules = dict.fromkeys(found.trial.schedule for found in cause.deviations if found.trial.schedule.fault)
+    if faults := [schedule.hold_name.rpartition(": ")[2] for schedule in schedules if schedule != trial.schedule]:
         yield f"Other faults left a similar state: {_listed(faults)}."
 
 
@@ -197,14 +191,9 @@ def _describe_schedule(cause: RaceCause, trial: FlowTrial) -> str:
     schedule, (held, *others) = trial.schedule, trial.schedule.actions
     if schedule.hold is None:
         return "No write could be held, so both requests were sent at once."
-    other = (
-        "The background work"
-        if not others
-        else f"The second {held}"
-        if others == [held]
-        else f"The {others[0]} request"
-    )
-    owner = "the first one's" if others == [held] else f"{held}'s"
+    other, owner = f"The {others[0]} request" if others else "The background work", f"{held}'s"
+    if others == [held]:
+        other, owner = f"The second {held}", "the first one's"
     verb = "ran" if trial.result.overlap == "ran" else "began"
     blocked = ", and waited until that was released" * (trial.result.overlap == "blocked")
     # The window opens at the last relevant message before the earliest hold that shows the anomaly.
@@ -227,48 +216,41 @@ def _describe_fault(model: SerialModel, trial: FlowTrial) -> str:
     return text + " The client resent the request." * bool(trial.result.earlier_attempts)
 
 
-def _rows_of_allowed_states(model: SerialModel, deviation: Deviation) -> list[LabeledRow]:
+def _rows_of_allowed_states(model: SerialModel, deviation: Deviation) -> list[Row]:
     """Return the rows of an interrupted request, with the values of each allowed state."""
     trial = deviation.trial
     serials = {"once" if order else "not at all": model.serial[order][-1] for order in model.allowed_orders(trial)}
     others = (path for serial in serials.values() for path in model.differences(trial, serial)[:_MAX_LISTED])
     fields = tuple(dict.fromkeys([*deviation.fields, *others]))
-    tables = [
-        _rows(model, deviation._replace(closest=serial, fields=fields), serials.values()) for serial in serials.values()
-    ]
-    rows = [
-        (*row[0][:2], {label: value for label, (_, _, value) in zip(serials, row, strict=True)})
-        for row in zip(*tables, strict=True)
-    ]
     attempts = [*trial.result.earlier_attempts[:_MAX_LISTED], *trial.result.responses]
+    statuses = ", ".join(str(attempt.status or "none") for attempt in attempts)
     usual = _statuses(model.serial[trial.schedule.requests][-1], trial.schedule.actions)
-    return [
-        ("responses", ", ".join(str(attempt.status or "none") for attempt in attempts), {"once": usual}),
-        *rows[1:],
-    ]
+    return [("responses", statuses, {"once": usual}), *_rows_of_fields(model, trial, serials, fields)]
 
 
 def _before_hold(trial: FlowTrial) -> list[TrialMessage]:
     return list(takewhile(lambda message: not message.is_held, trial.messages_of(0)))
 
 
-def _rows(model: SerialModel, deviation: Deviation, others: Iterable[FlowTrial] = ()) -> list[Row]:
-    """Return the statuses of the responses, and then the fields that differ from the closest serial trial.
+def _rows(model: SerialModel, deviation: Deviation) -> list[Row]:
+    """Return the statuses of the responses, and then the fields that differ from the closest serial trial."""
+    trial, closest = deviation.trial, deviation.closest
+    seen, usual = (_statuses(each, trial.schedule.actions) for each in (trial, closest))
+    return [("responses", seen, {_SERIAL: usual}), *_rows_of_fields(model, trial, {_SERIAL: closest}, deviation.fields)]
 
-    The rows are the same for each trial of `others` that takes the place of the closest one.
-    """
-    trials = deviation.trial, deviation.closest
-    actions = deviation.trial.schedule.actions
-    rows = {"responses": [_statuses(trial, actions) for trial in trials]}
-    for path in deviation.fields:
-        bodies = [trial.result.state[path[0]].body for trial in trials]
-        shown = [*bodies, *(other.result.state[path[0]].body for other in others)]
-        is_text = all(isinstance(body, str) and len(body) <= _MAX_VALUE_LENGTH for body in shown)
+
+def _rows_of_fields(
+    model: SerialModel, trial: FlowTrial, serial_by_label: Mapping[str, FlowTrial], fields: Iterable[FieldPath]
+) -> list[Row]:
+    trials, rows = [trial, *serial_by_label.values()], {}
+    for path in fields:
+        bodies = [each.result.state[path[0]].body for each in trials]
+        is_text = all(isinstance(body, str) and len(body) <= _MAX_VALUE_LENGTH for body in bodies)
         if is_text and path[-1] != STATUS and path not in model.noise.counters:
             rows[path[0]] = [json.dumps(body, ensure_ascii=False) for body in bodies]
         else:
-            rows[shorten(single_line(name_of_field(path)), 60)] = [_value(model, trial, path) for trial in trials]
-    return [(name, seen, serial) for name, (seen, serial) in rows.items()]
+            rows[shorten(single_line(name_of_field(path)), 60)] = [_value(model, each, path) for each in trials]
+    return [(name, seen, dict(zip(serial_by_label, usual, strict=True))) for name, (seen, *usual) in rows.items()]
 
 
 def _statuses(trial: FlowTrial, actions: Sequence[str]) -> str:

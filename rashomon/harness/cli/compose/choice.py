@@ -17,27 +17,10 @@ Group = list[ComposeService]
 _CLUSTER = 3
 """The size from which the replicas of a database are more likely to be under test than a smaller application."""
 _MAIL_PORTS = (25, 110, 143, 465, 587, 993, 995, 1025, 2525)
-_OTHER_PORTS = (
-    *_MAIL_PORTS,
-    21,
-    22,
-    53,
-    443,
-    1883,
-    2222,
-    50051,
-    2345,
-    5005,
-    5678,
-    5858,
-    8443,
-    9229,
-    9230,
-    24678,
-    35729,
-    40000,
-)
-"""The usual ports of mail, SSH, TLS, gRPC, other protocols than HTTP, debuggers and live reloading."""
+_DEVELOPMENT_PORTS = (2345, 5005, 5678, 5858, 9229, 9230, 24678, 35729, 40000)
+"""The usual ports of debuggers and live reloading."""
+_OTHER_PORTS = (21, 22, 53, 443, 1883, 2222, 8443, 50051, *_DEVELOPMENT_PORTS)
+"""These include the usual ports of SSH, TLS, gRPC and other protocols than HTTP."""
 _PORT_VARIABLE = re.compile(r"((APP|API|HTTP|SERVER|WEB|LISTEN|FLASK_RUN|UVICORN)_)?PORT")
 _IN_COMMAND = re.compile(
     r"(?:--(?:http[-.]|server\.)?port[= ]|\s-p |(?:0\.0\.0\.0|\[::\]|[\s=]0|[\s=+*/]):)(\d{2,5})\b"

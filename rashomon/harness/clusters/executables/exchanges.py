@@ -72,6 +72,7 @@ class TrackedConnection:
     """The newest request that an `ExchangeRecorder` has seen."""
 
 
+@dataclass
 class ExchangeTracker:
     """Follows the exchanges on TCP connections, and withholds their data on request.
 
@@ -79,20 +80,15 @@ class ExchangeTracker:
     schedules a function. Lost messages are counted in `counts`, by link and effect.
     """
 
-    def __init__(
-        self,
-        deliver: Callable[[bytes], None],
-        reset: Callable[[bytes], None],
-        call_at: Callable[[float, Callable[[], None]], None],
-        counts: Counter[str],
-    ) -> None:
+    deliver: Callable[[bytes], None]
+    reset: Callable[[bytes], None]
+    call_at: Callable[[float, Callable[[], None]], None]
+    counts: Counter[str]
+
+    def __post_init__(self) -> None:
         self.connections: dict[bytes, TrackedConnection] = {}
         """The connections by their addresses and ports, with the connecting side first."""
         self.recorder: ExchangeRecorder | None = None
-        self._deliver = deliver
-        self._reset = reset
-        self._call_at = call_at
-        self._counts = counts
         self._numbers = itertools.count(1)
 
     def watch(self, recorder: ExchangeRecorder | None) -> None:
@@ -112,7 +108,7 @@ class ExchangeTracker:
             self.withhold(connection, part, packet)
         elif begins and part == "response" and loss and random.random() < loss["share"]:
             if not is_measurement:
-                self._counts[f"{link} responses lost"] += 1
+                self.counts[f"{link} responses lost"] += 1
             self.withhold(connection, part, packet)
             connection.hangs = loss["mode"] == "drop-response"
             if not connection.hangs:
@@ -130,11 +126,11 @@ class ExchangeTracker:
         size = sum(len(payload(packet)) for packet in connection.withheld)
         if how == "deliver" and not connection.hangs:
             for packet in connection.withheld:
-                self._deliver(packet)
+                self.deliver(packet)
             connection.withheld_part, connection.withheld = None, []
         elif not connection.hangs:
             effect = "reset" if connection.withheld_part == "request" else "responses lost"
-            self._counts[f"{connection.link} {effect}"] += 1
+            self.counts[f"{connection.link} {effect}"] += 1
         connection.hangs = how == "hang"
         if not connection.hangs:
             hold.connection = None
@@ -174,7 +170,7 @@ class ExchangeTracker:
         def check() -> None:
             due = min(connection.withheld_at + _QUIET_SECONDS, deadline)
             if due > time.monotonic():
-                self._call_at(due, check)
+                self.call_at(due, check)
             else:
                 self._end(connection)
 
@@ -193,7 +189,7 @@ class ExchangeTracker:
 
     def _end(self, connection: TrackedConnection) -> None:
         if connection.withheld:
-            self._reset(connection.withheld[0])
+            self.reset(connection.withheld[0])
         connection.withheld_part, connection.withheld = None, []
 
 

@@ -63,16 +63,11 @@ class RaceSearch:
 def flow_findings(result: RunResult) -> list[FlowFinding]:
     """Return each race of a run, and the first finding of each other anomaly, such as a crash."""
     findings = result.findings if result.verdict == "violation" else []
-    races = zip(
-        (finding for finding in findings if finding.checker == FlowsChecker.name),
-        result.statistics(FlowsChecker.name).get("races", ()),
-        strict=False,
-    )
+    races = [finding for finding in findings if finding.checker == FlowsChecker.name]
+    details = result.statistics(FlowsChecker.name).get("races", ())
+    options = [{key: race[key] for key in ("pair", "hold")} for race in details]
     others = {finding.anomaly: finding for finding in reversed(findings) if finding.checker != FlowsChecker.name}
     return [
-        *(
-            FlowFinding(found.anomaly, found.sentence, {key: race[key] for key in ("pair", "hold")})
-            for found, race in races
-        ),
+        *(FlowFinding(found.anomaly, found.sentence, chosen) for found, chosen in zip(races, options, strict=False)),
         *(FlowFinding(anomaly, found.sentence, {}) for anomaly, found in others.items()),
     ]
