@@ -60,7 +60,7 @@ class StepSender:
         return self._connections[threading.get_ident()].send(replica, operation, request_id or self.new_request_id())
 
     def close(self) -> None:
-        for connections in self._connections.values():
+        for connections in list(self._connections.values()):  # an action may still be running
             connections.close()
 
     def new_request_id(self) -> RequestId:
