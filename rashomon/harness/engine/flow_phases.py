@@ -3,19 +3,19 @@
 from __future__ import annotations
 
 import math
-import secrets
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, suppress
 from typing import Any, cast
 
 from rashomon.harness.checkers.flows.serial import SerialModel
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.engine.flow_faults import RequestInterrupter
 from rashomon.harness.engine.flow_steps import StepSender
+from rashomon.harness.engine.flow_survey import rules_out_late_work
 from rashomon.harness.engine.flow_traffic import FlowTraffic
-from rashomon.harness.engine.flow_trials import TrialContext, TrialRunner, TrialsStopped
+from rashomon.harness.engine.flow_trials import OutOfTime, TrialContext, TrialRunner, TrialsStopped
 from rashomon.harness.engine.half_done import HalfDoneFinder
 from rashomon.harness.engine.phases import Phases, show_phase
 from rashomon.harness.engine.races import RaceFinder
@@ -24,9 +24,6 @@ from rashomon.harness.history.flow_trials import FlowPlan, flow_event
 from rashomon.harness.systems.http_description import HttpDescription
 from rashomon.harness.workloads.flows import FlowsOptions
 
-_MIN_GRACE_SECONDS = 5.0
-"""A trial that is in progress at the deadline gets this long to finish, or a tenth of the run's time."""
-
 
 class FlowPhases(Phases):
     """The working phase lasts until all schedules have been tried, or `duration_seconds` are over."""
@@ -34,7 +31,7 @@ class FlowPhases(Phases):
     _cluster: RealCluster
 
     def __init__(self, *arguments: Any, deadline: float = math.inf, **options: Any) -> None:
-        """Take the arguments of `Phases`. No trial begins after `deadline`, which is a time of `time.monotonic`."""
+        """Take the arguments of `Phases`. The trials end at `deadline`, which is a time of `time.monotonic`."""
         super().__init__(*arguments, **options)
         self._deadline = deadline
         self._stopped = threading.Event()
@@ -43,12 +40,10 @@ class FlowPhases(Phases):
         show_phase(self._progress, "working")
         began = time.monotonic()
         self._deadline = min(self._deadline, began + self._spec.duration_seconds)
-        grace_seconds = max(_MIN_GRACE_SECONDS, (self._deadline - began) / 10)
         with ThreadPoolExecutor(3, "trials") as pool:
             trials = pool.submit(self._run_flows, pool)
             try:
                 self._runtime.wait(self._deadline - began, trials.done, self._tick)
-                self._runtime.wait(grace_seconds, trials.done, lambda _: self._tick(0.0))
             finally:
                 self._stopped.set()
         self.seconds["work"] = round(time.monotonic() - began, 3)
@@ -57,43 +52,32 @@ class FlowPhases(Phases):
     def _run_flows(self, pool: ThreadPoolExecutor) -> None:
         options, http = cast(FlowsOptions, self._workload.options), self._cluster.system.http
         assert http is not None
-        flows = {name: flow for name, flow in http.flows.items() if options.flow in ("", name)}
         replicas = [self._spec.clients.replica] if self._spec.clients.replica else list(self.serving_replicas)
         sender = StepSender(self._cluster, http, replicas[0], self._spec.clients.timeout_seconds, self._history.now)
         traffic = FlowTraffic(self._cluster, self._history.now, self._sleep)
-        prefix = f"u{secrets.randbelow(10)}{secrets.token_hex(3)}"
         spec, history = self._spec, self._history
         faults = [choice for stream in spec.nemesis.streams for choice in stream.choices]
         injector = StepInjector(self._cluster, self.nemesis, traffic.watch, history.now, spec.seed, delivers=False)
-        interrupter = RequestInterrupter(faults, injector, sender, traffic, pool, self._stopped, self._sleep)
-        context = TrialContext(
-            sender,
-            traffic,
-            history,
-            self.clients.outcomes,
-            pool,
-            self._sleep,
-            prefix,
-            interrupter,
-            spec.recovery_seconds,
-        )
-        plans = [_plan(name, http, options, prefix, bool(faults)) for name in flows]
+        interrupter = RequestInterrupter(faults, injector, sender, traffic, pool, self._stopped)
+        outcomes = self.clients.outcomes
+        context = TrialContext(sender, traffic, history, outcomes, pool, interrupter, spec.recovery_seconds)
+        names = [options.flow] if options.flow else http.flows
+        plans = [_plan(name, http, options, sender.prefix, bool(faults)) for name in names]
         for plan in plans:
             self._history.append(flow_event(plan))
-        try:
-            with closing(traffic.watch):
+        with suppress(TrialsStopped), closing(sender), closing(traffic.watch):
+            with suppress(OutOfTime):  # each flow reports it
                 traffic.learn_background()
-                for number, plan in enumerate(plans):
-                    end = time.monotonic() + (self._deadline - time.monotonic()) / (len(plans) - number)
-                    runner = TrialRunner(flows[plan.flow], SerialModel(plan), context, end)
-                    finder = (HalfDoneFinder if faults else RaceFinder)(runner, replicas, options)
-                    history.append(flow_event(finder.run()))
-        except TrialsStopped:
-            pass
+                traffic.is_synchronous = not faults and rules_out_late_work(sender, traffic, plans)
+            for number, plan in enumerate(plans):
+                end = time.monotonic() + (self._deadline - time.monotonic()) / (len(plans) - number)
+                runner = TrialRunner(http.flows[plan.flow], SerialModel(plan), context, end)
+                finder = (HalfDoneFinder if faults else RaceFinder)(runner, replicas, options)
+                history.append(flow_event(finder.run()))
 
     def _sleep(self, seconds: float) -> None:
         if self._stopped.wait(seconds):
-            raise TrialsStopped
+            raise OutOfTime if time.monotonic() >= self._deadline else TrialsStopped
 
 
 def _plan(name: str, http: HttpDescription, options: FlowsOptions, prefix: str, has_faults: bool) -> FlowPlan:

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import itertools
 import json
+import secrets
 import threading
+from collections import defaultdict
 from collections.abc import Callable
-from contextlib import closing, suppress
+from contextlib import suppress
+from dataclasses import dataclass
 from typing import Any
 
 from rashomon.harness.checkers.flows.evidence import describe_response
@@ -23,6 +26,8 @@ from rashomon.harness.systems.http_description import HttpDescription
 from rashomon.harness.systems.http_request import HttpRequest
 from rashomon.harness.systems.http_steps import SavedValues, StepResponse
 from rashomon.harness.systems.redact import redact, redact_json
+from rashomon.node.machine import Operation
+from rashomon.node.protocol import Outcome
 
 _COMMAND_SECONDS = 60.0
 _OBSERVER_ATTEMPTS = 2
@@ -32,43 +37,47 @@ class StepFailed(Exception):
     """A step of `setup` or `observe` did not work. The message says which step, and why."""
 
 
+@dataclass
 class StepSender:
     """What the steps of all trials share. `setup` and `observe` go to `first_replica`."""
 
-    def __init__(
-        self,
-        cluster: RealCluster,
-        http: HttpDescription,
-        first_replica: str,
-        timeout_seconds: float,
-        now: Callable[[], int],
-    ) -> None:
-        self.cluster = cluster
-        self.http = http
-        self.first_replica = first_replica
-        self.now = now
-        self._timeout_seconds = timeout_seconds
-        self._numbers = itertools.count()
+    cluster: RealCluster
+    http: HttpDescription
+    first_replica: str
+    timeout_seconds: float
+    now: Callable[[], int]
+
+    def __post_init__(self) -> None:
+        self.prefix = f"u{secrets.randbelow(10)}{secrets.token_hex(3)}"
+        self._requests, self._trials = itertools.count(), itertools.count()
+        self._connections = defaultdict[int, Connections](self.connect)
 
     def connect(self) -> Connections:
-        """Return new connections. An idle connection that stayed open would block a server with one thread."""
-        return self.cluster.connect(self._timeout_seconds)
+        return self.cluster.connect(self.timeout_seconds)
+
+    def send(self, replica: str, operation: Operation, request_id: RequestId | None = None) -> Outcome:
+        """Send a step through this thread's client, which opens a new connection to the replica for each step."""
+        return self._connections[threading.get_ident()].send(replica, operation, request_id or self.new_request_id())
+
+    def close(self) -> None:
+        for connections in list(self._connections.values()):  # an action may still be running
+            connections.close()
 
     def new_request_id(self) -> RequestId:
-        return RequestId("flows", next(self._numbers))
+        return RequestId("flows", next(self._requests))
 
-    def begin(self, flow: Flow, unique: str) -> TrialSteps:
-        return TrialSteps(self, flow, unique)
+    def new_unique(self) -> str:
+        return f"{self.prefix}{next(self._trials):05}"
 
 
 class TrialSteps:
     """Executes the steps of one trial, and keeps the values that they save."""
 
-    def __init__(self, sender: StepSender, flow: Flow, unique: str) -> None:
-        self.unique = unique
+    def __init__(self, sender: StepSender, flow: Flow) -> None:
+        self.unique = sender.new_unique()
         self._sender = sender
         self._flow = flow
-        self._saved = SavedValues(sender.http, {"unique": unique})
+        self._saved = SavedValues(sender.http, {"unique": self.unique})
 
     def set_up(self) -> None:
         """Run `setup`, and log in the users of the actions, so that no login happens inside an action."""
@@ -81,22 +90,19 @@ class TrialSteps:
                 raise StepFailed(f"{name} ({step.request}) failed: {problem}")
         users = {action.user for action in self._flow.actions.values()}
         for user in sorted(users.intersection(self._sender.http.users_with_login)):
-            with closing(self._sender.connect()) as connections:
-                if error := self._log_in(connections, self._sender.first_replica, user):
-                    raise StepFailed(error)
+            if error := _error_of(self._send(None, user)):
+                raise StepFailed(error)
 
     def act(
         self, request: PlannedRequest, barrier: threading.Barrier | None = None, request_id: RequestId | None = None
     ) -> ActionResponse:
-        """Send an action. Requests with the same `barrier` open their connections first, and are then sent together."""
-        step = self._flow.actions[request.action]
-        with closing(self._sender.connect()) as connections:
-            if barrier is not None:
-                self._log_in(connections, request.replica, step.user)
-                barrier.wait()
-            began, operation = self._sender.now(), self._saved.operation(step)
-            outcome = connections.send(request.replica, operation, request_id or self._sender.new_request_id())
-            ended = self._sender.now()
+        """Send an action. Requests with the same `barrier` are sent together."""
+        operation = self._saved.operation(step := self._flow.actions[request.action])
+        if barrier is not None:
+            barrier.wait()
+        began = self._sender.now()
+        outcome = self._sender.send(request.replica, operation, request_id)
+        ended = self._sender.now()
         response = self._saved.record(step, outcome)
         body = _error_of(response) if response.status is None else response.body
         return ActionResponse(response.status, body, began, ended)
@@ -112,24 +118,18 @@ class TrialSteps:
                 return ObservedValue(response.status, response.body)
         raise StepFailed(f"{name} ({step.request}) got no response: {_error_of(response)}")
 
-    def _send(self, step: HttpRequest) -> StepResponse:
-        sender = self._sender
-        with closing(sender.connect()) as connections:
-            outcome = connections.send(sender.first_replica, self._saved.operation(step), sender.new_request_id())
-        return self._saved.record(step, outcome)
-
-    def _log_in(self, connections: Connections, replica: str, user: str) -> str:
-        outcome = connections.send(replica, self._saved.operation(None, user), self._sender.new_request_id())
-        return _error_of(self._saved.record(None, outcome, user))
+    def _send(self, step: HttpRequest | None, user: str = "") -> StepResponse:
+        """Send a step to the first replica, or only log `user` in."""
+        outcome = self._sender.send(self._sender.first_replica, self._saved.operation(step, user))
+        return self._saved.record(step, outcome, user)
 
     def _run_command(self, name: str, step: CommandStep) -> str:
         """Run a command with the saved values as environment variables, and return its output."""
         cluster = self._sender.cluster
         place = place_of(step, cluster.replicas, cluster.services)
         variables = {key: as_text(value).replace("\0", "") for key, value in self._saved.values.items()}
-        output, problem = run_command(
-            step.model_copy(update={"service": place}), cluster.scripts, _COMMAND_SECONDS, variables
-        )
+        command = step.model_copy(update={"service": place})
+        output, problem = run_command(command, cluster.scripts, _COMMAND_SECONDS, variables)
         if problem:
             raise StepFailed(f"{name} failed: its command in {place} {problem}")
         for key in step.save:

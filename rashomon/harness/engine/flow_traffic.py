@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections import Counter, defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from itertools import pairwise
 
 from rashomon.faults.cluster import CLIENT, Link
@@ -12,12 +12,15 @@ from rashomon.faults.services import services_of
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.networks.exchange_watch import Hold, SeenExchange
 from rashomon.harness.engine.exchanges import ends_of
-from rashomon.harness.history.flow_trials import HoldPoint, TrialMessage
+from rashomon.harness.history.flow_trials import ActionResponse, HoldPoint, TrialMessage
 
 POLL_SECONDS = 0.003
 _IDLE_SECONDS = 1.1
-"""How long the idle application is watched. Workers rarely poll less often than once a second."""
-_FIRST_QUIET_SECONDS = 0.3
+"""How long the idle application is watched. Workers rarely poll less often than once a second.
+
+No request may precede or overlap this wait, because the messages of its jobs would pass for polls.
+"""
+FIRST_QUIET_SECONDS = 0.3
 _MIN_QUIET_SECONDS = 0.015
 _WORKER_QUIET_SECONDS = 0.25
 _MAX_QUIET_SECONDS = 2.0
@@ -31,31 +34,36 @@ class FlowTraffic:
 
     def __init__(self, cluster: RealCluster, now: Callable[[], int], sleep: Callable[[float], None]) -> None:
         self.watch = cluster.network.watch_exchanges()
+        self.services = services_of(cluster)
+        self.now = now
+        self.sleep = sleep
+        """Waits, and raises an exception if the run is ending."""
         self._cluster = cluster
-        self._services = services_of(cluster)
-        self._now = now
-        self._sleep = sleep
-        self._background: set[tuple[Link, int]] = set()
+        self.background: set[tuple[Link, int]] = set()
         self._polls: dict[tuple[str, str], float] = {}
         """The interval at which the idle application polls each table, by server and table."""
+        self.is_synchronous = False
+        """Whether `flow_survey.py` has found that the application does all its work before it responds."""
+        self._complete: set[object] = set()
+        """The signatures of the series of messages that have been followed by silence."""
         self._began = 0
 
     def learn_background(self) -> None:
         self.restart()
-        self._sleep(_IDLE_SECONDS)
+        self.sleep(_IDLE_SECONDS)
         exchanges_by_kind = defaultdict[tuple[Link, int], list[SeenExchange]](list)
         for exchange in self.seen():
             exchanges_by_kind[exchange.link, exchange.statement.shape].append(exchange)
-        self._background = set(exchanges_by_kind)
+        self.background = set(exchanges_by_kind)
         for (link, _), exchanges in exchanges_by_kind.items():
             seconds = max((b.seconds - a.seconds for a, b in pairwise(exchanges)), default=_IDLE_SECONDS)
             # A worker that is waiting for a response, as with `BLPOP`, gets its job at once.
             for table in exchanges[-1].statement.tables if exchanges[-1].has_response else ():
                 self._polls[link.target, table] = max(seconds, self._polls.get((link.target, table), 0.0))
 
-    def polling_seconds(self, seen: Sequence[SeenExchange]) -> float:
-        """Return how long a worker that polls may take to notice what these messages have written."""
-        writes = [exchange for exchange in seen if exchange.statement.writes]
+    def polling_seconds(self) -> float:
+        """Return how long a worker that polls may take to notice what the messages have written."""
+        writes = [exchange for exchange in self.seen() if exchange.statement.writes] if self._polls else []
         tables = ((exchange.link.target, table) for exchange in writes for table in exchange.statement.tables)
         return max((self._polls.get(table, 0.0) for table in tables), default=0.0)
 
@@ -64,50 +72,82 @@ class FlowTraffic:
         holds = []
         if hold is not None:
             links = self._cluster.network.conditions()
-            chosen = [link for link in links if ends_of(self._services, link) == (hold.source, hold.target)]
+            chosen = [link for link in links if ends_of(self.services, link) == (hold.source, hold.target)]
             holds.append(Hold(chosen, part, hold.text, hold.occurrence))
-        self._began = self._now()
-        self.watch.restart(*holds, background=self._background)
+        self._began = self.now()
+        self.watch.restart(*holds, background=self.background)
 
-    def seen(self, disarm: bool = False) -> list[SeenExchange]:
-        return [exchange for exchange in self.watch.exchanges(disarm) if exchange.link.source != CLIENT]
+    def seen(self) -> list[SeenExchange]:
+        return [exchange for exchange in self.watch.exchanges() if exchange.link.source != CLIENT]
 
     def client_request(self) -> HoldPoint | None:
         """Return the last request of a client, if one has passed the packet forwarder."""
         sent = (exchange for exchange in reversed(self.watch.exchanges()) if exchange.link.source == CLIENT)
-        return next((HoldPoint(*ends_of(self._services, last.link), last.text, 1) for last in sent), None)
+        return next((HoldPoint(*ends_of(self.services, last.link), last.text, 1) for last in sent), None)
 
     def foreground(self, seen: Sequence[SeenExchange]) -> list[SeenExchange]:
         """Leave out all polls. `seen` has those that share a connection with other messages."""
-        return [exchange for exchange in seen if (exchange.link, exchange.statement.shape) not in self._background]
+        return [exchange for exchange in seen if (exchange.link, exchange.statement.shape) not in self.background]
 
     def time_of(self, exchange: SeenExchange) -> int:
         """Return when a message was sent on the history's clock. The result may be slightly early, but never late."""
         return self._began + round(exchange.seconds * 1e9)
 
-    def wait_for_silence(self, seconds: float, deadline: int | None = None) -> list[SeenExchange]:
-        """Wait until there has been no new message for `seconds`, or for a limited time. Returns all messages."""
+    def wait_for_silence(
+        self, seconds: float, deadline: int | None = None, skipped: range = range(0)
+    ) -> list[SeenExchange]:
+        """Wait until there has been no new message for `seconds`, or for a limited time. Returns all messages.
+
+        A synchronous application needs no short wait if its messages, except at the indexes `skipped`, are a complete series.
+        """
         last = time.monotonic()
-        deadline = deadline or self._now() + round((seconds + _MAX_BUSY_SECONDS) * 1e9)
+        deadline = deadline or self.now() + round((seconds + _MAX_BUSY_SECONDS) * 1e9)
         count = len(self.foreground(seen := self.seen()))
-        while (left := last + seconds - time.monotonic()) > 0 and self._now() < deadline:
-            self._sleep(min(left, max(POLL_SECONDS, seconds / 10)))
+        if self.is_synchronous and seconds <= _MIN_QUIET_SECONDS and signature_of(seen, skipped) in self._complete:
+            return seen
+        while (left := last + seconds - time.monotonic()) > 0 and self.now() < deadline:
+            self.sleep(min(left, max(POLL_SECONDS, seconds / 10)))
             if (new_count := len(self.foreground(seen := self.seen()))) != count:
-                last, count = time.monotonic(), new_count
+                last, count, self.is_synchronous = time.monotonic(), new_count, False
+        signature = signature_of(seen, skipped)
+        if left <= 0 and signature and all(is_answered for *_, is_answered in signature):
+            self._complete.add(signature)
         return seen
 
-    def messages(self, seen: Sequence[SeenExchange], requests: Sequence[int | None]) -> list[TrialMessage]:
-        """Return messages as the history records them. `requests` has the index of the request that caused each."""
+    def wait_until_held(self, is_over: Callable[[], bool]) -> list[SeenExchange]:
+        """Return the messages up to the held one, including those of clients, or none if `is_over` is true before that."""
+        while not is_over():
+            seen = self.watch.exchanges()
+            for index, exchange in enumerate(seen):
+                if exchange.is_held:
+                    return seen[: index + 1]
+            self.sleep(POLL_SECONDS)
+        self.watch.exchanges(disarm=True)
+        self.watch.release("deliver")  # a worker may have sent the message
+        return []
+
+    def messages(
+        self, seen: Sequence[SeenExchange], requests: Iterable[int], responses: Sequence[ActionResponse]
+    ) -> list[TrialMessage]:
+        """Return messages as the history records them.
+
+        `requests` has the index of the request that caused each message, provided that its response had not arrived yet.
+        """
         messages, counts = [], Counter[object]()
-        for exchange, request in zip(seen, requests, strict=True):
-            ends, statement = ends_of(self._services, exchange.link), exchange.statement
+        for exchange, index in zip(seen, requests, strict=False):
+            sent, tables = self.time_of(exchange), tuple(exchange.statement.tables)
+            request = index if index < len(responses) and sent <= responses[index].ended else None
+            ends, statement = ends_of(self.services, exchange.link), exchange.statement
             counts[request, ends, statement.text] += 1
             point = HoldPoint(*ends, statement.text, counts[request, ends, statement.text])
-            tables = tuple(statement.tables)
-            messages.append(
-                TrialMessage(request, point, self.time_of(exchange), tables, statement.writes, exchange.is_held)
-            )
+            messages.append(TrialMessage(request, point, sent, tables, statement.writes, exchange.is_held))
         return messages
+
+
+def signature_of(seen: Sequence[SeenExchange], skipped: range) -> tuple[tuple[Link, int, bool], ...]:
+    """Return a value that is equal whenever the same statements have been sent and answered."""
+    kept = (*seen[: skipped.start], *seen[skipped.stop :])
+    return tuple((exchange.link, exchange.statement.shape, exchange.has_response) for exchange in kept)
 
 
 class QuietPeriod:
@@ -123,9 +163,11 @@ class QuietPeriod:
     def wait(self, responded: int) -> list[SeenExchange]:
         """Wait for silence after a response at the time `responded`. Returns all messages. The first wait is longer."""
         traffic = self._traffic
-        polling_seconds = traffic.polling_seconds(traffic.seen())
-        first_seconds = (_FIRST_QUIET_SECONDS + polling_seconds) * self._is_first
-        seen, self._is_first = traffic.wait_for_silence(max(self.seconds, first_seconds)), False
+        polling_seconds = traffic.polling_seconds()
+        first_seconds = 0.0
+        if self._is_first and not traffic.is_synchronous:
+            first_seconds, self._is_first = FIRST_QUIET_SECONDS + polling_seconds, False
+        seen = traffic.wait_for_silence(max(self.seconds, first_seconds))
         work = [
             sent for sent in traffic.foreground(seen) if sent.statement.tables and traffic.time_of(sent) > responded
         ]

@@ -2,33 +2,26 @@
 
 from __future__ import annotations
 
-import math
 import threading
 import time
 from collections import defaultdict
-from collections.abc import Callable
-from concurrent.futures import Executor, Future
-from dataclasses import dataclass, field
+from concurrent.futures import Executor
+from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
-from itertools import count
+from itertools import repeat
+
+from msgspec.structs import replace
 
 from rashomon.harness.checkers.flows.causes import are_related, find_causes
 from rashomon.harness.checkers.flows.jobs import job_states
 from rashomon.harness.checkers.flows.serial import SerialModel, is_success
 from rashomon.harness.engine.flow_faults import RequestInterrupter
-from rashomon.harness.engine.flow_holds import RequestHolder
+from rashomon.harness.engine.flow_holds import hold_request
 from rashomon.harness.engine.flow_steps import StepFailed, StepSender, TrialSteps
 from rashomon.harness.engine.flow_traffic import FlowTraffic, QuietPeriod
 from rashomon.harness.engine.runtime import History
-from rashomon.harness.history.flow_trials import (
-    TRIAL,
-    ActionResponse,
-    FlowTrial,
-    HoldPoint,
-    Schedule,
-    TrialResult,
-    as_json,
-)
+from rashomon.harness.history.flow_trials import TRIAL, FlowTrial, HoldPoint, Schedule, TrialResult, as_json
 from rashomon.harness.systems.flow_description import Flow
 from rashomon.harness.text import join_names, shorten
 from rashomon.harness.workloads.outcome_counts import OutcomeCounts
@@ -60,12 +53,8 @@ class TrialContext:
     outcomes: OutcomeCounts
     pool: Executor
     """Two threads for the actions."""
-    sleep: Callable[[float], None]
-    """Waits, and raises `TrialsStopped` if the run is ending."""
-    prefix: str
     interrupter: RequestInterrupter
     recovery_seconds: float
-    numbers: count[int] = field(default_factory=count)
     process: int = 0
 
 
@@ -75,7 +64,7 @@ class TrialRunner:
     No trial begins or keeps waiting after `deadline`, which is a time of `time.monotonic`.
     """
 
-    def __init__(self, flow: Flow, model: SerialModel, context: TrialContext, deadline: float = math.inf) -> None:
+    def __init__(self, flow: Flow, model: SerialModel, context: TrialContext, deadline: float) -> None:
         self.model = model
         self.context = context
         self.client_requests: dict[str, HoldPoint | None] = {}
@@ -86,7 +75,8 @@ class TrialRunner:
         self.quiet_by_action = defaultdict[str, QuietPeriod](lambda: QuietPeriod(context.traffic, flow.quiet_seconds))
         self._setup_quiet = QuietPeriod(context.traffic, flow.quiet_seconds)
         self._flow = flow
-        self._holder = RequestHolder(context.traffic, context.history.now, context.sleep)
+        self._finished: dict[int, tuple[TrialSteps, float]] = {}
+        """The steps of each trial and the time of its end, by the trial's index."""
 
     def run(self, schedule: Schedule, patience_seconds: float = 0.0) -> FlowTrial:
         """Run a trial. Raises `StepFailed` if `setup`, an observer or a serial request fails.
@@ -102,7 +92,7 @@ class TrialRunner:
         if "time" not in invoked:
             raise TrialsStopped
         try:
-            steps = context.sender.begin(self._flow, f"{context.prefix}{next(context.numbers):05}")
+            steps = TrialSteps(context.sender, self._flow)
             self._set_up(steps)
             trial = FlowTrial(invoked["index"], schedule, self._send(schedule, steps))
             if trial.result.overlap == "interrupted":
@@ -116,11 +106,27 @@ class TrialRunner:
         context.history.append({"type": "ok", **event, "result": as_json(trial.result)})
         context.outcomes.add(Outcome.ok(None), invoked["time"], context.history.now())
         self.model.add(trial)
+        self._finished[trial.index] = steps, time.monotonic()
         return trial
+
+    def seconds_since(self, trial: FlowTrial) -> float:
+        return time.monotonic() - self._finished[trial.index][1]
+
+    def has_lasted(self, trial: FlowTrial, seconds: float) -> bool:
+        """Return whether the observers still see the state of an earlier trial when it is at least `seconds` old."""
+        if self.model.noise.counters:  # later trials have changed them
+            return False
+        self.pause(seconds - self.seconds_since(trial))
+        try:
+            result = replace(trial.result, state=self._finished[trial.index][0].observe())
+        except StepFailed:  # a later setup may have removed the data
+            return False
+        return self.model.state(FlowTrial(-1, trial.schedule, result)) == self.model.state(trial)
 
     def pause(self, seconds: float, undecided: str = "") -> None:
         """Wait. Raises `OutOfTime` with the message `undecided` if the deadline passes."""
-        self.context.sleep(max(0.0, min(seconds, self._deadline - time.monotonic())))
+        with suppress(OutOfTime):
+            self.context.traffic.sleep(max(0.0, min(seconds, self._deadline - time.monotonic())))
         if time.monotonic() >= self._deadline:
             raise OutOfTime(undecided)
 
@@ -138,43 +144,31 @@ class TrialRunner:
                 traffic.restart()
                 result.responses.append(response := steps.act(request))
                 if response.status is None:
-                    advice = "fix the action, or raise `clients.timeout_seconds`"
-                    raise StepFailed(
-                        f"{request.action} got no response although it ran alone ({response.body}): {advice}"
-                    )
+                    problem = f"{request.action} got no response although it ran alone ({response.body})"
+                    raise StepFailed(f"{problem}: fix the action, or raise `clients.timeout_seconds`")
                 if context.sender.http.uses_request_id(self._flow.actions[request.action]):
                     self.client_requests[request.action] = traffic.client_request()
                 seen = self.quiet_by_action[request.action].wait(response.ended)
-                causes = [index if traffic.time_of(exchange) <= response.ended else None for exchange in seen]
-                result.messages += traffic.messages(seen, causes)
+                result.messages += traffic.messages(seen, repeat(index), result.responses)
             return result
         quiet_seconds = max(self.quiet_by_action[action].seconds for action in schedule.actions)
         if schedule.fault:
-            give_up = context.history.now() + round(
-                min(context.recovery_seconds, self._deadline - time.monotonic()) * 1e9
-            )
-            is_resendable = schedule.actions[0] in self.client_requests
-            return context.interrupter.run(schedule, steps, quiet_seconds, is_resendable, give_up)
+            limit = context.recovery_seconds if schedule.actions[0] in self.client_requests else 0.0
+            resend_seconds = min(limit, self._deadline - time.monotonic())
+            return context.interrupter.run(schedule, steps, quiet_seconds, resend_seconds)
         if schedule.hold is None:
             traffic.restart()
             barrier = threading.Barrier(len(schedule.requests))
             result.responses = list(context.pool.map(partial(steps.act, barrier=barrier), schedule.requests))
-            seen = traffic.wait_for_silence(quiet_seconds)
-            result.messages = traffic.messages(seen, [None] * len(seen))
-            return result
-        starts: list[Callable[[], Future[ActionResponse]]] = [
-            partial(context.pool.submit, steps.act, request) for request in schedule.requests
-        ]
-        usual = self.model.serial[schedule.requests[::-1]][-1] if len(starts) > 1 else None
-        outcome = self._holder.run(schedule.hold, starts, usual, quiet_seconds)
-        result.responses, result.overlap, result.released = outcome.responses, outcome.overlap, outcome.released
-        seen = traffic.wait_for_silence(quiet_seconds)
-        result.messages = traffic.messages(seen, outcome.requests_of(seen, traffic))
+            result.messages = traffic.messages(traffic.wait_for_silence(quiet_seconds), repeat(0), responses=[])
+        else:
+            starts = [partial(context.pool.submit, steps.act, request) for request in schedule.requests]
+            usual = self.model.serial[schedule.requests[::-1]][-1]
+            hold_request(traffic, schedule.hold, starts, usual, quiet_seconds, result)
         return result
 
     def _observe(self, trial: FlowTrial, steps: TrialSteps, patience_seconds: float) -> None:
         context = self.context
-        context.traffic.restart()
         if any(response.status is None for response in trial.result.responses):
             patience_seconds = max(patience_seconds, _PENDING_SECONDS)
         deadline = context.history.now() + patience_seconds * 1e9
@@ -184,7 +178,7 @@ class TrialRunner:
         if self.model.plan.until:
             self._wait_for_jobs(trial, steps)
         while context.history.now() < deadline and (deviation := self.model.compare(trial)) and deviation.fields:
-            context.sleep(min(_OBSERVE_AGAIN_SECONDS, (deadline - context.history.now()) / 1e9))
+            context.traffic.sleep(min(_OBSERVE_AGAIN_SECONDS, (deadline - context.history.now()) / 1e9))
             trial.result.state = steps.observe()
 
     def _wait_for_jobs(self, trial: FlowTrial, steps: TrialSteps) -> None:
@@ -216,9 +210,8 @@ class TrialRunner:
         A state that another schedule has already confirmed as a finding only has to be stable.
         """
         context, model, result = self.context, self.model, trial.result
-        known = [
-            cause.proof for cause in find_causes(model) if cause.proof and cause.proof.trial.schedule != trial.schedule
-        ]
+        proofs = (cause.proof for cause in find_causes(model) if cause.proof)
+        known = [proof for proof in proofs if proof.trial.schedule != trial.schedule]
         seconds = max(_OBSERVE_AGAIN_SECONDS, self.quiet_by_action[trial.schedule.actions[0]].seconds)
         deadline, previous = context.history.now() + context.recovery_seconds * 1e9, None
         while True:

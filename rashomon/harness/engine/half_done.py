@@ -14,16 +14,18 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from enum import IntEnum
-from itertools import count
+from itertools import chain, count
 
 from msgspec.structs import replace
 
+from rashomon.faults.cluster import CLIENT, Link
 from rashomon.harness.checkers.flows.evidence import describe_response, problems_of_serial_trials
 from rashomon.harness.checkers.flows.fields import name_of_field
 from rashomon.harness.checkers.flows.serial import Order, is_success
+from rashomon.harness.engine.exchanges import ends_of
 from rashomon.harness.engine.flow_steps import StepFailed
 from rashomon.harness.engine.flow_trials import OutOfTime
-from rashomon.harness.engine.races import IN_LOOP, MAX_OCCURRENCES, RaceFinder
+from rashomon.harness.engine.races import IN_LOOP, MAX_OCCURRENCES, RaceFinder, common_messages
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.history.flow_trials import FlowEnd, FlowTrial, HoldPoint, Schedule, StepFault, TrialMessage
 
@@ -53,14 +55,13 @@ class HalfDoneFinder(RaceFinder):
                 self._try(Schedule("warm-up", order))
             self._learn([(), *orders])
             if not any(problems_of_serial_trials(self._model)):
-                ranks = dict(
-                    sorted((step for order in orders for step in self._steps(order)), key=lambda step: step[1])
-                )
+                ranks = dict(sorted(chain.from_iterable(map(self._steps, orders)), key=lambda step: step[1]))
             named = [schedule for schedule in ranks if schedule.hold_name == self._options.hold]
             for schedule in dict.fromkeys([*named, *ranks]):
                 if self._has_finding() and (named or ranks[schedule][0] == _Rank.READ):
                     break
                 self._try_holds([schedule])
+                self._confirm()
                 del ranks[schedule]
         except StepFailed as error:
             problem = str(error)
@@ -75,18 +76,17 @@ class HalfDoneFinder(RaceFinder):
     def _steps(self, order: Order) -> Iterator[tuple[Schedule, tuple[_Rank, bool]]]:
         """Yield each schedule that the campaign's faults allow, with the rank of its step and whether it needs a restart."""
         interrupter = self._runner.context.interrupter
-        messages = self._messages_with_workers(order)
+        messages = common_messages(_renumbered(trial.result.messages) for trial in self._model.serial[order])
         totals = Counter(replace(message.point, occurrence=1) for message in messages)
         services = [end for message in messages for end in (message.point.target, message.point.source)]
-        services.append(server := interrupter.service_of(order[0].replica))
+        services.append(server := ends_of(interrupter.traffic.services, Link(CLIENT, order[0].replica))[1])
         workers = set(services) - {server, *(message.point.target for message in messages)}
 
         def is_background(message: TrialMessage) -> bool:
             return message.request is None or message.point.source in workers
 
-        for name, power in dict.fromkeys(
-            (choice.fault, bool(choice.options.get("power"))) for choice in interrupter.choices
-        ):
+        kinds = ((choice.fault, bool(choice.options.get("power"))) for choice in interrupter.choices)
+        for name, power in dict.fromkeys(kinds):
             lost = fault_traits(name).loses_step
             steps: list[tuple[StepFault, HoldPoint | None, _Rank]] = [
                 (StepFault(name, step, message.point.source, is_background(message), power), message.point, rank)
@@ -108,12 +108,6 @@ class HalfDoneFinder(RaceFinder):
                 else:
                     yield schedule, (rank, not lost)
 
-    def _messages_with_workers(self, order: Order) -> list[TrialMessage]:
-        """Return the messages that every trial of an order has, numbered from the start of the request."""
-        first, *others = (list(_renumbered(trial.result.messages)) for trial in self._model.serial[order])
-        points = [{message.point for message in messages} for messages in others]
-        return [message for message in first if all(message.point in known for known in points)]
-
     def _try(self, schedule: Schedule, patience_seconds: float = 0.0) -> FlowTrial:
         trial = super()._try(schedule, patience_seconds)
         if schedule.fault and trial.result.overlap != "missed":
@@ -132,8 +126,8 @@ class HalfDoneFinder(RaceFinder):
                     return
                 problem = f"{after.actions[0]} got {describe_response(response.status, response.body)}"
                 problem += f", and left an unusual {name_of_field(found.fields[0])}" if found and found.fields else ""
-            except StepFailed as error:
-                problem = str(error)
+            except (StepFailed, OutOfTime) as error:  # the pause names the recovery that the deadline has cut short
+                problem = str(error) or problem
             if attempt >= _MIN_RETRIES and context.history.now() >= deadline:
                 break
             self._runner.pause(_RETRY_SECONDS * attempt, f"the recovery from `{after.hold_name}`")
@@ -144,6 +138,7 @@ class HalfDoneFinder(RaceFinder):
 
 
 def _renumbered(messages: Sequence[TrialMessage]) -> Iterator[TrialMessage]:
+    """Number the messages of a request and of its workers together."""
     counts = Counter[HoldPoint]()
     for message in messages:
         counts[first := replace(message.point, occurrence=1)] += 1

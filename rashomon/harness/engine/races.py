@@ -12,21 +12,22 @@ likely to do so before a write or a commit, because everything that the request 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Literal
 
 from rashomon.harness.checkers.flows.causes import find_causes
 from rashomon.harness.checkers.flows.evidence import READING_METHODS
-from rashomon.harness.checkers.flows.serial import REPETITIONS, Deviation, Order, orders_of
+from rashomon.harness.checkers.flows.serial import REPETITIONS, Order, orders_of
 from rashomon.harness.engine.flow_steps import StepFailed
 from rashomon.harness.engine.flow_trials import OutOfTime, TrialRunner
 from rashomon.harness.history.flow_trials import FlowEnd, FlowTrial, PlannedRequest, Schedule, TrialMessage
-from rashomon.harness.text import join_names
+from rashomon.harness.text import list_first
 from rashomon.harness.workloads.flows import FlowsOptions
 
 _TRIES_AT_ONCE = 40
 _TRIES_TO_REPEAT = 3
 _MAX_SCHEDULES_OF_CAUSE = 3
+_MAX_LISTED = 5
 MAX_OCCURRENCES = 4
 """A statement in a loop is held in its first rounds and in the last one."""
 _PATIENCE_SECONDS = 0.4
@@ -50,13 +51,12 @@ class RaceFinder:
 
     def run(self) -> FlowEnd:
         plan, problem = self._model.plan, ""
-        actions = list(dict.fromkeys(action for pair in plan.pairs for action in pair))
-        alone = [(action,) for action in actions if not self._options.pair]
+        alone = [(action,) for action in plan.actions if not self._options.pair]
         untested = [*alone, *plan.pairs]
         try:
-            for action in actions:
+            for action in plan.actions:
                 self._try(Schedule("warm-up", self._requests([action])))
-            self._learn([(), *(self._requests([action]) for action in actions)])
+            self._learn([(), *(self._requests([action]) for action in plan.actions)])
             while untested:
                 self._test(self._requests(untested[0]))
                 del untested[0]
@@ -64,7 +64,7 @@ class RaceFinder:
             while self._possible:
                 self._try_holds([self._possible[0]])
                 del self._possible[0]
-            while self._unlikely and not self._has_finding():
+            while not self._has_finding() and self._unlikely:
                 self._try_holds([self._unlikely[0]])
                 del self._unlikely[0]
         except StepFailed as error:
@@ -72,7 +72,8 @@ class RaceFinder:
         except OutOfTime:
             remaining = [*untested, *(schedule.actions for schedule in self._possible)]
             if pairs := [" with ".join(pair) for pair in plan.pairs if any({*rest} <= {*pair} for rest in remaining)]:
-                problem = f"the time was up before {join_names(pairs)} had been tested: allow more time, or list fewer `pairs`"
+                names = list_first(pairs, _MAX_LISTED)
+                problem = f"the time was up before {names} had been tested: allow more time, or list fewer `pairs`"
             elif self._unlikely:
                 self._left_out[_NO_TIME] = [schedule.hold_name for schedule in self._unlikely]
         return FlowEnd(plan.flow, problem, self._left_out)
@@ -137,10 +138,7 @@ class RaceFinder:
             has_uncommitted = bool(message.tables) and (has_uncommitted or (conflicts and message.writes))
 
     def _usual_messages(self, order: Order) -> list[TrialMessage]:
-        """Return the messages that the first request sends in every trial of an order. The others are background work."""
-        first, *others = (trial.messages_of(0) for trial in self._model.serial[order])
-        points = [{message.point for message in messages} for messages in others]
-        return [message for message in first if all(message.point in known for known in points)]
+        return common_messages(trial.messages_of(0) for trial in self._model.serial[order])
 
     def _writes_unseen(self, order: Order) -> bool:
         """Return whether the first request of an order should change data, but sends no message that does."""
@@ -151,55 +149,60 @@ class RaceFinder:
         for schedule in schedules:
             if self._try(schedule).result.overlap in ("missed", "abandoned"):  # a worker's message may have been held
                 self._try(schedule)
-        self._confirm()
+        self._confirm(_PATIENCE_SECONDS)
 
     def _is_wrong(self, trial: FlowTrial) -> bool:
         """Return whether a trial has an anomaly, after running the serial orders that are needed to decide that."""
-
-        def has_anomaly() -> bool:
-            return (
-                trial.is_concurrent
-                and (deviation := self._model.compare(trial)) is not None
-                and bool(deviation.anomaly)
-            )
-
-        if has_anomaly():
+        if self._model.has_anomaly(trial):
             self._learn(self._model.relevant_orders(trial), times=1)
-        return has_anomaly()
+        return self._model.has_anomaly(trial)
 
     def _has_finding(self) -> bool:
+        self._confirm()
         return any(cause.proof for cause in find_causes(self._model))
 
-    def _confirm(self) -> None:
-        """Repeat a few schedules of each cause, until the cause is confirmed or turns out to be noise."""
-        while deviation := next(self._unexamined(), None):
-            trial = deviation.trial
-            self._examined.add(trial.schedule)
-            if not self._is_wrong(trial):
-                continue
-            # A field that depends on the time must get the chance to differ in a serial trial too.
-            responses = trial.result.responses
-            seconds = (
-                max(trial.result.settled, *(response.ended for response in responses)) - responses[0].began
-            ) / 1e9
-            for number, order in enumerate(self._model.relevant_orders(trial)):
-                is_reordered = number > 0 and len(order) > 1  # the first order has given these requests their time
-                self._try(Schedule("serial", order), 0.0 if is_reordered else max(_PATIENCE_SECONDS, seconds))
-            if not self._is_wrong(trial):
-                continue
-            has_repeated = False
-            for tries in range(
-                1, max(_TRIES_TO_REPEAT if trial.schedule.hold_name else 2 * _TRIES_AT_ONCE, self._options.repetitions)
-            ):
-                has_repeated |= self._is_wrong(self._try(trial.schedule, _PATIENCE_SECONDS))
-                if has_repeated and tries + 1 >= self._options.repetitions:
-                    break
+    def _confirm(self, min_age_seconds: float = 0.0) -> None:
+        """Repeat a few schedules of each cause, until the cause is confirmed or turns out to be noise.
 
-    def _unexamined(self) -> Iterator[Deviation]:
+        Trials that are younger than `min_age_seconds` are left for later, so that other holds run instead of a wait.
+        """
+        while (trial := next(self._unexamined(), None)) and self._runner.seconds_since(trial) >= min_age_seconds:
+            self._examined.add(trial.schedule)
+            if self._is_wrong(trial):
+                self._repeat(trial)
+
+    def _repeat(self, trial: FlowTrial) -> None:
+        """Run the serial orders of a trial again, and then its schedule if the trial still looks wrong."""
+        orders, responses = self._model.relevant_orders(trial), trial.result.responses
+        # A wrong state may repair itself, and a serial one may be unfinished. Earlier trials can show that neither changes.
+        earlier = [*(self._model.serial[order][0] for order in orders), trial]
+        is_lasting = all(self._runner.has_lasted(known, _PATIENCE_SECONDS) for known in earlier)
+        patience = 0.0 if is_lasting else _PATIENCE_SECONDS
+        # A field that depends on the time must get the chance to differ in a serial trial too.
+        seconds = (max(trial.result.settled, *(response.ended for response in responses)) - responses[0].began) / 1e9
+        for number, order in enumerate(orders):
+            is_reordered = number > 0 and len(order) > 1  # the first order has given these requests their time
+            self._try(Schedule("serial", order), 0.0 if is_reordered else max(patience, seconds))
+        if not self._is_wrong(trial):
+            return
+        has_repeated, limit = False, _TRIES_TO_REPEAT if trial.schedule.hold_name else 2 * _TRIES_AT_ONCE
+        for tries in range(1, max(limit, self._options.repetitions)):
+            has_repeated |= self._is_wrong(self._try(trial.schedule, patience))
+            if has_repeated and tries + 1 >= self._options.repetitions:
+                break
+
+    def _unexamined(self) -> Iterator[FlowTrial]:
         for cause in find_causes(self._model):
             schedules = {deviation.trial.schedule for deviation in cause.deviations}
             if cause.proof is None and len(schedules & self._examined) < _MAX_SCHEDULES_OF_CAUSE:
-                yield from (found for found in cause.deviations if found.trial.schedule not in self._examined)
+                yield from (found.trial for found in cause.deviations if found.trial.schedule not in self._examined)
+
+
+def common_messages(trials: Iterable[Iterable[TrialMessage]]) -> list[TrialMessage]:
+    """Return the messages of the first trial that all trials have. The others are unrelated background work."""
+    first, *others = trials
+    points = [{message.point for message in messages} for messages in others]
+    return [message for message in first if all(message.point in known for known in points)]
 
 
 def _chance(is_possible: bool, is_likely: bool) -> _Chance:

@@ -10,6 +10,7 @@ A trial whose setup or observers fail has the type `info`. All times are nanosec
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable
 from typing import Any, Literal, NamedTuple
 
@@ -186,6 +187,10 @@ class FlowPlan(Struct, frozen=True):
     until: dict[str, dict[str, list[Any]]] = {}
     """The final states of background work, by observer and path."""
 
+    @property
+    def actions(self) -> list[str]:
+        return list(dict.fromkeys(action for pair in self.pairs for action in pair))
+
 
 class FlowEnd(Struct, frozen=True):
     flow: str
@@ -202,7 +207,8 @@ class RecordedFlow(NamedTuple):
 
 
 def as_json(value: Struct) -> Any:
-    return msgspec.json.decode(msgspec.json.encode(value))
+    # msgspec cannot encode half of a surrogate pair, which JavaScript leaves behind when it shortens a text.
+    return json.loads(json.dumps(msgspec.to_builtins(value)), parse_constant=lambda _: None)
 
 
 def flow_event(part: FlowPlan | FlowEnd) -> Event:

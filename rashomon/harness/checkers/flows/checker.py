@@ -6,20 +6,21 @@ The statistics have an item in `races` for each finding, in the same order::
      "note": ["..."], "races": [{"flow": "coupons", "pair": ["redeem", "redeem"], "hold": "redeem before UPDATE coupons",
      "trial": 31, "serial_trial": 11, "rows": [["credits", "2", {"one at a time": "1"}]], "shown": 2, "tried": 2}]}
 
-`trial` and `serial_trial` are the indexes of invocations in the history.
+`trial` and `serial_trial` are the indexes of invocations in the history. If the search ended early in a run with findings,
+`unfinished` lists the reasons.
 """
 
 from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import takewhile
 from typing import Any
 
 from rashomon.faults.cluster import CLIENT
 from rashomon.harness.checkers.checker import Checker, CheckOptions
-from rashomon.harness.checkers.flows.causes import RaceCause, find_causes
+from rashomon.harness.checkers.flows.causes import RaceCause, find_causes, held_message
 from rashomon.harness.checkers.flows.evidence import REASON_BY_OVERLAP, problems_of_flow
 from rashomon.harness.checkers.flows.fields import LENGTH, STATUS, FieldPath, name_of_field
 from rashomon.harness.checkers.flows.serial import Deviation, SerialModel
@@ -34,10 +35,9 @@ from rashomon.harness.text import counted, join_names, list_first, shorten
 _MAX_ROWS = 6
 _MAX_VALUE_LENGTH = 40
 _MAX_LISTED = 3
+_SERIAL = "one at a time"
 
-Row = tuple[str, str, str]
-"""A name, its value in a trial, and its value in the most similar serial trial."""
-LabeledRow = tuple[str, str, dict[str, str]]
+Row = tuple[str, str, dict[str, str]]
 """A name, its value in a trial, and its value in each allowed outcome, such as `one at a time`."""
 
 
@@ -65,6 +65,8 @@ class FlowsChecker(Checker):
             doubts += [f"{flow.plan.flow}: {doubt}" for doubt in _doubts(flow, model, causes)]
             _add_statistics(statistics, flow, model)
         if findings:
+            if problems := [f"{flow.plan.flow}: {flow.end.problem}" for flow in flows if flow.end and flow.end.problem]:
+                statistics |= {"unfinished": problems, "note": [*problems, *statistics.get("note", ())]}
             return CheckResult(self.name, "violation", first_line(findings[0].sentence), findings, statistics)
         if doubts:
             return CheckResult(self.name, "unknown", doubts[0], statistics=statistics, unmet=OPERATIONS_WORKED)
@@ -79,8 +81,8 @@ def _doubts(flow: RecordedFlow, model: SerialModel, causes: Sequence[RaceCause])
     for deviation in (cause.deviations[0] for cause in causes):
         name, seen, serial = _rows(model, deviation)[-1]
         yield (
-            f"{join_names(deviation.trial.schedule.actions)} once left {name} at {seen} instead of {serial}, but did not "
-            "do so again: run it again, or add the field to `ignore` if it is noise"
+            f"{join_names(deviation.trial.schedule.actions)} once left {name} at {seen} instead of {serial[_SERIAL]}, but "
+            "did not do so again: run it again, or add the field to `ignore` if it is noise"
         )
     yield from problems_of_flow(model)
 
@@ -146,8 +148,7 @@ def _finding(model: SerialModel, cause: RaceCause, proof: Deviation, races: list
     else:
         other = pair[1] if len(pair) > 1 else "its background work"
         heading = [f"Race between {pair[0]} and {other}.", _describe_schedule(cause, proof.trial)]
-        differences = _rows(model, _without_repeated_elements(model, proof))
-        rows = [(name, seen, {"one at a time": serial}) for name, seen, serial in differences]
+        rows = _rows(model, _without_repeated_elements(model, proof))
     races.append({**where, **trials, "rows": [list(row) for row in rows]})
     cells = [(name, seen, ", ".join(map(": ".join, allowed.items()))) for name, seen, allowed in rows[:_MAX_ROWS]]
     name_width, value_width = (max(len(row[column]) for row in cells) for column in (0, 1))
@@ -157,7 +158,7 @@ def _finding(model: SerialModel, cause: RaceCause, proof: Deviation, races: list
         *[f"  and {len(rows) - _MAX_ROWS:,} more fields"] * (len(rows) > _MAX_ROWS),
         # Every finding has been repeated once, so only other counts are news.
         *[f"This schedule showed it in {shown} of {counted(tried, 'trial')}."] * (tried > 2),
-        *_describe_other_pairs(cause, proof.trial),
+        *_describe_merged(cause, proof.trial),
     ]
     ended = max(response.ended for response in proof.trial.result.responses)
     return Finding(FlowsChecker.name, str(proof.anomaly), "\n".join(lines), model.plan.flow, prefix_end=ended)
@@ -176,30 +177,28 @@ def _without_repeated_elements(model: SerialModel, deviation: Deviation) -> Devi
     return deviation._replace(fields=tuple(path for path in deviation.fields if not is_implied(path)))
 
 
-def _describe_other_pairs(cause: RaceCause, trial: FlowTrial) -> Iterator[str]:
-    """Name the other pairs that were grouped into a finding, because only a fix can show that they have the same cause."""
+def _describe_merged(cause: RaceCause, trial: FlowTrial) -> Iterator[str]:
+    """Name the other pairs and faults of a finding, because only a fix can show that they have the same cause."""
     pairs = dict.fromkeys(tuple(sorted(found.trial.schedule.actions)) for found in cause.deviations)
     if others := [" with ".join(pair) for pair in pairs if pair != tuple(sorted(trial.schedule.actions))]:
         yield f"The same hold also showed an anomaly for {_listed(others)}: search again after the fix."
+    schedules = dict.fromkeys(found.trial.schedule for found in cause.deviations if found.trial.schedule.fault)
+    if faults := [schedule.hold_name.rpartition(": ")[2] for schedule in schedules if schedule != trial.schedule]:
+        yield f"Other faults left a similar state: {_listed(faults)}."
 
 
 def _describe_schedule(cause: RaceCause, trial: FlowTrial) -> str:
     schedule, (held, *others) = trial.schedule, trial.schedule.actions
     if schedule.hold is None:
         return "No write could be held, so both requests were sent at once."
-    other = (
-        "The background work"
-        if not others
-        else f"The second {held}"
-        if others == [held]
-        else f"The {others[0]} request"
-    )
-    owner = "the first one's" if others == [held] else f"{held}'s"
+    other, owner = f"The {others[0]} request" if others else "The background work", f"{held}'s"
+    if others == [held]:
+        other, owner = f"The second {held}", "the first one's"
     verb = "ran" if trial.result.overlap == "ran" else "began"
     blocked = ", and waited until that was released" * (trial.result.overlap == "blocked")
     # The window opens at the last relevant message before the earliest hold that shows the anomaly.
     same = (found.trial for found in cause.deviations if found.trial.schedule.requests == schedule.requests)
-    earliest = min(same, key=lambda candidate: len(_before_hold(candidate)))
+    earliest = min(filter(held_message, same), key=lambda candidate: len(_before_hold(candidate)))
     earlier, competing = _before_hold(earliest), earliest.messages_of(1)
     if not earlier:
         return f"{other} {verb} before {owner} {schedule.hold.quoted}{blocked}."
@@ -217,53 +216,41 @@ def _describe_fault(model: SerialModel, trial: FlowTrial) -> str:
     return text + " The client resent the request." * bool(trial.result.earlier_attempts)
 
 
-def _rows_of_allowed_states(model: SerialModel, deviation: Deviation) -> list[LabeledRow]:
+def _rows_of_allowed_states(model: SerialModel, deviation: Deviation) -> list[Row]:
     """Return the rows of an interrupted request, with the values of each allowed state."""
     trial = deviation.trial
     serials = {"once" if order else "not at all": model.serial[order][-1] for order in model.allowed_orders(trial)}
     others = (path for serial in serials.values() for path in model.differences(trial, serial)[:_MAX_LISTED])
     fields = tuple(dict.fromkeys([*deviation.fields, *others]))
-    tables = [
-        _rows(model, deviation._replace(closest=serial, fields=fields), serials.values()) for serial in serials.values()
-    ]
-    rows = [
-        (
-            row[0][0],
-            row[0][1],
-            {label: value for label, (_, _, value) in zip(serials, row, strict=True)},
-        )
-        for row in zip(*tables, strict=True)
-    ]
     attempts = [*trial.result.earlier_attempts[:_MAX_LISTED], *trial.result.responses]
+    statuses = ", ".join(str(attempt.status or "none") for attempt in attempts)
     usual = _statuses(model.serial[trial.schedule.requests][-1], trial.schedule.actions)
-    return [
-        ("responses", ", ".join(str(attempt.status or "none") for attempt in attempts), {"once": usual}),
-        *rows[1:],
-    ]
+    return [("responses", statuses, {"once": usual}), *_rows_of_fields(model, trial, serials, fields)]
 
 
 def _before_hold(trial: FlowTrial) -> list[TrialMessage]:
-    messages = trial.messages_of(0)
-    return messages[: next(index for index, message in enumerate(messages) if message.is_held)]
+    return list(takewhile(lambda message: not message.is_held, trial.messages_of(0)))
 
 
-def _rows(model: SerialModel, deviation: Deviation, others: Iterable[FlowTrial] = ()) -> list[Row]:
-    """Return the statuses of the responses, and then the fields that differ from the closest serial trial.
+def _rows(model: SerialModel, deviation: Deviation) -> list[Row]:
+    """Return the statuses of the responses, and then the fields that differ from the closest serial trial."""
+    trial, closest = deviation.trial, deviation.closest
+    seen, usual = (_statuses(each, trial.schedule.actions) for each in (trial, closest))
+    return [("responses", seen, {_SERIAL: usual}), *_rows_of_fields(model, trial, {_SERIAL: closest}, deviation.fields)]
 
-    The rows are the same for each trial of `others` that takes the place of the closest one.
-    """
-    trials = deviation.trial, deviation.closest
-    actions = deviation.trial.schedule.actions
-    rows = {"responses": [_statuses(trial, actions) for trial in trials]}
-    for path in deviation.fields:
-        bodies = [trial.result.state[path[0]].body for trial in trials]
-        shown = [*bodies, *(other.result.state[path[0]].body for other in others)]
-        is_text = all(isinstance(body, str) and len(body) <= _MAX_VALUE_LENGTH for body in shown)
+
+def _rows_of_fields(
+    model: SerialModel, trial: FlowTrial, serial_by_label: Mapping[str, FlowTrial], fields: Iterable[FieldPath]
+) -> list[Row]:
+    trials, rows = [trial, *serial_by_label.values()], {}
+    for path in fields:
+        bodies = [each.result.state[path[0]].body for each in trials]
+        is_text = all(isinstance(body, str) and len(body) <= _MAX_VALUE_LENGTH for body in bodies)
         if is_text and path[-1] != STATUS and path not in model.noise.counters:
             rows[path[0]] = [json.dumps(body, ensure_ascii=False) for body in bodies]
         else:
-            rows[shorten(single_line(name_of_field(path)), 60)] = [_value(model, trial, path) for trial in trials]
-    return [(name, seen, serial) for name, (seen, serial) in rows.items()]
+            rows[shorten(single_line(name_of_field(path)), 60)] = [_value(model, each, path) for each in trials]
+    return [(name, seen, dict(zip(serial_by_label, usual, strict=True))) for name, (seen, *usual) in rows.items()]
 
 
 def _statuses(trial: FlowTrial, actions: Sequence[str]) -> str:
