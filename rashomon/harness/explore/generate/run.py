@@ -94,7 +94,7 @@ MIN_REPLICAS = 3
 
 # In a small cluster each replica is hit more often. Even sizes expose errors in computing majorities.
 _SIZES = (2, 3, 3, 3, 3, 4, 4, 5, 5, 6, 7)
-_AIMED_SIZES = (3, 3, 3, 3, 3, 4, 5)
+_AIMED_SIZES = (3, 3, 3, 3, 4, 5, 5)
 _OPERATIONS_PER_SECOND = (20.0, 60.0)
 MAX_SMALL_POOL = 4  # If a campaign has at most this many faults, a run uses half of them on average.
 # If a campaign has more than `MAX_SMALL_POOL` faults, a run uses one of these fractions of them. With many faults at
@@ -116,6 +116,8 @@ _BURST_TIMEOUT = (0.1, 0.5)
 _BUSY_TIMEOUTS = (0.3, 0.8, math.inf, math.inf)
 _SPREADS = (0.02, 0.05, 0.2, 1.0)
 _SECONDS_BETWEEN_CHANGES = (0.3, 2.0)
+_LASTING_SKEW_SHARE = 0.25
+_SKEWS_PER_RUN = 4
 _RUN_PER_UNKNOWN_TIMER = 5
 _USUAL_TIMER_SECONDS = 0.7
 _MIN_TIMER_SECONDS = 0.01
@@ -262,6 +264,7 @@ def _generate_nemesis(
     streams = add_targeted_faults(streams, pool, allowed, timers, context, seed)
     if is_aimed(allowed, seed):
         streams += _membership_changes(pool, context, run_rng(seed, "membership"))
+        streams += _lasting_skew(pool, context, duration, run_rng(seed, "lasting skew"))
     if has_bursts:
         streams = [_begin_later(stream) if is_long_isolation(stream) else stream for stream in streams]
     while max_concurrent(plan_injections(streams, duration, seed)) > MAX_ACTIVE_FAULTS:
@@ -284,6 +287,19 @@ def _membership_changes(pool: Sequence[FaultChoice], context: RunContext, rng: r
         for fault in chosen
         if (choice := _randomize_fault(fault, context, rng)) is not None
     ]
+
+
+def _lasting_skew(
+    pool: Sequence[FaultChoice], context: RunContext, duration: float, rng: random.Random
+) -> list[FaultStream]:
+    """In some runs, keep changing clocks, if the campaign allows it. A wrong clock does harm only during another fault."""
+    faults = [fault for fault in pool if fault_traits(fault.fault).skews_clocks]
+    if not faults or rng.random() >= _LASTING_SKEW_SHARE:
+        return []
+    seconds = max(1.0, round(duration / _SKEWS_PER_RUN, 2))
+    variants = (_randomize_fault(fault, context, rng) for fault in rng.choices(faults, k=_SKEWS_PER_RUN))
+    choices = [choice.model_copy(update={"for_seconds": seconds}) for choice in variants if choice is not None]
+    return [FaultStream(choices=choices, every_seconds=seconds, first_seconds=0.0)] if choices else []
 
 
 def _fault_context(spec: RunSpec) -> RunContext:

@@ -128,7 +128,7 @@ def _generate_triggered_faults(
     rng, runs_programs = run_rng(seed, "strikes"), context.cluster_kind.runs_programs
     if allowed.triggers is None:
         hints = message_events(allowed.message_types) or ([] if runs_programs else possible_triggers(context.system))
-        return list(discovering_streams(usable, hints, timers, context.leader_role, rng))
+        return list(discovering_streams(usable, hints, timers, context, rng))
     factor = run_rng(seed, "time scale").choice(TIME_SCALES) if runs_programs else 1.0
     return [_lengthen(stream, factor) for stream in requested_streams(usable, allowed.triggers, rng)]
 

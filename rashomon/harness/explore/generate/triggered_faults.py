@@ -2,7 +2,7 @@
 
 Unless the campaign lists the triggers, a run finds its own (see `rashomon.harness.simulator.rare_events`). One stream causes
 outages of busy replicas. Each outage starts an election or a recovery, whose steps are rare events, and the other streams
-strike at those. After each fault, a stream waits until some requests have succeeded:
+strike at those. After each fault, a stream usually waits until some requests have succeeded:
 
     outages          |== n1 cut off ==|    requests    |== n3 cut off ==|
     at rare events             |= n2 killed =|                            |= n3 killed =|
@@ -16,6 +16,7 @@ import random
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Literal, cast
 
+from rashomon.faults.fault import RunContext
 from rashomon.harness.explore.generate.option_values import log_uniform, randomize_options
 from rashomon.harness.fault_catalog import FAULTS, ISOLATE_LEADER, fault_traits
 from rashomon.harness.spec.run import FaultChoice, FaultStream, Named, Trigger, TriggerEvent
@@ -29,8 +30,11 @@ _EVENT_SHARES = (0.1, 1.0)  # the range of probabilities that a named event trig
 
 _SHARE_WITH_OUTAGES = 0.75  # of the runs
 _SHARE_AT_LEADER = 0.35  # of the streams of outages
+_SHARE_AT_MINORITY = 0.5  # of the streams of outages in a large cluster, which hardly notices the loss of one follower
+_LARGE_CLUSTER = 5
 _OUTAGE_SHARES = (0.03, 0.15)
 _OUTAGE_RARITIES = (0.3, 0.7)
+_REPLIES_BETWEEN_OUTAGES = (1, 4, 12, 25)
 _TIMER_FACTORS = (1.3, 3.0)  # the length of an outage, as a multiple of a timer
 _CHOICES_PER_TIMER = 2
 
@@ -40,7 +44,7 @@ _SHARE_OUTLASTING_TIMERS = 0.4  # of the streams
 _SHORT_CHOICES = 4
 _RARITIES = (1.0, 1.5, 2.0)
 _RARE_EVENT_SHARES = (0.05, 0.4)
-_REPLIES_BETWEEN_FAULTS = (1, 4, 12, 25)
+_REPLIES_BETWEEN_FAULTS = (0, 1, 1, 4, 4, 12, 12, 25)  # with 0, one recovery after another is interrupted
 _Hits = Literal["replica", "peer", "target"]
 _HITS: tuple[_Hits, ...] = ("replica", "replica", "peer")
 
@@ -57,17 +61,25 @@ def requested_streams(
 
 
 def discovering_streams(
-    faults: Sequence[FaultChoice], hints: Sequence[str], timers: Sequence[float], leader: str | None, rng: random.Random
+    faults: Sequence[FaultChoice],
+    hints: Sequence[str],
+    timers: Sequence[float],
+    context: RunContext,
+    rng: random.Random,
 ) -> Iterator[FaultStream]:
     """Yield a stream of outages, and streams that strike at rare events or at one of the `hints`.
 
-    `timers` has the system's timeouts in seconds, and `leader` is the role of its leader.
+    `timers` has the system's timeouts in seconds.
     """
     faults = [fault for fault in faults if not fault_traits(fault.fault).needs_explicit_trigger]
     outages = [fault for fault in faults if fault_traits(fault.fault).outage_phrase]
     if outages and rng.random() < _SHARE_WITH_OUTAGES:
-        target = leader if rng.random() < _SHARE_AT_LEADER else None
-        trigger = _rare_trigger(_OUTAGE_RARITIES, _OUTAGE_SHARES, "target" if target else "replica", rng)
+        target = context.leader_role if rng.random() < _SHARE_AT_LEADER else None
+        if len(context.members) >= _LARGE_CLUSTER and not context.parts and rng.random() < _SHARE_AT_MINORITY:
+            target = "minority"
+        trigger = _rare_trigger(
+            _OUTAGE_RARITIES, _OUTAGE_SHARES, _REPLIES_BETWEEN_OUTAGES, "target" if target else "replica", rng
+        )
         choices = _outlasting(_choose(outages, rng), timers, rng, target or "one")
         yield FaultStream(choices=choices, every_seconds=None, trigger=trigger)
     for _ in range(rng.choice(_STREAM_COUNTS) if faults else 0):
@@ -79,7 +91,7 @@ def discovering_streams(
             choices = _outlasting(fault, timers, rng)
         else:
             choices = [_shorten(_aimed(fault, rng), rng) for _ in range(_SHORT_CHOICES)]
-        trigger = _rare_trigger(_RARITIES, _RARE_EVENT_SHARES, rng.choice(_HITS), rng)
+        trigger = _rare_trigger(_RARITIES, _RARE_EVENT_SHARES, _REPLIES_BETWEEN_FAULTS, rng.choice(_HITS), rng)
         yield FaultStream(choices=choices, every_seconds=None, trigger=trigger)
 
 
@@ -128,13 +140,15 @@ def _outlasting(
     ]
 
 
-def _rare_trigger(rarities: Sequence[float], shares: tuple[float, float], hits: _Hits, rng: random.Random) -> Trigger:
+def _rare_trigger(
+    rarities: Sequence[float], shares: tuple[float, float], replies: Sequence[int], hits: _Hits, rng: random.Random
+) -> Trigger:
     return Trigger(
         event="any",
         rarity=rng.choice(rarities),
         share=round(log_uniform(rng, *shares), 3),
         after_ms=rng.choice((_MIN_DELAY_MS, round(log_uniform(rng, 1.0, _MAX_DELAY_MS), 3))),
-        after_replies=rng.choice(_REPLIES_BETWEEN_FAULTS),
+        after_replies=rng.choice(replies),
         hits=hits,
     )
 
