@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Literal
 
+from rashomon.harness.campaign.defaults import SIMULATED_SERVER_RATE
 from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.checkers.run.client_errors import ClientErrors
 from rashomon.harness.checkers.run.error_counts import ErrorCount
@@ -40,6 +41,8 @@ from rashomon.harness.workloads import WORKLOADS
 
 _CAMPAIGN = Path(__file__).with_name("client_check.yaml")
 _EMBEDDED_CAMPAIGN = _CAMPAIGN.with_name("client_check_embedded.yaml")
+_VIRTUAL_RATE = 500.0
+"""Replaces the default rate of virtual time. A resent write shows only if other clients use its key between the attempts."""
 _CANNOT_RUN = re.compile(r"exit code 12[67]\b")
 """Matches the exit codes with which a shell reports that it cannot find or execute a program."""
 
@@ -177,7 +180,10 @@ class ClientCheck:
 def _with_lowest_load(check: RunSpec, cases: Sequence[RunSpec]) -> RunSpec:
     """Return the check with the fewest clients and the lowest rate among itself and the cases."""
     clients = [case.clients for case in (check, *cases)]
-    rate = min((spec.rate_per_second for spec in clients if spec.rate_per_second), default=0.0)
+    rates = [spec.rate_per_second for spec in clients if spec.rate_per_second]
+    if check.cluster_kind.runs_servers:
+        rates = [_VIRTUAL_RATE if rate == SIMULATED_SERVER_RATE else rate for rate in rates]
+    rate = min(rates, default=0.0)
     load = {"concurrency": min(spec.concurrency for spec in clients), "rate_per_second": rate}
     minimum = min(check.minimum_operations, math.ceil(rate * check.duration_seconds / 10) or check.minimum_operations)
     return check.model_copy(update={"clients": check.clients.model_copy(update=load), "minimum_operations": minimum})

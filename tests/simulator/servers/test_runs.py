@@ -24,7 +24,9 @@ from rashomon.harness.simulator.run import simulate
 from rashomon.harness.simulator.servers.run import AUDIT_VARIABLE
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.virtual_time import watchdog
+from tests.end_to_end.test_external_systems import CLIENT
 from tests.simulator.servers.support import PYTHON
+from tests.support.dictionary import SERVER
 from tests.support.snapshots import wording
 from tests.support.trial import Trial
 from tests.support.waiting import wait_for
@@ -184,6 +186,16 @@ def test_the_client_of_a_simulated_run_is_checked_in_virtual_time(tmp_path: Path
     assert (checked.blocking, checked.bug_by_system) == (None, {})
     assert has_passed(spec.system.name, in_virtual_time=True) and not has_passed(spec.system.name)
     assert "cluster: simulated" in next(tmp_path.glob("results/*/*/run.yaml")).read_text()
+
+
+@pytest.mark.long
+def test_the_check_in_virtual_time_finds_a_client_that_resends_writes(tmp_path: Path) -> None:
+    (tmp_path / "client.py").write_text(f"ATTEMPTS = 5  # {tmp_path}\n{CLIENT}")
+    system = tmp_path / "mine.yaml"
+    system.write_text(f"client: client.py:Client\nrun: exec {PYTHON} {SERVER} 0.0.0.0 8000\n")
+    cases = load_campaign(system, Overrides(cluster="simulated"))
+    (bug,) = ClientCheck(tmp_path / "results", threading.Event()).check_new(cases).bug_by_system.values()
+    assert "check the client first" in bug
 
 
 def test_a_stored_run_keeps_its_layout(tmp_path: Path) -> None:
