@@ -83,7 +83,9 @@ class FileOverlay:
                 location = b"/proc/%d" % tid
             elif location in self._taken:
                 location, is_redirected = self._root + location, True
-            if not (target := (names or follows_link) and self._link_target(location)):
+            target = self._link_target(location) if names or follows_link else b""
+            # Only the kernel can follow a link in /proc to a deleted file. A deleted directory still has its parent.
+            if not target or (target.endswith(b" (deleted)") and _OF_PROCESS.match(location) and b".." not in names):
                 way.append(location)
                 continue
             if (links := links + 1) > _MAX_LINKS:
@@ -102,7 +104,7 @@ class FileOverlay:
             target = b""
         if self.is_real(location):
             self._real_links[location] = target
-        return b"" if target.endswith(b" (deleted)") else target  # only the kernel can follow such a link in /proc
+        return target
 
     def _prepare(self, path: bytes, change: PathChange) -> bytes:
         """Take over a real path if the change needs that, and return the location at which to make the change."""

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import os
 import subprocess
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
 from rashomon.harness.clusters.records import ClusterRecord
+from rashomon.harness.simulator.servers.host import ServerHost
 from tests.simulator.servers.support import PYTHON, Machines
 
 pytestmark = pytest.mark.slow
@@ -22,6 +24,8 @@ SCRIPTS = {
     "attributes": "chmod 600 link; touch -h link; touch tree; chmod 700 tree; chmod 755 tree; stat -c %a file",
     "descriptors": "exec 3< file 4< tree; echo a >> /dev/fd/3; echo b > /proc/self/fd/4/x; echo c > /dev/stdout",
     "programs": 'cp /bin/echo say; ./say a; echo "#!$PWD/say" > script; chmod +x script; ./script; rm say script',
+    "odd names": 'ln -s "$PWD/x (deleted)" $OWN/odd; echo a > $OWN/odd',
+    "removed directory": "ln -s $PWD $OWN/out; mkdir $OWN/gone; cd $OWN/gone; rmdir ../gone; unlink ../out/file",
     "permissions": "echo a >> protected; touch closed/x",
     "other calls": f"""{PYTHON} -Sc 'import os; from _socket import *
 listener = socket(AF_UNIX); listener.bind("socket"); listener.listen(); socket(AF_UNIX).connect("socket")
@@ -56,6 +60,43 @@ def test_changes_outside_the_run_work_as_in_linux_but_leave_the_real_files_alone
     before = times_of_change(outside)
     machines.execute("n1", *command, str(outside))
     assert machines.run() == expected.splitlines()
+    assert times_of_change(outside) == before
+
+
+def test_a_file_that_is_linked_by_its_descriptor_is_copied(machines: Machines, tmp_path: Path) -> None:
+    outside = make_tree(tmp_path / "outside")
+    before = times_of_change(outside)
+    machines.python(
+        "n1",
+        f"""
+        import ctypes
+        print(ctypes.CDLL(None).linkat(os.open("{outside}/file", os.O_RDONLY), b"", -100, b"hard", 0x1000))
+        os.write(os.open("hard", os.O_WRONLY), b"new")
+        print(open("{outside}/file").read(3))
+        """,
+    )
+    assert machines.run() == ["0", "new"]
+    assert times_of_change(outside) == before
+
+
+def test_a_wipe_does_not_follow_a_link_that_replaces_the_directory(machines: Machines, tmp_path: Path) -> None:
+    outside = make_tree(tmp_path / "outside")
+    before = times_of_change(outside)
+    with ExitStack() as cleanup:
+        host = ServerHost(machines.site, ["n1"], None, False, cleanup)
+        machines.execute("n1", "sh", "-ec", 'rm -r /rashomon-run/n1; ln -s "$0" /rashomon-run/n1', str(outside))
+        assert machines.run() == []
+        host.empty("n1")
+    assert times_of_change(outside) == before
+
+
+def test_a_power_loss_does_not_follow_a_link_that_replaces_the_directory(machines: Machines, tmp_path: Path) -> None:
+    outside = make_tree(tmp_path / "outside")
+    before = times_of_change(outside)
+    script = 'mv "$0/file" .; echo a >> file; sync file; echo b >> file; cd ..; mv n1 old; ln -s "$0" n1'
+    machines.execute("n1", "sh", "-ec", script, str(outside))
+    assert machines.run() == []
+    machines.disks["n1"].roll_back(only_failed=False)
     assert times_of_change(outside) == before
 
 

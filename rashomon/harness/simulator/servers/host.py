@@ -307,6 +307,9 @@ def _user_id(user: str) -> int:
 
 
 def _empty(directory: Path) -> None:
+    if directory.is_symlink():  # a script has replaced the directory, and the link may lead to real files
+        directory.unlink()
+    directory.mkdir(exist_ok=True)
     for path in directory.iterdir():
         if path.is_dir() and not path.is_symlink():
             shutil.rmtree(path, ignore_errors=True)

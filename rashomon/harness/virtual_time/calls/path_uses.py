@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from rashomon.harness.virtual_time.calls.call import SystemCall
-from rashomon.harness.virtual_time.linux import AT_SYMLINK_NOFOLLOW, O_CREAT, O_TRUNC, O_WRITING
+from rashomon.harness.virtual_time.linux import AT_SYMLINK_FOLLOW, AT_SYMLINK_NOFOLLOW, O_CREAT, O_TRUNC, O_WRITING
 from rashomon.harness.virtual_time.overlay import PathChange
 from rashomon.harness.virtual_time.x86_64 import Syscall
 
 _O_EXCL, _O_NOFOLLOW = 0o200, 0o400000
-_AT_SYMLINK_FOLLOW = 0x400
 
 _NAMES_BY_USE = {
     (False, None): "LSTAT READLINK READLINKAT LGETXATTR LLISTXATTR",
@@ -31,6 +30,6 @@ def use_of_path(call: SystemCall, index: int) -> tuple[bool, PathChange | None]:
             return False, PathChange.CREATE
         return not flags & _O_NOFOLLOW, PathChange.WRITE if flags & (O_WRITING | O_CREAT | O_TRUNC) else None
     if (call.number, index) in ((Syscall.LINK, 0), (Syscall.LINKAT, 1)):  # the file can be changed by its new name
-        return bool(index and call.arguments[4] & _AT_SYMLINK_FOLLOW), PathChange.ATTRIBUTES
+        return bool(index and call.arguments[4] & AT_SYMLINK_FOLLOW), PathChange.ATTRIBUTES
     follows_link, change = _USES.get(call.number, (True, None))
     return follows_link and not (call.number in _FLAGS_LAST and call.arguments[3] & AT_SYMLINK_NOFOLLOW), change

@@ -17,6 +17,7 @@ from rashomon.harness.virtual_time.file_view import GENERATED_INODE
 from rashomon.harness.virtual_time.host import HostDisk
 from rashomon.harness.virtual_time.linux import (
     AT_EMPTY_PATH,
+    AT_SYMLINK_FOLLOW,
     AT_SYMLINK_NOFOLLOW,
     O_CREAT,
     O_TRUNC,
@@ -163,6 +164,16 @@ def _create(call: SystemCall) -> int:
     return result
 
 
+def _link(call: SystemCall) -> int | None:
+    """Handle linkat. If a descriptor names a real file, link its copy, because the new name could be used for writing."""
+    number, address, directory, new_address, flags, _ = call.arguments
+    if flags & AT_EMPTY_PATH and not call.memory.read_path(address):
+        source = call.store_path(b"/proc/self/fd/%d" % int32(number))
+        call.arguments = number, source, directory, new_address, AT_SYMLINK_FOLLOW, 0
+        return call.execute(*(paths.translate_paths(call) or call.arguments))
+    return paths.use_path(call)
+
+
 # ---- directories
 
 
@@ -216,5 +227,6 @@ HANDLERS: dict[int, CallHandler] = {
     **dict.fromkeys((Syscall.MKDIR, Syscall.MKDIRAT, Syscall.MKNOD, Syscall.MKNODAT), _create),
     **dict.fromkeys((Syscall.SYMLINK, Syscall.SYMLINKAT), _create),
     **dict.fromkeys(_WITH_OPTIONAL_PATH, change_attributes),
+    Syscall.LINKAT: _link,
     Syscall.GETDENTS64: _list_directory,
 }
