@@ -83,6 +83,10 @@ class ProgramClock:
         self._cpu_readings += 1
         return self._cpu_readings * _CPU_READING_NS + self._words[READINGS] * READING_NS
 
+    def postpone_yield(self) -> None:
+        """Restart the count of readings after which the vDSO yields, because the program is not just watching the clock."""
+        self._words[READINGS] += -self._words[READINGS] % 256
+
     def after(self, duration_ns: int) -> ClockDeadline:
         return ClockDeadline(self._words[MONOTONIC] + duration_ns)
 

@@ -19,7 +19,7 @@ from pathlib import Path
 from rashomon.harness.virtual_time import linux
 from rashomon.harness.virtual_time.tracing import TraceeDied
 
-_MAX_CACHED_WATCHES = 64
+_MAX_CACHED_WATCHES = 512
 _RANDOM_DEVICES = ((1, 8), (1, 9))  # the major and minor numbers of /dev/random and /dev/urandom; see random(4)
 
 
@@ -139,7 +139,7 @@ class WatchedFiles:
     def __init__(self, table: DescriptorTable, events_by_number: Mapping[int, int]) -> None:
         self.numbers = events_by_number.keys()
         self._poll = select.poll()
-        self._events_by_copy: dict[int, int] = {}
+        self.events_by_copy: dict[int, int] = {}
         self.has_closed_descriptor = False
         for number, events in events_by_number.items():
             copy = table.get(number)
@@ -147,11 +147,11 @@ class WatchedFiles:
                 self.has_closed_descriptor = True
             else:
                 self._poll.register(copy.descriptor, events)
-                self._events_by_copy[copy.descriptor] = events
+                self.events_by_copy[copy.descriptor] = events
 
     def ready(self) -> bool:
         """Say whether the thread's call would return at once. For a closed descriptor, it returns an error."""
         for descriptor, events in self._poll.poll(0):
-            if events & self._events_by_copy[descriptor]:
+            if events & self.events_by_copy[descriptor]:
                 return True
         return self.has_closed_descriptor

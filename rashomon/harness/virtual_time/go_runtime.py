@@ -12,6 +12,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from rashomon.harness.virtual_time.linux import MICROSECOND, MILLISECOND, int32
+from rashomon.harness.virtual_time.program import TracedProgram
 from rashomon.harness.virtual_time.tasks import GoMonitor, TracedThread
 from rashomon.harness.virtual_time.x86_64 import ORIG_RAX, RSI, Syscall
 
@@ -19,6 +20,7 @@ _BUILD_ID_NOTE = b"\4\0\0\0Go\0\0"  # the type and name of a note that Go's link
 _HEADERS_SIZE = 4096
 _NAP_NS = 20 * MICROSECOND
 _MAX_NEEDED_DELAY_NS = 10 * MILLISECOND  # the monitor's own longest nap
+_TICK_NS = 10 * MILLISECOND
 _SYNCS = frozenset({Syscall.FSYNC, Syscall.FDATASYNC})
 _FUTEX_WAIT_PRIVATE = 128
 _FUTEX, _EPOLL_PWAIT, _NANOSLEEP = Syscall.FUTEX.value, Syscall.EPOLL_PWAIT.value, Syscall.NANOSLEEP.value
@@ -50,8 +52,14 @@ def _is_go(pid: int) -> bool:
         return _BUILD_ID_NOTE in executable.read(_HEADERS_SIZE)
 
 
-def epoll_delay_ns(thread: TracedThread, timeout_ms: int) -> int:
-    """Return by how much to lengthen epoll_pwait. Go rounds its timeout down, and would then wait for another millisecond."""
+def epoll_delay_ns(program: TracedProgram, thread: TracedThread, timeout_ms: int) -> int:
+    """Return by how much to lengthen epoll_pwait. Go rounds its timeout down, and would then wait for another millisecond.
+
+    With one CPU, the wait lasts until the next tick, as in a kernel without high-resolution timers, so timers fire together.
+    """
+    if thread.process.go_monitor and program.cpus == 1 and timeout_ms > 0:
+        program.clock.postpone_yield()
+        return MILLISECOND + -(program.clock.monotonic_ns + (timeout_ms + 1) * MILLISECOND) % _TICK_NS
     return MILLISECOND if thread.process.go_monitor and timeout_ms > 1 else 0
 
 

@@ -60,6 +60,8 @@ class NetworkSocket(ABC):
         """The number of calls with which the program has written to the socket."""
         self.has_unseen_writes = False
         """Whether `writes` may count only the calls that have failed; see `server/go_shortcuts.py`."""
+        self.direct_owner = 0
+        """The ID of the process that created the socket, if its connections to itself bypass the simulator. Otherwise 0."""
 
     def before_write(self) -> None:
         """Take note that the program is about to write to the socket."""
@@ -93,6 +95,10 @@ class StreamSocket(NetworkSocket):
     @abstractmethod
     def accept(self) -> tuple[StreamSocket | None, bool]:
         """Return the oldest waiting connection, which has no far end yet, and whether more connections are waiting."""
+
+    @abstractmethod
+    def take_direct_end(self) -> socket.socket | None:
+        """Give up the peer's far end, to be the program's end of this accepted connection. None unless it is direct."""
 
 
 class DatagramSocket(NetworkSocket):

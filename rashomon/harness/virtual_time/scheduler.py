@@ -7,11 +7,13 @@ return, and parks itself if not. Time passes only when no thread is ready, so no
 from __future__ import annotations
 
 import random
+import select
 
 from rashomon.harness.virtual_time.clocks import NEVER, ClockDeadline, ProgramClock
 from rashomon.harness.virtual_time.tasks import ProgramTimer, TracedThread
 
 _CHANCE_TO_GIVE_WAY = 0.25
+_MANY_THREADS = 8
 
 
 class ThreadScheduler:
@@ -21,33 +23,45 @@ class ThreadScheduler:
     """
 
     def __init__(self, clock: ProgramClock, seed: int) -> None:
-        self.parked: dict[TracedThread, None] = {}
+        self.parked: dict[TracedThread, int | None] = {}
+        """The parked threads, each with its descriptor in `_shared_poll`, if it has any."""
         self._clock = clock
         self._random = random.Random(f"threads {seed}")
         self._ready: list[TracedThread] = []
         self._preferred: TracedThread | None = None
         self._timers: dict[ProgramTimer, None] = {}
+        self._shared_poll = select.poll()
+        """Checks the files of many parked threads with one system call. It has one descriptor for each such thread."""
+        self._shared_descriptors: set[int] = set()
 
     def add(self, thread: TracedThread) -> None:
         self._ready.append(thread)
 
     def remove(self, thread: TracedThread) -> None:
-        self.parked.pop(thread, None)
+        self.wake(thread)
         if thread in self._ready:
             self._ready.remove(thread)
 
     def park(self, thread: TracedThread) -> None:
         """Keep a thread stopped until `wake`, until its `wake_at_ns`, or until one of its `watched_files` is ready."""
         self.parked[thread] = None
+        if len(self.parked) > _MANY_THREADS and (watched := thread.watched_files) and len(watched.numbers) == 1:
+            for descriptor, events in watched.events_by_copy.items():
+                if descriptor not in self._shared_descriptors:
+                    self._shared_descriptors.add(descriptor)
+                    self._shared_poll.register(descriptor, events)
+                    self.parked[thread] = descriptor
 
     def wake(self, thread: TracedThread) -> None:
         if thread in self.parked:
-            del self.parked[thread]
+            if (descriptor := self.parked.pop(thread)) is not None:
+                self._shared_poll.unregister(descriptor)
+                self._shared_descriptors.remove(descriptor)
             self._ready.append(thread)
 
     def wake_all(self) -> None:
-        self._ready += self.parked
-        self.parked.clear()
+        for thread in list(self.parked):
+            self.wake(thread)
 
     def prefer(self, thread: TracedThread) -> None:
         """Choose this thread next, if it is ready then."""
@@ -82,8 +96,10 @@ class ThreadScheduler:
         Returns None if a thread is ready now. Otherwise returns the monotonic time at which something is due next, or NEVER.
         """
         earliest_ns = self._fire_timers(monotonic_ns) if self._timers else NEVER
-        for thread in list(self.parked):
-            if thread.wake_at_ns <= monotonic_ns or (thread.watched_files and thread.watched_files.ready()):
+        signaled = dict(self._shared_poll.poll(0)) if self._shared_descriptors else ()
+        for thread, descriptor in self.parked.copy().items():
+            watched = thread.watched_files if descriptor is None or descriptor in signaled else None
+            if thread.wake_at_ns <= monotonic_ns or (watched and watched.ready()):
                 self.wake(thread)
             elif thread.wake_at_ns < earliest_ns:
                 earliest_ns = thread.wake_at_ns

@@ -112,13 +112,16 @@ class Tracer:
         self.stop_count = 0
         self._statuses_by_tid: dict[int, int] = {}
 
-    def wait(self, tid: int) -> int:
-        """Return the next wait status of a thread. The statuses of other threads are kept for later."""
+    def wait(self, tid: int, alone: bool = False) -> int:
+        """Return the next wait status of a thread. The statuses of other threads are kept for later.
+
+        `alone` saves the kernel a search through all threads. It is not allowed for a main thread, or during an exec.
+        """
         if tid in self._statuses_by_tid:
             return self._statuses_by_tid.pop(tid)
         self.waiting_for = tid
         while True:
-            reporter, status = os.waitpid(-self.process_group, _WAIT_FOR_THREADS)
+            reporter, status = os.waitpid(tid if alone else -self.process_group, _WAIT_FOR_THREADS)
             # A thread that calls exec takes over the ID of the main thread, and reports under that ID.
             if reporter == tid or status >> 8 == EXEC_STOP:
                 self.waiting_for = 0
@@ -175,9 +178,9 @@ class Tracee:
         if self._ptrace(request, self.tid, address, data) < 0:
             raise TraceeDied if ctypes.get_errno() == errno.ESRCH else linux.last_error("ptrace")
 
-    def wait_for_stop(self) -> int:
+    def wait_for_stop(self, alone: bool = False) -> int:
         """Wait until the thread stops, and return the stop."""
-        status = self.tracer.wait(self.tid)
+        status = self.tracer.wait(self.tid, alone)
         if status & 0xFF != _STOPPED:
             self.tracer._statuses_by_tid[self.tid] = status  # for `Tracer.wait_for_exit`
             raise TraceeDied
@@ -190,7 +193,7 @@ class Tracee:
     def resume(self, signal: int = 0) -> int:
         """Run the thread until its next stop, and return that stop. After a signal's stop, pass the signal to deliver it."""
         self._request(PTRACE_CONT, 0, signal)
-        return self.wait_for_stop()
+        return self.wait_for_stop(self.tid != self.pid)
 
     def step(self, signal: int = 0) -> int:
         """Like `resume`, but also stop at the next entry to or exit from a system call."""

@@ -52,6 +52,8 @@ class Site:
         self.failure: VirtualTimeUnavailable | None = None
         """Why the run cannot continue in virtual time. It is stored, because the nemesis would catch an exception."""
         self.variables = environment.inherited_variables(system)
+        if world.settings.cpus == 1:
+            self.variables.setdefault("GOGC", "400")  # such a run favors speed, so Go collects garbage less often
         self.accounts = environment.password_file(system.description.user, self.variables["HOME"])
         self.inodes = InodeTable(root)
         self.overlay = FileOverlay(root, self.inodes.add_copy)

@@ -4,6 +4,9 @@ A sender reads its far end, and sends the bytes in segments that carry their pos
 one more position. Lost segments are sent again with Linux's backoff, so a connection stays silent for a while after a long
 partition, as a real one does. Acknowledgments take no time, and are lost only on a link that is cut. There is no congestion
 control, and no limit on the number of connections that wait to be accepted.
+
+No fault affects a loopback connection within a process, such as that of a gRPC gateway. In a Go server with one CPU, such a
+connection is direct: the process gets both ends of one socket pair, so that its data costs no stops and no events.
 """
 
 from __future__ import annotations
@@ -64,7 +67,7 @@ class TcpSocket(StreamSocket):
         self._loop = stack.world.loop
         self._far_end: FarEnd | None = None
         self._waiting: deque[TcpSocket] = deque()
-        self._has_peer = False
+        self._has_peer = self._is_direct = False
         self._is_released = False
         """Whether the program has closed the socket. What it has written is still delivered."""
 
@@ -94,6 +97,7 @@ class TcpSocket(StreamSocket):
 
     def attach(self, far_end: socket.socket) -> None:
         self._far_end = FarEnd(self._stack, far_end, self._on_ready)
+        self._is_direct = False  # the peer may have closed its end before the connection was accepted
         if self.was_connected:
             self._deliver()
         if self.state is SocketState.CLOSED:
@@ -109,6 +113,15 @@ class TcpSocket(StreamSocket):
 
     def accept(self) -> tuple[StreamSocket | None, bool]:
         return self._waiting.popleft() if self._waiting else None, bool(self._waiting)
+
+    def take_direct_end(self) -> socket.socket | None:
+        if not self._is_direct or self._peer._far_end is None:
+            return None
+        end = self._peer._far_end.connection.dup()
+        self._peer._close_far_end()
+        self._stack.release(self._peer)
+        self._is_released = self._peer._is_released = True
+        return end
 
     def connect(self, address: SocketAddress) -> None:
         if self.state is not SocketState.NEW:
@@ -195,7 +208,7 @@ class TcpSocket(StreamSocket):
         self._stack.wake()
 
     def _update_watch(self) -> None:
-        if self._far_end is not None and self.state is SocketState.CONNECTED:
+        if self._far_end is not None and self.state is SocketState.CONNECTED and not self._is_direct:
             has_room = self._end is None and len(self._outbox) + len(self._peer._inbox) < WINDOW_BYTES
             self._far_end.watch(READABLE * has_room | WRITABLE * bool(self._inbox))
 
@@ -248,6 +261,8 @@ class TcpSocket(StreamSocket):
             peer._peer, peer._route, peer._route_back = self, self._route_back, self._route
             peer.local, peer.remote, peer.options = self.remote, self.local, dict(listener.options)
             self._has_peer = True
+            is_loopback = target is self._stack and self.remote.ip != target.address
+            self._is_direct = peer._is_direct = is_loopback and 0 != self.direct_owner == listener.direct_owner
         self._route_back.send("accepted", 0, self._on_accepted)
 
     def _on_accepted(self) -> None:

@@ -62,7 +62,7 @@ def _epoll_wait(call: SystemCall) -> WaitingResult:
     descriptor, _, _, timeout, mask_address, _ = call.arguments
     deadline = _after_time(call, timeout) if call.number == Syscall.EPOLL_PWAIT2 else _after_milliseconds(call, timeout)
     mask = None if call.number == Syscall.EPOLL_WAIT else _read_mask(call, mask_address)
-    delay_ns = epoll_delay_ns(call.thread, int32(timeout)) if call.number == Syscall.EPOLL_PWAIT else 0
+    delay_ns = epoll_delay_ns(call.program, call.thread, int32(timeout)) if call.number == Syscall.EPOLL_PWAIT else 0
     end = yield from wait_until(
         call, deadline, files={int32(descriptor): POLLIN}, signal_mask=mask, minimum_delay_ns=delay_ns
     )

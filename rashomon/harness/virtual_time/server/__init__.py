@@ -22,6 +22,7 @@ These features behave differently than in Linux, in addition to those that `virt
 - IPv6: exists only on the loopback interface; a listener on `::` also accepts IPv4 unless it sets `IPV6_V6ONLY`
 - TCP: has no TIME_WAIT, no urgent data and no limit on the backlog, and /proc/net lists only its listeners
 - `F_SETOWN`: is accepted, but `SIGIO` is never sent
+- a loopback connection within a Go process that has one CPU: buffers at most 128 KiB, and a reset looks like a close
 - UDP: has no broadcast and no multicast
 - the sender's address of a datagram on a Unix socket: is not the name that the sender has bound
 - files: all belong to the program's user, and a time that the program sets with `utimensat` may be ignored

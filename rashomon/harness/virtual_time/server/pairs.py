@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import socket
+import struct
 
 from rashomon.harness.virtual_time.calls.call import CallFailed, SystemCall
 from rashomon.harness.virtual_time.calls.transfers import as_socket
@@ -18,6 +19,8 @@ from rashomon.harness.virtual_time.x86_64 import SCRATCH_ADDRESS, Syscall
 DESCRIPTOR_FLAGS = O_NONBLOCK | O_CLOEXEC
 BUFFER_BYTES = 128 * 1024
 """The size of the send buffer at each end. The machine's default size must not matter."""
+_MESSAGE_HEADER = "32xQQ8x"  # a `struct msghdr` without data
+_CONTROL = "16xi4x"  # a `struct cmsghdr` with a descriptor
 
 
 def make_pair(call: SystemCall, socket_type: int, flags: int) -> tuple[int, DescriptorCopy, socket.socket]:
@@ -37,6 +40,24 @@ def make_pair(call: SystemCall, socket_type: int, flags: int) -> tuple[int, Desc
         for end in (wrapper, far_end):
             end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, BUFFER_BYTES // 2)  # the kernel doubles the value
     return number, near_end, far_end
+
+
+def pass_to_program(call: SystemCall, end: socket.socket, flags: int) -> tuple[int, DescriptorCopy]:
+    """Move a socket from the tracer to the program, and return its descriptor and its copy; see SCM_RIGHTS in unix(7)."""
+    with end:
+        end.setblocking(not flags & O_NONBLOCK)
+        channel, _, sender = make_pair(call, socket.SOCK_SEQPACKET, 0)
+        with sender:
+            socket.send_fds(sender, [b"s"], [end.fileno()])
+    control_address = SCRATCH_ADDRESS + struct.calcsize(_MESSAGE_HEADER)
+    call.memory.pack(_MESSAGE_HEADER + _CONTROL, SCRATCH_ADDRESS, control_address, struct.calcsize(_CONTROL), -1)
+    call.execute(channel, SCRATCH_ADDRESS, socket.MSG_CMSG_CLOEXEC if flags & O_CLOEXEC else 0, number=Syscall.RECVMSG)
+    call.process.descriptors.drop(channel, channel)
+    call.execute(channel, number=Syscall.CLOSE)
+    (number,) = call.memory.unpack(_CONTROL, control_address)
+    file = call.process.descriptors.get(number)
+    assert file is not None  # `make_pair` has just freed a descriptor
+    return number, file
 
 
 def write_sized(call: SystemCall, address: int, size_address: int, data: bytes) -> int:

@@ -29,7 +29,13 @@ from rashomon.harness.virtual_time.host import (
 )
 from rashomon.harness.virtual_time.linux import O_CLOEXEC, O_NONBLOCK, int32
 from rashomon.harness.virtual_time.server import interfaces, unix_sockets
-from rashomon.harness.virtual_time.server.pairs import BUFFER_BYTES, DESCRIPTOR_FLAGS, make_pair, write_sized
+from rashomon.harness.virtual_time.server.pairs import (
+    BUFFER_BYTES,
+    DESCRIPTOR_FLAGS,
+    make_pair,
+    pass_to_program,
+    write_sized,
+)
 from rashomon.harness.virtual_time.x86_64 import Syscall
 
 _FILLER = bytes(BUFFER_BYTES // 3)
@@ -120,6 +126,12 @@ def _socket(call: SystemCall) -> int | None:
 
 
 def _add_descriptor(call: SystemCall, sock: NetworkSocket, flags: int) -> int:
+    if call.program.cpus == 1 and call.process.go_monitor and flags & O_NONBLOCK:
+        sock.direct_owner = call.process.virtual_id
+    if isinstance(sock, StreamSocket) and (direct_end := sock.take_direct_end()):
+        number, file = pass_to_program(call, direct_end, flags)
+        call.host.network.sockets[file.identity] = sock
+        return number
     # Unlike SOCK_DGRAM, SOCK_SEQPACKET tells the far end when the program has closed the socket.
     number, file, far_end = make_pair(call, socket.SOCK_STREAM if sock.is_stream else socket.SOCK_SEQPACKET, flags)
     call.host.network.sockets[file.identity] = sock

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"time"
 )
 
@@ -21,7 +22,15 @@ func connect(listener net.Listener) (near, far net.Conn) {
 }
 
 func main() {
-	listener, _ := net.Listen("tcp", "127.0.0.1:0")
+	time.Sleep(time.Millisecond) // lets the runtime's monitor thread start
+	listener, _ := net.Listen("tcp", os.Args[1]+":0")
+	early, _ := net.Dial("tcp", listener.Addr().String())
+	early.Write([]byte("closed before it is accepted"))
+	early.Close()
+	time.Sleep(time.Millisecond)
+	late, _ := listener.Accept()
+	fmt.Println(io.Copy(io.Discard, late))
+
 	for _, size := range []int{1, 4000} {
 		near, far := connect(listener)
 		go func(data []byte) {
