@@ -193,7 +193,7 @@ def test_the_check_in_virtual_time_finds_a_client_that_resends_writes(tmp_path: 
     (tmp_path / "client.py").write_text(f"ATTEMPTS = 5  # {tmp_path}\n{CLIENT}")
     system = tmp_path / "mine.yaml"
     system.write_text(f"client: client.py:Client\nrun: exec {PYTHON} {SERVER} 0.0.0.0 8000\n")
-    cases = load_campaign(system, Overrides(cluster="simulated"))
+    cases = [load(tmp_path, systems=system.name, clients={})]
     (bug,) = ClientCheck(tmp_path / "results", threading.Event()).check_new(cases).bug_by_system.values()
     assert "check the client first" in bug
 
