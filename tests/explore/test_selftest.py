@@ -306,10 +306,7 @@ def test_late_and_repeated_messages_are_named_among_the_faults_of_a_scenario() -
 @pytest.mark.slow
 def test_the_faults_that_a_finding_needs_are_found_out() -> None:
     case = case_of("paxos", "sync-skipped")
-    findings = ((seed, finding.kind) for seed in range(1, 50) for finding in selftest_run(case.spec, seed).findings)
-    # An invariant can show this bug without any fault.
-    seed, kind = next((seed, kind) for seed, kind in findings if kind.checker != "invariants")
-    attribution = attribute_finding(case.spec, seed, kind, shrink_seconds=0.0)
+    attribution = attribute_finding(case.spec, *first_anomaly(case), shrink_seconds=0.0)
     assert attribution.finding_without_bug is None
     assert attribution.needed_faults == ("kill",)
     assert attribution.size is None
@@ -322,7 +319,13 @@ def test_a_finding_that_can_not_be_shrunk_in_time_is_attributed_all_the_same(mon
 
     monkeypatch.setattr(attribution_module, "shrink", shrink)
     case = case_of("paxos", "sync-skipped")
-    assert attribute_finding(case.spec, *first_finding(case), shrink_seconds=1.0).needed_faults == ("kill",)
+    assert attribute_finding(case.spec, *first_anomaly(case), shrink_seconds=1.0).needed_faults == ("kill",)
+
+
+def first_anomaly(case: Case) -> tuple[int, FindingKind]:
+    """Return the first finding that clients see. An invariant can show a bug without any fault."""
+    findings = ((seed, finding.kind) for seed in range(1, 50) for finding in selftest_run(case.spec, seed).findings)
+    return next((seed, kind) for seed, kind in findings if kind.checker != "invariants")
 
 
 def first_finding(case: Case) -> tuple[int, FindingKind]:
