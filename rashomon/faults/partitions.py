@@ -149,6 +149,9 @@ class PartitionIsolation(TargetIsolation):
     def uses_target(self, options: Mapping[str, Any]) -> bool:
         return options.get("shape", PartitionOptions().shape) in SHAPES_WITH_TARGET
 
+    def depends_only_on_target(self, options: Mapping[str, Any]) -> bool:
+        return self.uses_target(options) and options["shape"] != "partial"
+
     def for_long_isolation(
         self, target: str, options: Mapping[str, Any], stated: Collection[str], rng: random.Random
     ) -> dict[str, Any]:

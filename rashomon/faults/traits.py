@@ -52,6 +52,10 @@ class TargetIsolation:
         """Return whether the option `target` has an effect with these options."""
         return True
 
+    def depends_only_on_target(self, options: Mapping[str, Any]) -> bool:
+        """Return whether the same links are cut if a `target` such as `leader` is replaced with the replica's name."""
+        return self.uses_target(options)
+
     def for_long_isolation(
         self, target: str, options: Mapping[str, Any], stated: Collection[str], rng: random.Random
     ) -> dict[str, Any]:

@@ -11,6 +11,7 @@ from rashomon.faults.schedule import PlannedInjection, plan_injections
 from rashomon.harness.explore.generate.run import MIN_SECONDS, generate_run
 from rashomon.harness.explore.generate.triggered_faults import possible_triggers
 from rashomon.harness.explore.selftest.cases import promised_cases
+from rashomon.harness.explore.shrink.to_scenario import as_scenario
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec.run import ExploreSpec, FaultStream, RunSpec
 from rashomon.node.protocols import PROTOCOLS, protocol_traits
@@ -53,6 +54,25 @@ def test_partitions_of_every_shape_outlast_a_long_lease() -> None:
     case = case_with("partition", system={"name": "cached", "options": {"lease_seconds": 20}}, duration_seconds=60.0)
     longer = [choice for stream in triggered_streams(case) for choice in stream.choices if choice.for_seconds > 25]
     assert {choice.options["shape"] for choice in longer} == {"isolate", "one-way", "partial"}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("protocol", ["raft", "cached", "partitioned"])
+@pytest.mark.parametrize("seed", [1, 2, 9])
+def test_the_scenario_of_a_generated_run_has_the_same_operations(protocol: str, seed: int) -> None:
+    def operations(result):
+        return sorted(
+            (event["time"], str(event))
+            for event in map(without_index, result.events)
+            if isinstance(event["process"], int)
+        )
+
+    def without_index(event):
+        return {key: value for key, value in event.items() if key != "index"}
+
+    run, until_ns = generate_run(promised_cases(protocol)[0], seed), 5_000_000_000
+    original = simulate(run, trace=True, until_ns=until_ns)
+    assert operations(simulate(as_scenario(run, original), until_ns=until_ns)) == operations(original) != []
 
 
 def test_targets_that_the_campaign_sets_stay() -> None:

@@ -16,7 +16,7 @@ from rashomon.faults.schedule import PlannedInjection, plan_injections
 from rashomon.harness.engine.ordering import StepOrder
 from rashomon.harness.spec.run import RunSpec, ScenarioOperation, ScenarioSpec
 from rashomon.harness.workloads import WORKLOADS
-from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, Task, Wait
+from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, ReplicaSelector, Task, Wait
 from rashomon.harness.workloads.pacing import client_of
 from rashomon.node.machine import Operation
 
@@ -46,7 +46,7 @@ def scenario_clients(
         client = client_of(operation.process, context.spec.concurrency)
         by_client.setdefault(client, []).append((number, operation))
     return [
-        ScenarioClient(context, client, operations, order, scenario.binds_operations)
+        ScenarioClient(context, client, operations, order, scenario.binds_operations, scenario.backs_off_like_workload)
         for client, operations in sorted(by_client.items())
     ]
 
@@ -69,11 +69,13 @@ class ScenarioClient(ClientProcess):
         operations: NumberedOperations,
         order: StepOrder | None,
         binds: bool = False,
+        backs_off_like_workload: bool = False,
     ) -> None:
         super().__init__(context, process, moves=context.spec.mode == "leader")
         self._operations = operations
         self._order = order
         self._binds = binds
+        self._any_replica = self.set_up_selectors() if backs_off_like_workload else None
 
     def run(self) -> Task[None]:
         began = self.context.now()
@@ -82,7 +84,11 @@ class ScenarioClient(ClientProcess):
             if scripted.process in retired and self._order is not None:
                 self._record(number)
                 continue
-            if (yield from self._wait_for(number, began + scripted.at_seconds)):
+            operation: Operation = {"f": scripted.f, "key": scripted.key, "value": scripted.value}
+            selector = self.selector
+            if self._any_replica and selector.moves and self.context.workload.asks_any_replica(operation):
+                selector = self._any_replica
+            if (yield from self._wait_for(number, began + scripted.at_seconds, selector)):
                 return
             if scripted.process in retired:
                 continue
@@ -90,14 +96,13 @@ class ScenarioClient(ClientProcess):
                 self.continue_as(scripted.process)
             replica = scripted.replica if self._order is None else self._order.replica_of(scripted.replica)
             if replica in self.context.replicas:
-                self.selector.select(replica)
-            operation: Operation = {"f": scripted.f, "key": scripted.key, "value": scripted.value}
+                selector.select(replica)
             if self._binds:
                 operation = self.context.workload.bind(operation, self._memory)
             if self._order is not None:
                 self._order.record("invoke", number)
             before_retry = partial(self._back_off_until, began + self._end_seconds(index))
-            outcome = yield from self.perform(operation, before_retry=before_retry)
+            outcome = yield from self.perform(operation, selector, before_retry)
             self._record(number)
             if outcome is None:
                 return
@@ -121,13 +126,13 @@ class ScenarioClient(ClientProcess):
         is_stopped = yield Wait(min(seconds, seconds_left))
         return bool(is_stopped) or seconds > seconds_left
 
-    def _wait_for(self, number: int, at_seconds: float) -> Task[bool]:
+    def _wait_for(self, number: int, at_seconds: float, selector: ReplicaSelector) -> Task[bool]:
         """Wait until the operation is due. Returns True if the client was stopped instead."""
         if self._order is not None:
             return (yield from self._order.wait_for("invoke", number))
         # `delay_seconds` consumes a random number. Call it exactly as `WorkloadClient` does, so that both use the same
         # sequence.
-        wait_seconds = max(0.0, at_seconds - self.context.now(), self.selector.delay_seconds())
+        wait_seconds = max(0.0, at_seconds - self.context.now(), selector.delay_seconds())
         return bool((yield Wait(wait_seconds)))
 
     def _record(self, number: int) -> None:

@@ -77,7 +77,7 @@ class ScenarioSpec(ExtensibleSpec):
     You can write a scenario by hand, and `rashomon shrink` produces one as its result.
     """
 
-    added = ("point", "binds_operations", "workload_resumes_at")
+    added = ("point", "binds_operations", "backs_off_like_workload", "workload_resumes_at")
 
     name: str = Field(
         default="scenario",
@@ -109,6 +109,11 @@ class ScenarioSpec(ExtensibleSpec):
     point: PointSpec | None = Field(
         default=None,
         description="What the scenario demonstrates, and the events that show it. The point never changes the verdict.",
+    )
+    backs_off_like_workload: bool = Field(
+        default=False,
+        description="Whether the clients wait after a failed transaction exactly as the workload's clients do. `rashomon "
+        "shrink` sets this, so that the scenario repeats the original run.",
     )
     binds_operations: bool = Field(
         default=False,

@@ -368,6 +368,15 @@ class ClientProcess(ABC):
     def run(self) -> Task[None]:
         """Return the task that performs all of this client's operations."""
 
+    def set_up_selectors(self) -> ReplicaSelector:
+        """Adapt the backoff to the workload, and return a second selector for operations that may go to any replica."""
+        context = self.context
+        any_replica = ReplicaSelector(context.replicas, 0, True, rng_for(context.seed, "any replica", self.process))
+        if not context.resend_unknown and context.workload.has_transactions():
+            for selector in (self.selector, any_replica):
+                selector.first_backoff_seconds = _FIRST_BACKOFF_OF_TRANSACTIONS_SECONDS
+        return any_replica
+
     def next_operation(self) -> Operation:
         context, workload = self.context, self.context.workload
         self._lag = max(self._lag, context.furthest_number - self._number)
@@ -455,11 +464,7 @@ class WorkloadClient(ClientProcess):
         super().__init__(context, process, moves=context.spec.mode == "leader")
         self._number = first_number
         self._pace = pace
-        self._any_replica = ReplicaSelector(context.replicas, 0, True, rng_for(context.seed, "any replica", process))
-        """The selector for operations that may go to any replica. These operations are distributed round-robin."""
-        if not context.resend_unknown and context.workload.has_transactions():
-            for selector in (self.selector, self._any_replica):
-                selector.first_backoff_seconds = _FIRST_BACKOFF_OF_TRANSACTIONS_SECONDS
+        self._any_replica = self.set_up_selectors()
 
     def run(self) -> Task[None]:
         now = self.context.now

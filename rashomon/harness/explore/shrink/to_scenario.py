@@ -77,6 +77,7 @@ def as_scenario(spec: RunSpec, simulated: SimulationResult, kind: FindingKind | 
     scenario = ScenarioSpec(
         operations=unbound,
         binds_operations=unbound != operations,
+        backs_off_like_workload=workload.has_transactions(),
         workload_resumes_at=resumes_at,
         faults=_faults(simulated) + ([] if keeps_check else _kills_of_liveness_check(spec, simulated, steps)),
         messages={
@@ -177,13 +178,13 @@ def _faults(simulated: SimulationResult) -> list[ScenarioFault]:
 def _options_by_target(fault: str, options: dict[str, Any], injection: RecordedInjection) -> list[dict[str, Any]]:
     """Split a fault into one fault per target, and return the options of each.
 
-    A fault is not split if it has no target, or if it is a partition whose shape ignores the target. Nor is a link
+    A fault is not split if it has no target, or if it is a partition that its target does not determine. Nor is a link
     fault with several targets, since the links between those targets would be affected twice.
     """
     traits = fault_traits(fault)
     if "target" not in FAULTS[fault].Options.model_fields or not injection.targets:
         return [options]
-    if traits.isolation is not None and not traits.isolation.uses_target(options):
+    if traits.isolation is not None and not traits.isolation.depends_only_on_target(options):
         return [options]
     if traits.category == "link" and len(injection.targets) > 1:
         return [options]

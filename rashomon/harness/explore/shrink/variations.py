@@ -129,6 +129,8 @@ def _choose_faults(spec: RunSpec, duration: float, rng: random.Random) -> Nemesi
 
 
 def _inject_once(stream: FaultStream, duration: float, rng: random.Random) -> FaultStream:
+    if stream.trigger is not None and stream.trigger.after_replies:  # a small run has too few requests to wait for many
+        return stream.model_copy(update={"trigger": stream.trigger.model_copy(update={"after_replies": 1})})
     if stream.at_seconds is None and stream.every_seconds is None:  # it has a trigger
         return stream
     latest = max(0.0, duration - MIN_INJECTION_SECONDS)
