@@ -769,7 +769,7 @@ def test_names_and_summaries() -> None:
             {"shape": "star"},
             snapshot(
                 "fault 'partition': option 'shape': Input should be 'halves', 'random-halves', 'minority-third', "
-                "'isolate', 'bridge', 'ring', 'one-way' or 'clients', and not 'star'"
+                "'isolate', 'bridge', 'ring', 'one-way', 'partial' or 'clients', and not 'star'"
             ),
         ),
         (
