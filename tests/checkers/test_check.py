@@ -28,8 +28,8 @@ from rashomon.harness.checkers.models.register import Register
 from rashomon.harness.checkers.models.user_model import ModelError, guard_model, model_by_name
 from rashomon.harness.checkers.text.finding_text import render_bars
 from rashomon.harness.cli.check import show_progress
-from rashomon.harness.cli.json_output import json_text
 from rashomon.harness.cli.main import main
+from rashomon.harness.cli.output.json_document import json_text
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.operations import HistoryOperation
 from tests.support import models

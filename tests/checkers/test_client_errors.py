@@ -31,8 +31,8 @@ from rashomon.harness.checkers.run.error_counts import count_errors
 from rashomon.harness.checkers.text.client_advice import _QUESTIONS, _REMOVED, question_of_client
 from rashomon.harness.cli import campaign as campaign_command
 from rashomon.harness.cli import check_client
-from rashomon.harness.cli.terminal import console
-from rashomon.harness.cli.verdict import print_verdict
+from rashomon.harness.cli.output.terminal import console
+from rashomon.harness.cli.output.verdict import print_verdict
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operation_errors import ENDED, OVERRUN, TOO_EARLY

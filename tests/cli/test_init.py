@@ -20,7 +20,7 @@ from rashomon.harness.cli.main import main
 from rashomon.harness.errors import EXIT_BAD_INPUT, EXIT_INTERRUPTED
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.compose_format import ComposeService
+from rashomon.harness.systems.compose.format import ComposeService
 from rashomon.harness.systems.external import ExternalSystem
 from tests.support.snapshots import wording
 

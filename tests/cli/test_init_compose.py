@@ -13,8 +13,8 @@ from inline_snapshot import snapshot
 from rashomon.harness.cli.compose.choice import Guess
 from rashomon.harness.cli.compose.roles import Role, database_of
 from rashomon.harness.errors import EXIT_BAD_INPUT
-from rashomon.harness.systems.compose_file import preview_compose_file
-from rashomon.harness.systems.compose_format import ComposeService, Project
+from rashomon.harness.systems.compose.file import preview_compose_file
+from rashomon.harness.systems.compose.format import ComposeService, Project
 from tests.cli.test_init import init, written
 
 SHOP = """

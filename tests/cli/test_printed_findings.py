@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from rashomon.harness.checkers.result import CheckResult, Finding
-from rashomon.harness.cli.terminal import console
-from rashomon.harness.cli.verdict import print_verdict
+from rashomon.harness.cli.output.terminal import console
+from rashomon.harness.cli.output.verdict import print_verdict
 from rashomon.harness.runs.results import RunRecord
 from tests.support.specs import spec_of
 

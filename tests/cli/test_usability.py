@@ -18,7 +18,7 @@ from click.testing import CliRunner, Result
 from rashomon.harness.cli.case import RunProgress
 from rashomon.harness.cli.catalog import ENTRIES_BY_TOPIC
 from rashomon.harness.cli.main import COMMAND_GROUPS, COMMANDS, main
-from rashomon.harness.cli.terminal import console
+from rashomon.harness.cli.output.terminal import console
 
 
 @pytest.fixture(autouse=True)

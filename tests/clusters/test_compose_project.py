@@ -15,7 +15,7 @@ from rashomon.harness.clusters.hosts import compose_services
 from rashomon.harness.clusters.hosts.docker.compose_project import copy_mounted_files, separate_project
 from rashomon.harness.clusters.hosts.docker.start_steps import inline_files, reject_unsupported_keys
 from rashomon.harness.sources import files_of_system
-from rashomon.harness.systems.compose_file import ComposeFile
+from rashomon.harness.systems.compose.file import ComposeFile
 from tests.support.snapshots import message_matches
 
 FILE = """

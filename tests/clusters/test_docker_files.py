@@ -22,7 +22,7 @@ from rashomon.harness.clusters.cluster import replica_names
 from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.kinds import containers
 from rashomon.harness.systems.builtin_replicas import BuiltinReplicas
-from rashomon.harness.systems.compose_command import compose_error
+from rashomon.harness.systems.compose.command import compose_error
 from rashomon.node import __main__ as replica_main
 from tests.support import ROOT
 from tests.support.snapshots import message_contains, wording

@@ -17,7 +17,7 @@ from rashomon.harness.clusters.hosts.host import Host
 from rashomon.harness.clusters.replicas import ReplicaSet
 from rashomon.harness.clusters.supervisor import Supervisor
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.compose_file import ComposeFile
+from rashomon.harness.systems.compose.file import ComposeFile
 from rashomon.harness.systems.system import Place, System
 from tests.support.waiting import wait_for
 

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from rashomon.harness.report.narration.story import MAX_LINES, read_story
+from rashomon.harness.report.pictures.sequence_diagram import lay_out
 from rashomon.harness.report.render import render, style
 from rashomon.harness.report.run_directory import read_run_directory
-from rashomon.harness.report.sequence_diagram import lay_out
 from rashomon.harness.runs.run import NoProgress, run
 from tests.support.browser import Browser, find_browser
 from tests.support.stories import builtin_scenarios, lines_of, story_in

@@ -10,7 +10,7 @@ import pytest
 import yaml
 from inline_snapshot import snapshot
 
-from rashomon.harness.systems.compose_command import compose_command
+from rashomon.harness.systems.compose.command import compose_command
 from tests.end_to_end.test_compose_applications import docker
 from tests.support.trial import Trial
 from tests.support.wired import require_networks

@@ -21,7 +21,7 @@ import yaml
 
 from rashomon.harness.clusters.hosts.docker.engine import Engine
 from rashomon.harness.runner.image import BASE, ensure_packages
-from rashomon.harness.systems.compose_format import Project, Variables
+from rashomon.harness.systems.compose.format import Project, Variables
 from tests.end_to_end.test_shop import SHOP, in_turn
 from tests.end_to_end.test_wheel import build, pip
 from tests.support import ROOT

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 from rashomon.faults.cluster import Link
 from rashomon.harness.clusters.executables.statements import Statement
 from rashomon.harness.clusters.networks.exchange_watch import SeenExchange
-from rashomon.harness.engine import flow_survey
+from rashomon.harness.engine.flows import survey as flow_survey
 from rashomon.harness.history.flow_trials import FlowPlan
 
 MESSAGE = SeenExchange(Link("api", "db"), 1, Statement("UPDATE coupons"), 0.0, True, False, None)

@@ -9,7 +9,7 @@ from inline_snapshot import snapshot
 from rich.console import Console
 
 from rashomon.harness.cli.explore import describe_coverage, format_progress, live_view, print_summary
-from rashomon.harness.cli.terminal import LiveDisplay
+from rashomon.harness.cli.output.terminal import LiveDisplay
 from rashomon.harness.explore.coverage import Coverage
 from rashomon.harness.explore.exploration import Exploration, ExplorationBudget
 from tests.support import fake_runs

@@ -20,10 +20,10 @@ from click.testing import CliRunner
 from inline_snapshot import snapshot
 from rich.console import Console
 
-from rashomon.harness.cli import terminal
 from rashomon.harness.cli.main import main
+from rashomon.harness.cli.output import terminal
+from rashomon.harness.cli.output.verdict import print_verdict
 from rashomon.harness.cli.shrink import narrate_shrunk_run
-from rashomon.harness.cli.verdict import print_verdict
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.explore.shrink import shrink as shrink_module
 from rashomon.harness.explore.shrink.budget import ShrinkBudget

@@ -12,8 +12,14 @@ from click.testing import CliRunner
 from inline_snapshot import snapshot
 
 from rashomon.harness.cli.main import main
-from rashomon.harness.report.compare import ComparedStep, align, compare_runs, comparison_page, read_compared_run
-from rashomon.harness.report.compare_outcomes import compare_outcomes, read_completed_operations
+from rashomon.harness.report.comparison.outcomes import compare_outcomes, read_completed_operations
+from rashomon.harness.report.comparison.page import (
+    ComparedStep,
+    align,
+    compare_runs,
+    comparison_page,
+    read_compared_run,
+)
 from rashomon.harness.report.narration.narrator import Line
 from tests.support.snapshots import wording
 

@@ -20,9 +20,9 @@ from rashomon.harness.history.flow_trials import (
     TrialMessage,
     TrialResult,
 )
-from rashomon.harness.report.flow_lanes import lay_out_trial
 from rashomon.harness.report.operations import read_operations
 from rashomon.harness.report.page import report_page
+from rashomon.harness.report.pictures.flow_lanes import lay_out_trial
 from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.run_result import RunResult
 from tests.checkers.test_flows import UPDATE, Run

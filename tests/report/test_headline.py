@@ -9,9 +9,9 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.fault_timeline import RoleInterval
-from rashomon.harness.report.finding_picture import read_findings
 from rashomon.harness.report.headline import Causes, headline, read_causes
 from rashomon.harness.report.parse_results import parse_results
+from rashomon.harness.report.pictures.finding import read_findings
 from rashomon.harness.report.run_directory import RunDirectory
 
 

@@ -7,12 +7,12 @@ from pathlib import Path
 
 from inline_snapshot import snapshot
 
-from rashomon.harness.cli.story import print_story
-from rashomon.harness.cli.terminal import console
+from rashomon.harness.cli.output.story import print_story
+from rashomon.harness.cli.output.terminal import console
 from rashomon.harness.report.narration.story import MAX_LINES, MAX_ROWS_BEFORE_FINDING, read_story
 from rashomon.harness.report.page import report_page
+from rashomon.harness.report.pictures.sequence_diagram import lay_out
 from rashomon.harness.report.run_directory import read_run_directory
-from rashomon.harness.report.sequence_diagram import lay_out
 from rashomon.node.protocols.multi_paxos import MultiPaxos
 from tests.support.stories import lines_of, send, step, story_in, write_run
 

@@ -12,8 +12,8 @@ from inline_snapshot import snapshot
 from rashomon.faults.cluster import Link
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems import redact
-from rashomon.harness.systems.compose_file import ComposeFile, preview_compose_file, read_compose_file
-from rashomon.harness.systems.compose_format import Project
+from rashomon.harness.systems.compose.file import ComposeFile, preview_compose_file, read_compose_file
+from rashomon.harness.systems.compose.format import Project
 
 FILE = """
 services:

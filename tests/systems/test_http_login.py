@@ -13,8 +13,8 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.systems import redact
 from rashomon.harness.systems.executables import http_requests
 from rashomon.harness.systems.external_client import OperationFormat
-from rashomon.harness.systems.http_description import HttpRequest
-from rashomon.harness.systems.http_steps import SavedValues
+from rashomon.harness.systems.http.description import HttpRequest
+from rashomon.harness.systems.http.steps import SavedValues
 from tests.support.http_service import call, described, exchange, service, session_of
 
 PASSWORD = "open sesame&more"

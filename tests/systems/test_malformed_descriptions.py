@@ -9,7 +9,7 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.http_description import HttpDescription
+from rashomon.harness.systems.http.description import HttpDescription
 
 HTTP = "http: {port: 8000, operations: {read: {request: 'GET /{key}', result: ''}}}"
 

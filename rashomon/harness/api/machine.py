@@ -25,7 +25,7 @@ from rashomon.harness.clusters.records import waiting_lock
 from rashomon.harness.errors import MissingAbility, RunFailed
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.compose_system import ComposeSystem
+from rashomon.harness.systems.compose.system import ComposeSystem
 from rashomon.harness.systems.system import System
 from rashomon.harness.yaml_document import explain
 

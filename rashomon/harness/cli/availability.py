@@ -18,7 +18,7 @@ from rich.console import Console
 from rich.text import Text
 
 from rashomon.harness.cli.options import jobs_option, systems_option, usable_cores
-from rashomon.harness.cli.terminal import LiveDisplay, console, plain_table, print_indented
+from rashomon.harness.cli.output.terminal import LiveDisplay, console, plain_table, print_indented
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, EXIT_UNKNOWN, BadInput, RunFailed
 from rashomon.harness.explore.executor import POLL_SECONDS, LocalExecutor, as_rashomon_error
 from rashomon.harness.files import MIN_FREE_BYTES, write_atomically

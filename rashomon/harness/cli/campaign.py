@@ -14,7 +14,8 @@ from rich.text import Text
 from rashomon.harness.campaign.case_names import without_shared_parts
 from rashomon.harness.cli.case import print_network, run_case
 from rashomon.harness.cli.check_client import check_new_clients
-from rashomon.harness.cli.ci_output import (
+from rashomon.harness.cli.options import is_verbose
+from rashomon.harness.cli.output.ci import (
     CLIENT_CHECK_BLOCKED,
     publish,
     publish_blocked,
@@ -22,10 +23,9 @@ from rashomon.harness.cli.ci_output import (
     run_fields,
     summarize_runs,
 )
-from rashomon.harness.cli.json_output import JsonFields
-from rashomon.harness.cli.options import is_verbose
-from rashomon.harness.cli.story import has_few_scenarios
-from rashomon.harness.cli.terminal import abbreviate_case, console, plain_table, print_plain
+from rashomon.harness.cli.output.json_document import JsonFields
+from rashomon.harness.cli.output.story import has_few_scenarios
+from rashomon.harness.cli.output.terminal import abbreviate_case, console, plain_table, print_plain
 from rashomon.harness.errors import (
     RashomonError,
 )

@@ -16,8 +16,8 @@ from rich.text import Text
 
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.cli.options import is_verbose
-from rashomon.harness.cli.terminal import LiveDisplay, abbreviate_case, print_plain, wraps_lines
-from rashomon.harness.cli.verdict import print_verdict
+from rashomon.harness.cli.output.terminal import LiveDisplay, abbreviate_case, print_plain, wraps_lines
+from rashomon.harness.cli.output.verdict import print_verdict
 from rashomon.harness.errors import RashomonError
 from rashomon.harness.fault_catalog import builtin_faults
 from rashomon.harness.report.narration.story import read_story

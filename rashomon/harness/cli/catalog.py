@@ -16,7 +16,7 @@ from rich.text import Text
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.isolation.models import describe_models
 from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.cli.terminal import console, plain_table
+from rashomon.harness.cli.output.terminal import console, plain_table
 from rashomon.harness.errors import BadInput
 from rashomon.harness.fault_catalog import FAULTS
 from rashomon.node.bugs import all_bugs

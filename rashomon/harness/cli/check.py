@@ -25,9 +25,9 @@ from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.checkers.text.finding_text import describe_operation, first_line, render_bars, time_span
 from rashomon.harness.cli.check_report import open_for_report, validate_report_path, write_check_report
-from rashomon.harness.cli.json_output import json_text
 from rashomon.harness.cli.options import SECONDS, interruptible
-from rashomon.harness.cli.terminal import VERDICT_STYLE, LiveDisplay, console, print_finding, print_indented
+from rashomon.harness.cli.output.json_document import json_text
+from rashomon.harness.cli.output.terminal import VERDICT_STYLE, LiveDisplay, console, print_finding, print_indented
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_UNKNOWN, EXIT_VIOLATION, BadInput
 from rashomon.harness.history.formats import open_history, write_history
 from rashomon.harness.history.formats.directories import RUN_HISTORY, find_history, is_history_of_run

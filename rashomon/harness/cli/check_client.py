@@ -19,8 +19,8 @@ from rashomon.harness.checkers.run.liveness import NO_PROGRESS
 from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.cli.case import print_failure, print_title, run_with_progress
 from rashomon.harness.cli.options import interruptible, is_verbose, results_option, verbose_option
-from rashomon.harness.cli.terminal import console, print_finding, print_indented, print_plain
-from rashomon.harness.cli.verdict import print_advice, print_verdict
+from rashomon.harness.cli.output.terminal import console, print_finding, print_indented, print_plain
+from rashomon.harness.cli.output.verdict import print_advice, print_verdict
 from rashomon.harness.clusters.capabilities import require_namespaces
 from rashomon.harness.database_url import is_database_url
 from rashomon.harness.errors import (

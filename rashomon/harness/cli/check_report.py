@@ -16,7 +16,7 @@ from rich.text import Text
 
 from rashomon.harness.checkers.checker import CheckProgress, Limits
 from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.cli.terminal import LiveDisplay
+from rashomon.harness.cli.output.terminal import LiveDisplay
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import reject_links, write_atomically
 from rashomon.harness.history.formats.directories import is_history_of_run

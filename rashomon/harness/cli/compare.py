@@ -13,11 +13,17 @@ from rich.text import Text
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.campaign.load import Overrides, find_campaign, load_campaign
 from rashomon.harness.cli.options import interruptible, results_option, systems_option
-from rashomon.harness.cli.terminal import VERDICT_STYLE, console, plain_table
+from rashomon.harness.cli.output.terminal import VERDICT_STYLE, console, plain_table
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import write_atomically
 from rashomon.harness.report import ensure_index, write_index
-from rashomon.harness.report.compare import ComparedRun, RunComparison, compare_runs, comparison_page, read_compared_run
+from rashomon.harness.report.comparison.page import (
+    ComparedRun,
+    RunComparison,
+    compare_runs,
+    comparison_page,
+    read_compared_run,
+)
 from rashomon.harness.report.index import COMPARISON
 from rashomon.harness.runs.directories import make_run_directory
 from rashomon.harness.runs.run import NoProgress, run

@@ -13,7 +13,7 @@ from rich.text import Text
 
 from rashomon.harness.campaign.check_traits import check_protocol
 from rashomon.harness.cli.options import Duration, results_option, systems_option
-from rashomon.harness.cli.terminal import LiveDisplay, console, plain_table, print_indented
+from rashomon.harness.cli.output.terminal import LiveDisplay, console, plain_table, print_indented
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.files import write_atomically
 from rashomon.harness.spec.run import TRANSATLANTIC_DELAY_MS

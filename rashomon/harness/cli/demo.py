@@ -11,7 +11,7 @@ from rashomon.harness.campaign.load import Overrides, find_campaign, load_campai
 from rashomon.harness.cli.campaign import run_campaign
 from rashomon.harness.cli.compare import compare_systems
 from rashomon.harness.cli.options import interruptible, results_option, verbose_option
-from rashomon.harness.cli.terminal import console, print_indented
+from rashomon.harness.cli.output.terminal import console, print_indented
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_INTERRUPTED
 from rashomon.harness.runs.campaign_junit import record_without_run
 

@@ -15,7 +15,7 @@ from rich.markup import escape
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.cli.options import results_option
-from rashomon.harness.cli.terminal import console, plain_table
+from rashomon.harness.cli.output.terminal import console, plain_table
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED
 
 _GIB = 1024**3

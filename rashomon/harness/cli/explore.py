@@ -22,15 +22,7 @@ from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.load import Overrides, campaign_entries, load_campaign, names_external_system
 from rashomon.harness.checkers.text.finding_lines import describe_kind, split_finding
-from rashomon.harness.cli.ci_output import announce_exploration, publish_exploration
 from rashomon.harness.cli.explore_servers import check_servers, load_server_cases, offer_virtual_time
-from rashomon.harness.cli.explore_summary import (
-    CASE_COLUMNS,
-    case_cells,
-    describe_regression_seeds,
-    summarize_exploration,
-)
-from rashomon.harness.cli.json_output import JsonFields, json_option, json_output
 from rashomon.harness.cli.options import (
     MINUTES_UP_TO_A_WEEK,
     campaign_or_system_argument,
@@ -43,7 +35,22 @@ from rashomon.harness.cli.options import (
     results_option,
     select_cases,
 )
-from rashomon.harness.cli.terminal import LiveDisplay, console, plain_table, print_finding, print_plain, verdict_cell
+from rashomon.harness.cli.output.ci import announce_exploration, publish_exploration
+from rashomon.harness.cli.output.explore_summary import (
+    CASE_COLUMNS,
+    case_cells,
+    describe_regression_seeds,
+    summarize_exploration,
+)
+from rashomon.harness.cli.output.json_document import JsonFields, json_option, json_output
+from rashomon.harness.cli.output.terminal import (
+    LiveDisplay,
+    console,
+    plain_table,
+    print_finding,
+    print_plain,
+    verdict_cell,
+)
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.coverage import Coverage
 from rashomon.harness.explore.exploration import CaseResult, DistinctFinding, Exploration, ExplorationBudget

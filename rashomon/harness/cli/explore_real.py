@@ -23,17 +23,17 @@ from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.cli.case import RunProgress
 from rashomon.harness.cli.check_client import check_new_clients
-from rashomon.harness.cli.ci_output import (
+from rashomon.harness.cli.options import interruptible, select_cases
+from rashomon.harness.cli.output.ci import (
     announce_exploration,
     publish_blocked,
     publish_exploration,
     stored_proof,
     verdict_text,
 )
-from rashomon.harness.cli.json_output import JsonFields
-from rashomon.harness.cli.options import interruptible, select_cases
-from rashomon.harness.cli.terminal import VERDICT_STYLE, console, print_indented, print_plain
-from rashomon.harness.engine.flow_phases import FlowPhases
+from rashomon.harness.cli.output.json_document import JsonFields
+from rashomon.harness.cli.output.terminal import VERDICT_STYLE, console, print_indented, print_plain
+from rashomon.harness.engine.flows.phases import FlowPhases
 from rashomon.harness.engine.phases import Phases
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, BadInput, RashomonError
 from rashomon.harness.explore.exploration import ExplorationBudget

@@ -11,10 +11,10 @@ from rich.console import Console
 
 from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.cli.check_client import check_new_clients
-from rashomon.harness.cli.ci_output import campaign_name, publish_blocked
-from rashomon.harness.cli.json_output import JsonFields
 from rashomon.harness.cli.options import select_cases
-from rashomon.harness.cli.terminal import console, print_plain
+from rashomon.harness.cli.output.ci import campaign_name, publish_blocked
+from rashomon.harness.cli.output.json_document import JsonFields
+from rashomon.harness.cli.output.terminal import console, print_plain
 from rashomon.harness.errors import BadInput, RashomonError
 from rashomon.harness.explore.generate.servers import ExploredServers, explored_cases, server_entries
 from rashomon.harness.explore.real.subject import Entry, load_entry

@@ -67,7 +67,7 @@ def _repeat(arguments: list[str]) -> None:
 
 
 def _runner_for_start(command: str, parameters: Mapping[str, Any]) -> Runner | None:
-    from rashomon.harness.cli.json_output import json_output
+    from rashomon.harness.cli.output.json_document import json_output
     from rashomon.harness.runner.choice import runner_for_systems
 
     _note_file(_FAILURE).unlink(missing_ok=True)

@@ -20,7 +20,7 @@ from rashomon.harness.cli.compose.logins import login_of
 from rashomon.harness.cli.compose.roles import database_of
 from rashomon.harness.cli.compose.summary import describe_choice, describe_services, warnings_about
 from rashomon.harness.errors import BadInput
-from rashomon.harness.systems.compose_format import ComposeService, Project
+from rashomon.harness.systems.compose.format import ComposeService, Project
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.systems.external_loader import load_external_system
 

@@ -16,7 +16,7 @@ from rich.text import Text
 from rashomon.faults.cluster import ClusterError, NetworkError
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.campaign.load import locate_system
-from rashomon.harness.cli.terminal import LiveDisplay, console, plain_table, print_indented
+from rashomon.harness.cli.output.terminal import LiveDisplay, console, plain_table, print_indented
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.outcome import CommandOutcome, ExecutedRun, Tally, conclude
 from rashomon.harness.runs.directories import campaign_directory
@@ -107,7 +107,7 @@ def _conclude(levels: Sequence[LevelResult]) -> CommandOutcome:
 
 
 def _publish(directory: Path, name: str, levels: Sequence[LevelResult]) -> None:
-    from rashomon.harness.cli.ci_output import publish, publish_junit  # slow, and needed only with --results
+    from rashomon.harness.cli.output.ci import publish, publish_junit  # slow, and needed only with --results
     from rashomon.harness.report.job_summary import JobSummary, SummaryRow
 
     outcome = _conclude(levels)

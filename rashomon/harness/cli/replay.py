@@ -21,8 +21,6 @@ from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.checkers.run.invariants import ReportedViolations
 from rashomon.harness.checkers.text.finding_lines import describe_kind, is_invariant
 from rashomon.harness.cli.case import print_network, run_case
-from rashomon.harness.cli.ci_output import publish, publish_junit, run_fields, summarize_runs
-from rashomon.harness.cli.json_output import JsonFields, json_option, json_output
 from rashomon.harness.cli.options import (
     cluster_option,
     interruptible,
@@ -32,7 +30,9 @@ from rashomon.harness.cli.options import (
     trust_option,
     verbose_option,
 )
-from rashomon.harness.cli.terminal import console
+from rashomon.harness.cli.output.ci import publish, publish_junit, run_fields, summarize_runs
+from rashomon.harness.cli.output.json_document import JsonFields, json_option, json_output
+from rashomon.harness.cli.output.terminal import console
 from rashomon.harness.errors import EXIT_RUN_FAILED, RashomonError
 from rashomon.harness.outcome import ExecutedRun, Tally, conclude, conclude_runs
 from rashomon.harness.report.run_directory import read_results

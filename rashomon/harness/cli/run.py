@@ -15,7 +15,6 @@ from rich.console import Console
 from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.campaign.requirements import check_requirements
-from rashomon.harness.cli.json_output import JsonFields, json_option, json_output
 from rashomon.harness.cli.options import (
     SECONDS,
     campaign_argument,
@@ -29,7 +28,8 @@ from rashomon.harness.cli.options import (
     select_cases,
     verbose_option,
 )
-from rashomon.harness.cli.terminal import console
+from rashomon.harness.cli.output.json_document import JsonFields, json_option, json_output
+from rashomon.harness.cli.output.terminal import console
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
     BadInput,
@@ -134,7 +134,7 @@ def run_command(
 
 def _rerun_command(campaign: Path, overrides: Overrides, result: RunResult) -> str:
     """Return the command that runs one case of the campaign again, in any checkout."""
-    from rashomon.harness.cli.ci_output import campaign_name  # slow to import
+    from rashomon.harness.cli.output.ci import campaign_name  # slow to import
 
     options = {
         "--only": without_seed(result.case),

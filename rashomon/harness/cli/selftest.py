@@ -34,7 +34,7 @@ from rashomon.harness.cli.options import (
     results_option,
     systems_option,
 )
-from rashomon.harness.cli.terminal import LiveDisplay, console, plain_table, print_finding, print_plain
+from rashomon.harness.cli.output.terminal import LiveDisplay, console, plain_table, print_finding, print_plain
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.explore.exploration import CaseResult, DistinctFinding, ExplorationBudget
 from rashomon.harness.explore.save import SAVE_SECONDS, at_most_every, replay_command, save_run, shrink_command

@@ -19,8 +19,6 @@ from rashomon.harness.campaign.case_names import SHRUNK
 from rashomon.harness.campaign.expectation import Expectation, anomaly_name
 from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
 from rashomon.harness.checkers.text.finding_lines import describe_kind, is_invariant, split_finding
-from rashomon.harness.cli.ci_output import publish, run_fields
-from rashomon.harness.cli.json_output import JsonFields, json_option, json_output
 from rashomon.harness.cli.options import (
     SECONDS_UP_TO_A_DAY,
     executor_and_jobs,
@@ -30,8 +28,10 @@ from rashomon.harness.cli.options import (
     run_argument,
     trust_option,
 )
-from rashomon.harness.cli.story import print_explanation
-from rashomon.harness.cli.terminal import LiveDisplay, console, print_finding, print_plain
+from rashomon.harness.cli.output.ci import publish, run_fields
+from rashomon.harness.cli.output.json_document import JsonFields, json_option, json_output
+from rashomon.harness.cli.output.story import print_explanation
+from rashomon.harness.cli.output.terminal import LiveDisplay, console, print_finding, print_plain
 from rashomon.harness.errors import EXIT_RUN_FAILED, BadInput
 from rashomon.harness.explore.executor import RemoteExecutor
 from rashomon.harness.explore.save import from_recording

@@ -30,7 +30,7 @@ from rashomon.harness.clusters.networks.direct import DirectAccess
 from rashomon.harness.clusters.networks.namespaces import Namespaces, NamespacesToRunning
 from rashomon.harness.clusters.networks.proxies import Proxies, ProxiesToRunning
 from rashomon.harness.clusters.supervisor import Supervisor
-from rashomon.harness.systems.compose_system import ComposeSystem
+from rashomon.harness.systems.compose.system import ComposeSystem
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.system import System
 

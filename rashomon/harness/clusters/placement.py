@@ -21,7 +21,7 @@ from rashomon.harness.clusters.networks import wire_process
 from rashomon.harness.clusters.records import state_directory, waiting_lock
 from rashomon.harness.files import PACKAGE_DIRECTORY
 from rashomon.harness.in_runner import engine_path, is_in_runner
-from rashomon.harness.systems.compose_command import compose_command
+from rashomon.harness.systems.compose.command import compose_command
 
 CHOICE = "RASHOMON_RUNNER"
 ADVICE = "start it, or install Docker"

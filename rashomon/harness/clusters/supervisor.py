@@ -20,8 +20,8 @@ from rashomon.faults.parallel import in_parallel
 from rashomon.harness.clusters import health
 from rashomon.harness.clusters.replicas import ReplicaSet
 from rashomon.harness.clusters.waiting import WaitNotices
-from rashomon.harness.systems.compose_file import Instance
-from rashomon.harness.systems.compose_format import COMPLETED, HEALTHY
+from rashomon.harness.systems.compose.file import Instance
+from rashomon.harness.systems.compose.format import COMPLETED, HEALTHY
 from rashomon.harness.systems.death import Death, last_output_of
 from rashomon.harness.systems.place import Place
 

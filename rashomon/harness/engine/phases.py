@@ -34,17 +34,17 @@ from rashomon.harness.checkers.run.conditions import (
 from rashomon.harness.checkers.run.liveness import PROGRESS, SILENT, STALLED, observation
 from rashomon.harness.checkers.run.unusable_operations import UnusableOperation, find_unusable_operation
 from rashomon.harness.engine.clients import Clients
-from rashomon.harness.engine.final_reads import PatientFinalReads
 from rashomon.harness.engine.machine_watch import watch_machine
 from rashomon.harness.engine.monitor import Leaders, LinkPings, RunCluster, role_of
 from rashomon.harness.engine.nemesis import Nemesis
 from rashomon.harness.engine.ordering import StepOrder
-from rashomon.harness.engine.recovery_evidence import VerifiedFinalReads
-from rashomon.harness.engine.replica_recovery import ReplicaRecovery
+from rashomon.harness.engine.recovery.evidence import VerifiedFinalReads
+from rashomon.harness.engine.recovery.final_reads import PatientFinalReads
+from rashomon.harness.engine.recovery.replicas import ReplicaRecovery
+from rashomon.harness.engine.recovery.stall_doubts import doubt_about_clients
 from rashomon.harness.engine.runtime import History, TaskRuntime
 from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.engine.script_steps import ScriptSteps
-from rashomon.harness.engine.stall_doubts import doubt_about_clients
 from rashomon.harness.errors import NOTICES, BadInput, RunFailed
 from rashomon.harness.history.events import FINAL_READS, WORK_OVER
 from rashomon.harness.spec.run import RunSpec

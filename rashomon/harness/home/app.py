@@ -22,8 +22,8 @@ from rashomon.harness.home.overview import Overview
 from rashomon.harness.home.page import HomePage, home_policy, render_page
 from rashomon.harness.home.query import HomeQuery
 from rashomon.harness.home.times import LocalClock
-from rashomon.harness.report.compare import comparison_page
-from rashomon.harness.report.compared_run import read_compared_run
+from rashomon.harness.report.comparison.page import comparison_page
+from rashomon.harness.report.comparison.run import read_compared_run
 from rashomon.harness.report.index import COMPARISON
 from rashomon.harness.report.page import report_page
 from rashomon.harness.report.render import scripts, with_navigation

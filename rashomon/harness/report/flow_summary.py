@@ -11,9 +11,9 @@ import msgspec
 
 from rashomon.harness.checkers.flows.checker import FlowsChecker
 from rashomon.harness.history.flow_trials import FlowTrial, RecordedFlow, Schedule, find_flows
-from rashomon.harness.report.finding_picture import FindingView
-from rashomon.harness.report.flow_lanes import TrialLanes, lay_out_trial
 from rashomon.harness.report.operations import describe_schedule, describe_statuses
+from rashomon.harness.report.pictures.finding import FindingView
+from rashomon.harness.report.pictures.flow_lanes import TrialLanes, lay_out_trial
 from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.report.text import as_dictionaries, as_dictionary, as_integer, as_list, as_sentences, plain_text
 

@@ -23,9 +23,9 @@ from rashomon.harness.checkers.text.finding_lines import is_invariant
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.report.fault_timeline import RoleInterval, read_roles, replica_order
-from rashomon.harness.report.finding_picture import FindingView, read_findings
 from rashomon.harness.report.narration.point import CheckedPoint
 from rashomon.harness.report.operations import DisplayedOperation, last_time, read_operations
+from rashomon.harness.report.pictures.finding import FindingView, read_findings
 from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.report.text import as_dictionary, as_integer, as_sentences
 from rashomon.harness.report.trace_file import stored_before_reply

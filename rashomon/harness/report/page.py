@@ -18,7 +18,6 @@ from rashomon.harness.checkers.text.client_advice import question_of_client
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.operations import OperationCounts
 from rashomon.harness.report.fault_timeline import read_notes, replica_order
-from rashomon.harness.report.finding_picture import FindingView, read_findings
 from rashomon.harness.report.flow_summary import read_flows
 from rashomon.harness.report.headline import headline, read_causes, why_lost
 from rashomon.harness.report.log_lines import Entry, merge_with_events, read_log_lines
@@ -38,9 +37,10 @@ from rashomon.harness.report.page_header import (
     strongest_model,
 )
 from rashomon.harness.report.page_tables import availability_statistics, recovery_rows
+from rashomon.harness.report.pictures.finding import FindingView, read_findings
+from rashomon.harness.report.pictures.sequence_diagram import Diagram, lay_out
 from rashomon.harness.report.render import policy, render, scripts, style
 from rashomon.harness.report.run_directory import RunDirectory
-from rashomon.harness.report.sequence_diagram import Diagram, lay_out
 from rashomon.harness.report.summary import (
     describe_unexpected,
     for_display,

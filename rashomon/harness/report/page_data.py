@@ -19,9 +19,9 @@ from markupsafe import Markup
 
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.fault_timeline import Note, RoleInterval, final_reads_begin
-from rashomon.harness.report.finding_picture import FindingView
 from rashomon.harness.report.log_lines import LogLine
 from rashomon.harness.report.operations import OUTCOMES, DisplayedOperation
+from rashomon.harness.report.pictures.finding import FindingView
 from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.report.text import plain_text
 

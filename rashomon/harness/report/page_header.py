@@ -10,8 +10,8 @@ from pydantic_core import PydanticUndefined, to_jsonable_python
 
 from rashomon.harness.checkers.text.finding_lines import is_same_sentence
 from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.report.finding_picture import FindingView
 from rashomon.harness.report.maelstrom_figures import KeyFigure
+from rashomon.harness.report.pictures.finding import FindingView
 from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.report.summary import (
     failover_time,

@@ -12,7 +12,7 @@ from rashomon.harness.systems.by_name import make_system
 
 if TYPE_CHECKING:
     from rashomon.harness.runner.container import Runner
-    from rashomon.harness.systems.compose_system import ComposeSystem
+    from rashomon.harness.systems.compose.system import ComposeSystem
 
 
 def runner_for_systems(

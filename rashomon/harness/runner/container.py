@@ -26,7 +26,7 @@ from rashomon.harness.in_runner import FACTS, engine_path
 from rashomon.harness.runner import agent
 from rashomon.harness.runner.image import PYTHON, Say, ensure_image, run_docker
 from rashomon.harness.runner.needs import Needs
-from rashomon.harness.systems.compose_system import ComposeSystem
+from rashomon.harness.systems.compose.system import ComposeSystem
 
 AGENT = (PYTHON, "-P", "-m", agent.__name__)
 _START_SECONDS = 15.0

@@ -20,7 +20,7 @@ from rashomon.harness.checkers.run.liveness import STALL_IN_LOGS, observation
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.disks.async_io import AsyncIoLimits
 from rashomon.harness.clusters.process_ids import allow_open_files
-from rashomon.harness.engine.flow_phases import FlowPhases
+from rashomon.harness.engine.flows.phases import FlowPhases
 from rashomon.harness.engine.monitor import (
     Leaders,
     append_samples,

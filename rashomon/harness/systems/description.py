@@ -10,7 +10,7 @@ from pydantic import BaseModel, ConfigDict, Field, field_validator, model_valida
 
 from rashomon.harness.checkers.isolation.models import MODEL_OF
 from rashomon.harness.systems.assertion import Assertion
-from rashomon.harness.systems.http_description import HTTP_ARGUMENTS, HttpDescription
+from rashomon.harness.systems.http.description import HTTP_ARGUMENTS, HttpDescription
 from rashomon.harness.systems.replica_kinds import ReplicaKind as ReplicaKind
 from rashomon.harness.systems.replica_kinds import ReplicaKinds, Scripts
 from rashomon.harness.systems.survived_faults import parse_survived_faults

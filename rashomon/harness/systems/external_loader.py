@@ -14,7 +14,7 @@ from pydantic import (
 
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.client_class import ClientClass, read_class
-from rashomon.harness.systems.compose_system import ComposeSystem
+from rashomon.harness.systems.compose.system import ComposeSystem
 from rashomon.harness.systems.description import (
     Description,
     program_without_here,

@@ -33,7 +33,7 @@ from rashomon.harness.spec.run import MAX_REPLICAS, RunSpec
 from rashomon.harness.systems.assertion import Assertion
 from rashomon.harness.systems.client import Client
 from rashomon.harness.systems.client_interface import ClientInterface
-from rashomon.harness.systems.http_description import HttpDescription
+from rashomon.harness.systems.http.description import HttpDescription
 from rashomon.harness.systems.interception import Interception
 from rashomon.harness.systems.place import PING_SECONDS, Connect, RunClients
 from rashomon.harness.systems.place import Place as Place

@@ -1,6 +1,6 @@
 """The clients that send a workload's final reads after all faults are healed. This module does no I/O.
 
-`rashomon.harness.engine.final_reads` decides when and how often these clients run.
+`rashomon.harness.engine.recovery.final_reads` decides when and how often these clients run.
 """
 
 from __future__ import annotations

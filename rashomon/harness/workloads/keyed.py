@@ -25,7 +25,7 @@ or an object with a renamed or missing field.
 
 **Final reads.** After all faults are healed, new processes read every key `final_reads_per_key` times, starting at a
 different replica each time. If there are more than `final_keys` keys, the most recently used keys and a random sample come
-first, and `rashomon.harness.engine.recovery_evidence` reads the others.
+first, and `rashomon.harness.engine.recovery.evidence` reads the others.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@ evidence. Every entry point gets its verdict through this module.
 
     OPERATIONS_WORKED    the changes and observations that decide the verdict succeeded     `operation_evidence.py`
     WORKS_AGAIN          after healing, the workload's operations succeed on fresh keys     `workloads/probe_client.py`
-    DATA_SEEN_AGAIN      after healing, the keys with acknowledged changes can be read      `engine/recovery_evidence.py`
+    DATA_SEEN_AGAIN      after healing, the keys with acknowledged changes can be read      `engine/recovery/evidence.py`
     CAUGHT_UP            no replica that serves reads still lacks an acknowledged write     the same
     FIX_EXERCISED        in a replay, the operations that proved the finding succeeded      `engine/phases.py`
     TEST_SOUND           the run was complete, a fault took effect, and the client passed its check

@@ -1,6 +1,6 @@
 """Finds the final reads in the history of a run.
 
-`rashomon.harness.engine.final_reads` sends these reads, and records the following events:
+`rashomon.harness.engine.recovery.final_reads` sends these reads, and records the following events:
 
     note FINAL_READS    the workload has stopped, and new clients read the data that the cluster has kept
     REPEATING           an acknowledged write is missing, so the reads of its key are repeated

@@ -1,4 +1,4 @@
-"""What `rashomon init` guesses from a compose file, which `systems/compose_format.py` reads.
+"""What `rashomon init` guesses from a compose file, which `systems/compose/format.py` reads.
 
 images.py      the well-known images and programs
 roles.py       the role of each service

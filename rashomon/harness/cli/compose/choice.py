@@ -9,7 +9,7 @@ from itertools import takewhile
 
 from rashomon.harness.cli.compose import images
 from rashomon.harness.cli.compose.roles import Role, database_of, role_of, words_of
-from rashomon.harness.systems.compose_format import ComposeService, as_list, as_mapping
+from rashomon.harness.systems.compose.format import ComposeService, as_list, as_mapping
 
 Group = list[ComposeService]
 """Services that run the same server."""

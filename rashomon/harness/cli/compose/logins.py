@@ -9,7 +9,7 @@ import shlex
 from dataclasses import dataclass
 
 from rashomon.harness.cli.compose.roles import database_of
-from rashomon.harness.systems.compose_format import ComposeService, Project
+from rashomon.harness.systems.compose.format import ComposeService, Project
 
 _MYSQL = (
     "MARIADB_ROOT_PASSWORD MYSQL_ROOT_PASSWORD",

@@ -8,7 +8,7 @@ from enum import Enum
 
 from rashomon.harness.cli.compose import images
 from rashomon.harness.cli.compose.images import DATABASES, Database
-from rashomon.harness.systems.compose_format import ComposeService, awaited_jobs, without_tag
+from rashomon.harness.systems.compose.format import ComposeService, awaited_jobs, without_tag
 
 
 class Role(Enum):

@@ -13,7 +13,6 @@ import click
 from rich.console import Console
 from rich.markup import escape
 
-from rashomon.harness.cli.json_output import json_output
 from rashomon.harness.cli.maelstrom.challenges import CHALLENGES, DEFAULT_RUNS, challenge_name
 from rashomon.harness.cli.maelstrom.flags import (
     MAX_RUNS,
@@ -29,8 +28,9 @@ from rashomon.harness.cli.maelstrom.flags import (
     settings_options,
 )
 from rashomon.harness.cli.options import results_option
+from rashomon.harness.cli.output.json_document import json_output
+from rashomon.harness.cli.output.terminal import console, print_indented
 from rashomon.harness.cli.report import serve_command
-from rashomon.harness.cli.terminal import console, print_indented
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_UNKNOWN, EXIT_VIOLATION, BadInput
 from rashomon.harness.text import counted
 from rashomon.node.registry import unknown_name

@@ -17,9 +17,9 @@ import yaml
 from rashomon.harness.campaign.load import parse_campaign
 from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.cli.campaign import run_campaign
-from rashomon.harness.cli.json_output import JsonFields
 from rashomon.harness.cli.options import interruptible
-from rashomon.harness.cli.terminal import console, print_plain
+from rashomon.harness.cli.output.json_document import JsonFields
+from rashomon.harness.cli.output.terminal import console, print_plain
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_VIOLATION, BadInput
 from rashomon.harness.files import write_atomically
 from rashomon.harness.history.values import visible

@@ -12,9 +12,9 @@ from typing import Any, NamedTuple, TypeVar
 
 import click
 
-from rashomon.harness.cli.json_output import json_option
 from rashomon.harness.cli.maelstrom.nemesis import VARIANTS_BY_FAULT
 from rashomon.harness.cli.options import results_option, verbose_option
+from rashomon.harness.cli.output.json_document import json_option
 from rashomon.harness.errors import BadInput
 from rashomon.harness.spec.run import MAX_PROGRAM_REPLICAS
 from rashomon.harness.systems.maelstrom.clients import CLIENTS

@@ -10,9 +10,9 @@ from pathlib import Path
 
 from rich.console import Console
 
-from rashomon.harness.cli.json_output import JsonFields
+from rashomon.harness.cli.output.json_document import JsonFields
+from rashomon.harness.cli.output.terminal import print_plain
 from rashomon.harness.cli.shrink import narrate_shrunk_run, shrink_and_print
-from rashomon.harness.cli.terminal import print_plain
 from rashomon.harness.errors import RashomonError
 from rashomon.harness.explore.shrink.budget import ShrinkBudget
 from rashomon.harness.explore.simulate_and_check import FindingKind, findings_of

@@ -38,8 +38,8 @@ from rashomon.harness.clusters.shifted_clocks import ShiftedClocks
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.files import PACKAGE_DIRECTORY
 from rashomon.harness.in_runner import is_in_runner, runner_facts
-from rashomon.harness.systems.compose_file import ComposeFile, Instance
-from rashomon.harness.systems.compose_system import IMAGE, ComposeSystem
+from rashomon.harness.systems.compose.file import ComposeFile, Instance
+from rashomon.harness.systems.compose.system import IMAGE, ComposeSystem
 from rashomon.harness.systems.death import last_line
 from rashomon.harness.systems.redact import redact
 from rashomon.harness.systems.system import Place, Programs, System

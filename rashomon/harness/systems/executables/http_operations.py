@@ -1,6 +1,6 @@
 """A generic client for systems whose description defines the operations as HTTP requests.
 
-`options` is the result of `rashomon.harness.systems.http_description.HttpDescription.for_client`. This file imports only the
+`options` is the result of `rashomon.harness.systems.http.description.HttpDescription.for_client`. This file imports only the
 standard library and its neighbors.
 """
 
@@ -24,7 +24,7 @@ else:  # this Python may not have Rashomon installed
     from http_requests import operation_errors
 
 STEP = "http step"
-"""The function of an operation that sends the request in its value. See `rashomon.harness.systems.http_steps`."""
+"""The function of an operation that sends the request in its value. See `rashomon.harness.systems.http.steps`."""
 
 
 class HttpOperations:

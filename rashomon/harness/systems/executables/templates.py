@@ -1,6 +1,6 @@
 """The template language of `http` descriptions: fills in placeholders, and selects parts of a JSON response.
 
-The client fills in templates, and `systems/http_description.py` validates them with the same rules. This file imports only
+The client fills in templates, and `systems/http/description.py` validates them with the same rules. This file imports only
 the standard library.
 """
 

@@ -15,8 +15,8 @@ from rashomon.faults.cluster import ClusterError
 from rashomon.faults.cluster_kinds import MAX_DOCKER_REPLICAS
 from rashomon.harness.clusters.hosts.docker.context import engine_address
 from rashomon.harness.files import PACKAGE_DIRECTORY
-from rashomon.harness.systems.compose_command import compose_command as compose_command
-from rashomon.harness.systems.compose_command import compose_error
+from rashomon.harness.systems.compose.command import compose_command as compose_command
+from rashomon.harness.systems.compose.command import compose_error
 
 FILE, LARGE_FILE = "docker-compose.yml", "docker-compose.nine.yml"
 _REPLICAS_IN_FILE = 5

@@ -21,7 +21,7 @@ from typing import Any, NamedTuple
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.in_runner import engine_path
-from rashomon.harness.systems.compose_file import ComposeFile, Instance, Service
+from rashomon.harness.systems.compose.file import ComposeFile, Instance, Service
 
 NETWORK_SUFFIX = "-network"
 _NETWORK_KEYS = (

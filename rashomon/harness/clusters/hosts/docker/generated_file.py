@@ -22,7 +22,7 @@ from rashomon.harness.clusters.hosts.docker.engine import Engine
 from rashomon.harness.clusters.hosts.docker.start_steps import inline_files, reject_unsupported_keys
 from rashomon.harness.clusters.interception.services import Interceptors
 from rashomon.harness.in_runner import is_in_runner
-from rashomon.harness.systems.compose_file import ComposeFile, Instance, Service
+from rashomon.harness.systems.compose.file import ComposeFile, Instance, Service
 
 
 @dataclass

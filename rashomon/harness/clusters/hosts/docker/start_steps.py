@@ -16,7 +16,7 @@ from typing import Any
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.hosts.docker.engine import Container, Engine
-from rashomon.harness.systems.compose_file import ComposeFile, Service
+from rashomon.harness.systems.compose.file import ComposeFile, Service
 
 _ADVICE_BY_KEY = {
     "pre_start": "move the command to a service, and depend on it with `condition: service_completed_successfully`",

@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Any, Self
 
 from rashomon.faults.services import ServiceMap
-from rashomon.harness.systems.compose_command import compose_error
-from rashomon.harness.systems.compose_file import ComposeFile, preview_compose_file, read_compose_file
-from rashomon.harness.systems.compose_format import ComposeService
+from rashomon.harness.systems.compose.command import compose_error
+from rashomon.harness.systems.compose.file import ComposeFile, preview_compose_file, read_compose_file
+from rashomon.harness.systems.compose.format import ComposeService
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.place import Place
 from rashomon.harness.systems.upgrades import problem_of_changes

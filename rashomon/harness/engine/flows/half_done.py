@@ -23,9 +23,9 @@ from rashomon.harness.checkers.flows.evidence import describe_response, problems
 from rashomon.harness.checkers.flows.fields import name_of_field
 from rashomon.harness.checkers.flows.serial import Order, is_success
 from rashomon.harness.engine.exchanges import ends_of
-from rashomon.harness.engine.flow_steps import StepFailed
-from rashomon.harness.engine.flow_trials import OutOfTime
-from rashomon.harness.engine.races import IN_LOOP, MAX_OCCURRENCES, RaceFinder, common_messages
+from rashomon.harness.engine.flows.races import IN_LOOP, MAX_OCCURRENCES, RaceFinder, common_messages
+from rashomon.harness.engine.flows.steps import StepFailed
+from rashomon.harness.engine.flows.trials import OutOfTime
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.history.flow_trials import FlowEnd, FlowTrial, HoldPoint, Schedule, StepFault, TrialMessage
 

@@ -9,7 +9,7 @@ from itertools import islice
 from pathlib import Path
 
 from rashomon.harness.checkers.text.finding_text import first_line
-from rashomon.harness.report.compare_outcomes import ComparedOperation, read_completed_operations
+from rashomon.harness.report.comparison.outcomes import ComparedOperation, read_completed_operations
 from rashomon.harness.report.headline import headline, read_causes, why_lost
 from rashomon.harness.report.narration.narrator import Fields, Line
 from rashomon.harness.report.narration.overview import narrate_overview

@@ -8,7 +8,7 @@ from rich.console import Console
 from rich.markup import escape
 
 from rashomon.harness.checkers.result import Finding
-from rashomon.harness.cli.terminal import print_indented
+from rashomon.harness.cli.output.terminal import print_indented
 from rashomon.harness.report.narration.point import CheckedCondition, CheckedPoint
 from rashomon.harness.report.narration.story import Story
 from rashomon.harness.spec.run import RunSpec

@@ -8,7 +8,7 @@ from itertools import repeat
 
 from rashomon.faults.cluster import CLIENT
 from rashomon.harness.clusters.networks.exchange_watch import SeenExchange
-from rashomon.harness.engine.flow_traffic import POLL_SECONDS, FlowTraffic
+from rashomon.harness.engine.flows.traffic import POLL_SECONDS, FlowTraffic
 from rashomon.harness.history.flow_trials import ActionResponse, FlowTrial, HoldPoint, Overlap, TrialResult
 
 _BLOCKED_SECONDS = 0.15

@@ -28,7 +28,7 @@ from rashomon.harness.checkers.run.recovery_findings import (
     missing_update_finding,
     unreadable_key_finding,
 )
-from rashomon.harness.engine.final_reads import RETRY_PAUSE_SECONDS, PatientFinalReads
+from rashomon.harness.engine.recovery.final_reads import RETRY_PAUSE_SECONDS, PatientFinalReads
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.history.operations import TRANSACTION, HistoryOperation, pair_events

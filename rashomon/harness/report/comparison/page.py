@@ -8,7 +8,7 @@
     2.000  n2 replies: null                       2.003  n2 replies: 1
 
 Two protocols exchange different messages from the start, so only the outcomes of client operations are compared (see
-`compare_outcomes`). The runs diverge at the first outcome that differs. If the replica that served this operation had
+`outcomes.py`). The runs diverge at the first outcome that differs. If the replica that served this operation had
 just taken over as leader, they diverge at that failover, because one run lost data there and the other did not.
 """
 
@@ -23,8 +23,8 @@ from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import quote
 
-from rashomon.harness.report.compare_outcomes import ComparedOperation, OutcomeComparison, compare_outcomes
-from rashomon.harness.report.compared_run import ComparedRun, column_titles, different_settings, read_compared_run
+from rashomon.harness.report.comparison.outcomes import ComparedOperation, OutcomeComparison, compare_outcomes
+from rashomon.harness.report.comparison.run import ComparedRun, column_titles, different_settings, read_compared_run
 from rashomon.harness.report.narration.narrator import Line, Narrator
 from rashomon.harness.report.render import policy, render, style
 from rashomon.harness.report.text import plain_text

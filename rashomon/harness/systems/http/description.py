@@ -13,8 +13,8 @@ from pydantic import BaseModel, ConfigDict, Field, field_validator, model_valida
 
 from rashomon.harness.systems.executables.http_pages import MAX_PAGES
 from rashomon.harness.systems.executables.templates import placeholders_in
-from rashomon.harness.systems.flow_description import Flow
-from rashomon.harness.systems.http_request import Headers, HttpRequest
+from rashomon.harness.systems.http.flows import Flow
+from rashomon.harness.systems.http.request import Headers, HttpRequest
 from rashomon.harness.systems.redact import is_secret_name
 from rashomon.harness.workloads import workloads_with_operation
 from rashomon.harness.workloads.workload import OperationNeeds

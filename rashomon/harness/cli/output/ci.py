@@ -12,8 +12,8 @@ from rich.markup import escape
 from rich.text import Text
 
 from rashomon.harness.campaign.load import builtin_campaigns
-from rashomon.harness.cli.json_output import JsonFields
-from rashomon.harness.cli.terminal import VERDICT_STYLE, verdict_cell
+from rashomon.harness.cli.output.json_document import JsonFields
+from rashomon.harness.cli.output.terminal import VERDICT_STYLE, verdict_cell
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
     EXIT_BAD_INPUT,

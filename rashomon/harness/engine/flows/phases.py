@@ -11,17 +11,17 @@ from typing import Any, cast
 
 from rashomon.harness.checkers.flows.serial import SerialModel
 from rashomon.harness.clusters.cluster import RealCluster
-from rashomon.harness.engine.flow_faults import RequestInterrupter
-from rashomon.harness.engine.flow_steps import StepSender
-from rashomon.harness.engine.flow_survey import rules_out_late_work
-from rashomon.harness.engine.flow_traffic import FlowTraffic
-from rashomon.harness.engine.flow_trials import OutOfTime, TrialContext, TrialRunner, TrialsStopped
-from rashomon.harness.engine.half_done import HalfDoneFinder
+from rashomon.harness.engine.flows.faults import RequestInterrupter
+from rashomon.harness.engine.flows.half_done import HalfDoneFinder
+from rashomon.harness.engine.flows.races import RaceFinder
+from rashomon.harness.engine.flows.steps import StepSender
+from rashomon.harness.engine.flows.survey import rules_out_late_work
+from rashomon.harness.engine.flows.traffic import FlowTraffic
+from rashomon.harness.engine.flows.trials import OutOfTime, TrialContext, TrialRunner, TrialsStopped
 from rashomon.harness.engine.phases import Phases, show_phase
-from rashomon.harness.engine.races import RaceFinder
 from rashomon.harness.engine.step_injector import StepInjector
 from rashomon.harness.history.flow_trials import FlowPlan, flow_event
-from rashomon.harness.systems.http_description import HttpDescription
+from rashomon.harness.systems.http.description import HttpDescription
 from rashomon.harness.workloads.flows import FlowsOptions
 
 

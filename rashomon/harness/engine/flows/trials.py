@@ -16,13 +16,13 @@ from msgspec.structs import replace
 from rashomon.harness.checkers.flows.causes import are_related, find_causes
 from rashomon.harness.checkers.flows.jobs import job_states
 from rashomon.harness.checkers.flows.serial import SerialModel, is_success
-from rashomon.harness.engine.flow_faults import RequestInterrupter
-from rashomon.harness.engine.flow_holds import hold_request
-from rashomon.harness.engine.flow_steps import StepFailed, StepSender, TrialSteps
-from rashomon.harness.engine.flow_traffic import FlowTraffic, QuietPeriod
+from rashomon.harness.engine.flows.faults import RequestInterrupter
+from rashomon.harness.engine.flows.holds import hold_request
+from rashomon.harness.engine.flows.steps import StepFailed, StepSender, TrialSteps
+from rashomon.harness.engine.flows.traffic import FlowTraffic, QuietPeriod
 from rashomon.harness.engine.runtime import History
 from rashomon.harness.history.flow_trials import TRIAL, FlowTrial, HoldPoint, Schedule, TrialResult, as_json
-from rashomon.harness.systems.flow_description import Flow
+from rashomon.harness.systems.http.flows import Flow
 from rashomon.harness.text import join_names, shorten
 from rashomon.harness.workloads.outcome_counts import OutcomeCounts
 from rashomon.node.protocol import Outcome

@@ -8,7 +8,7 @@
      and a starting server may not have loaded its data yet.
 
 `rashomon.harness.checkers.run.final_reads` describes the events that step 3 records. New runs use the subclass in
-`recovery_evidence.py`. This class alone replays the runs that were stored without `verifies_recovery`.
+`evidence.py`. This class alone replays the runs that were stored without `verifies_recovery`.
 """
 
 from __future__ import annotations

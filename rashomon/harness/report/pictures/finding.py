@@ -26,7 +26,7 @@ from rashomon.harness.checkers.text.finding_lines import FindingLines, split_fin
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.fault_timeline import replica_order
 from rashomon.harness.report.operations import OUTCOME_NAMES, DisplayedOperation, operation_of_finding
-from rashomon.harness.report.proof_axis import Gap, OrderAxis, Tick, TimeAxis
+from rashomon.harness.report.pictures.proof_axis import Gap, OrderAxis, Tick, TimeAxis
 from rashomon.harness.report.text import format_duration, format_time, plain_text, shorten_with_length
 
 _MAX_OTHER_OPERATIONS = 80

@@ -19,8 +19,8 @@ from rashomon.faults.cluster import CLIENT, ClusterError, Link
 from rashomon.faults.services import ServiceMap
 from rashomon.faults.targets import TARGETS
 from rashomon.harness.errors import BadInput
-from rashomon.harness.systems.compose_command import compose_command, compose_error
-from rashomon.harness.systems.compose_format import ComposeService, Project, Variables, awaited_jobs, started_services
+from rashomon.harness.systems.compose.command import compose_command, compose_error
+from rashomon.harness.systems.compose.format import ComposeService, Project, Variables, awaited_jobs, started_services
 from rashomon.harness.systems.redact import also_redact
 
 _CONFIG_SECONDS = 60

@@ -19,8 +19,8 @@ from rashomon.harness.checkers.linearizable.checker import without_other_outcome
 from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.run.fault_evidence import FaultsChecker
 from rashomon.harness.checkers.text.finding_lines import split_finding
-from rashomon.harness.cli.story import print_explanation, print_point, print_story
-from rashomon.harness.cli.terminal import (
+from rashomon.harness.cli.output.story import print_explanation, print_point, print_story
+from rashomon.harness.cli.output.terminal import (
     VERDICT_STYLE,
     print_finding,
     print_indented,

@@ -43,7 +43,7 @@ class FlowTraffic:
         self._polls: dict[tuple[str, str], float] = {}
         """The interval at which the idle application polls each table, by server and table."""
         self.is_synchronous = False
-        """Whether `flow_survey.py` has found that the application does all its work before it responds."""
+        """Whether `survey.py` has found that the application does all its work before it responds."""
         self._complete: set[object] = set()
         """The signatures of the series of messages that have been followed by silence."""
         self._began = 0

@@ -18,8 +18,8 @@ from typing import Literal
 from rashomon.harness.checkers.flows.causes import find_causes
 from rashomon.harness.checkers.flows.evidence import READING_METHODS
 from rashomon.harness.checkers.flows.serial import REPETITIONS, Order, orders_of
-from rashomon.harness.engine.flow_steps import StepFailed
-from rashomon.harness.engine.flow_trials import OutOfTime, TrialRunner
+from rashomon.harness.engine.flows.steps import StepFailed
+from rashomon.harness.engine.flows.trials import OutOfTime, TrialRunner
 from rashomon.harness.history.flow_trials import FlowEnd, FlowTrial, PlannedRequest, Schedule, TrialMessage
 from rashomon.harness.text import list_first
 from rashomon.harness.workloads.flows import FlowsOptions

@@ -18,7 +18,7 @@ from rich.segment import Segment
 from rich.table import Column, Table
 from rich.text import Text
 
-from rashomon.harness.cli.tables import WholeWordTable
+from rashomon.harness.cli.output.tables import WholeWordTable
 from rashomon.harness.history.values import visible
 
 if TYPE_CHECKING:

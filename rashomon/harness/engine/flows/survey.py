@@ -11,8 +11,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
 from rashomon.harness.clusters.executables.exchanges import MAX_EXCHANGES
-from rashomon.harness.engine.flow_steps import StepFailed, StepSender, TrialSteps
-from rashomon.harness.engine.flow_traffic import FIRST_QUIET_SECONDS, FlowTraffic, signature_of
+from rashomon.harness.engine.flows.steps import StepFailed, StepSender, TrialSteps
+from rashomon.harness.engine.flows.traffic import FIRST_QUIET_SECONDS, FlowTraffic, signature_of
 from rashomon.harness.history.flow_trials import FlowPlan, PlannedRequest
 
 _Step = tuple[str, str | None]

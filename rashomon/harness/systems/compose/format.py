@@ -1,7 +1,7 @@
 """The Compose file format: what the keys of a service mean, which services start, and how to read a file without Compose.
 
 `rashomon init` and the validation of campaigns read a file with `Project`, which skips what it does not understand. A run
-asks Compose for the final configuration (see `compose_file.py`), and interprets it with the same rules.
+asks Compose for the final configuration (see `file.py`), and interprets it with the same rules.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from rashomon.harness.errors import BadInput
-from rashomon.harness.systems.compose_yaml import ComposeDocument, merge
+from rashomon.harness.systems.compose.yaml_loader import ComposeDocument, merge
 from rashomon.harness.yaml_document import MAX_FILE_BYTES, MAX_REPEATED_CHARACTERS, Document, read_document
 
 STARTED, HEALTHY, COMPLETED = "service_started", "service_healthy", "service_completed_successfully"

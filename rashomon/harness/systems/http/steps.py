@@ -17,8 +17,8 @@ from typing import Any, NamedTuple
 from rashomon.harness.systems.executables.http_operations import STEP
 from rashomon.harness.systems.executables.http_requests import HttpUser
 from rashomon.harness.systems.executables.templates import as_text
-from rashomon.harness.systems.http_description import HttpDescription
-from rashomon.harness.systems.http_request import HttpRequest
+from rashomon.harness.systems.http.description import HttpDescription
+from rashomon.harness.systems.http.request import HttpRequest
 from rashomon.harness.systems.redact import learn_secrets, redact, redact_json
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome

@@ -18,8 +18,8 @@ from rashomon.faults.cluster import CLIENT
 from rashomon.harness.checkers.flows.serial import is_success
 from rashomon.harness.clusters.networks.exchange_watch import SeenExchange
 from rashomon.harness.engine.exchanges import between, by_service
-from rashomon.harness.engine.flow_steps import StepSender, TrialSteps
-from rashomon.harness.engine.flow_traffic import FlowTraffic
+from rashomon.harness.engine.flows.steps import StepSender, TrialSteps
+from rashomon.harness.engine.flows.traffic import FlowTraffic
 from rashomon.harness.engine.runtime import drive
 from rashomon.harness.engine.step_injector import StepInjector
 from rashomon.harness.fault_catalog import fault_traits

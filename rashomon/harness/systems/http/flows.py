@@ -1,4 +1,4 @@
-"""The schema of a flow in the `http` section of a system description. `engine/races.py` searches flows for races."""
+"""The schema of a flow in the `http` section of a system description. `engine/flows/races.py` searches flows for races."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, model_valida
 
 from rashomon.harness.systems.assertion import ServiceCommand
 from rashomon.harness.systems.executables.templates import select_or_none
-from rashomon.harness.systems.http_request import HttpRequest, ValueSource, check_saved_names
+from rashomon.harness.systems.http.request import HttpRequest, ValueSource, check_saved_names
 from rashomon.harness.yaml_document import validation_error
 from rashomon.node.registry import unknown_name
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from rashomon.harness.checkers.text.finding_lines import describe_kind
 from rashomon.harness.checkers.text.finding_text import first_line
-from rashomon.harness.cli.ci_output import campaign_name, stored_proof, verdict_text
+from rashomon.harness.cli.output.ci import campaign_name, stored_proof, verdict_text
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.explore.exploration import CaseResult, Exploration
 from rashomon.harness.explore.save import shrink_command

@@ -1,0 +1,1 @@
+"""Formats the output of commands for terminals, scripts and CI servers."""

@@ -1,0 +1,1 @@
+"""Runs the trials of flows, which look for races and half-done requests."""

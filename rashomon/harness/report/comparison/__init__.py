@@ -1,0 +1,1 @@
+"""Compares two runs, for `rashomon compare` and the home page."""

@@ -1,0 +1,1 @@
+"""Compose projects as systems under test: their files, and the Compose command."""

@@ -1,0 +1,1 @@
+"""The `http` section of a system description: requests, logins and flows."""
