@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from rashomon.harness.sources import short_name
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.assertion import problem_of_place
+from rashomon.harness.systems.http.flows import Flow
 from rashomon.harness.systems.system import System
 from rashomon.harness.text import join_names
 from rashomon.harness.workloads.flows import STEP_FAULTS, FlowsOptions
@@ -31,10 +34,15 @@ def complete_flows(case: RunSpec, is_duration_stated: bool) -> RunSpec:
 
 def problem_of_flows(case: RunSpec, system: System) -> str | None:
     """Return why a case cannot run the system's flows, or None if it can."""
-    name, flows = short_name(case.system.name), system.http.flows if system.http else {}
+    flows = system.http.flows if system.http else {}
     options = FlowsOptions.model_validate(case.workload.options)
     if not flows:
+        name = short_name(case.system.name)
         return f"{name} has no flows: this workload needs a system description with `flows` under `http`"
+    return _problem_of_keys(case) or _problem_of_options(options, flows) or _problem_of_commands(case, system, flows)
+
+
+def _problem_of_keys(case: RunSpec) -> str | None:
     if case.cluster_kind.is_simulated:
         return "flows need real time: use `cluster: local`"
     for key, value in (("scenario", case.scenario), ("require", case.require)):
@@ -49,6 +57,10 @@ def problem_of_flows(case: RunSpec, system: System) -> str | None:
             )
     if case.checks.checkers and "flows" not in case.checks.checkers:
         return "only the checker `flows` can check this workload: add it to `checks.checkers`"
+    return None
+
+
+def _problem_of_options(options: FlowsOptions, flows: Mapping[str, Flow]) -> str | None:
     if options.flow and options.flow not in flows:
         return str(unknown_name("flow", options.flow, flows))
     if (options.pair and not options.flow) or (options.hold and not options.pair):
@@ -56,6 +68,10 @@ def problem_of_flows(case: RunSpec, system: System) -> str | None:
     for action in options.pair:
         if action not in flows[options.flow].actions:
             return str(unknown_name(f"action of {options.flow}:", action, flows[options.flow].actions))
+    return None
+
+
+def _problem_of_commands(case: RunSpec, system: System, flows: Mapping[str, Flow]) -> str | None:
     for flow_name, flow in flows.items():
         for command in flow.commands:
             if not system.runs_scripts:

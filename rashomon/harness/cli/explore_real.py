@@ -107,7 +107,8 @@ def explore_real(
             publish_blocked(title, code, campaign_directory(results, first.campaign), fields)
             return code
         with _open_search(subjects, seed, results) as (directory, resumption):
-            search, runs_before = Search(subjects, resumption.state, resumption.regressions), len(resumption.state.runs)
+            search = Search(subjects, resumption.state, resumption.regressions)
+            runs_before = len(resumption.state.runs)
             search.state.set_aside_earlier_doubts()
             notes = _describe_start(resumption)
             _print_plan(out, search, budget, notes)
@@ -116,7 +117,7 @@ def explore_real(
             try:
                 has_failed = _explore(out, search, budget, directory, campaign, results, interrupt, client_bugs)
             finally:
-                outcome = search.outcome(interrupt.is_set(), EXIT_RUN_FAILED * has_failed)
+                outcome = search.outcome(interrupt.is_set(), EXIT_RUN_FAILED if has_failed else 0)
                 fields.update(search.state.model_dump(mode="json"), campaign=first.campaign, verdict=outcome.verdict)
                 fields.update(directory=str(directory), resume_notes=notes, interrupted=interrupt.is_set())
     remarks = [*_describe_regressions(search, runs_before), *_describe_coverage(search)]
@@ -205,8 +206,11 @@ def _explore(
 
     A run that is in progress at the time limit is allowed to finish. The runs of flows share the time, and end with it.
     """
-    state, began = search.state, time.monotonic()
-    new_runs, seconds_before, failures = 0, state.seconds, 0
+    state = search.state
+    began = time.monotonic()
+    new_runs = 0
+    seconds_before = state.seconds
+    failures = 0
     save_state(directory, state)
     while failures < _MAX_CONSECUTIVE_FAILURES and not interrupt.is_set():
         is_time_up = budget.minutes is not None and time.monotonic() - began >= budget.minutes * 60
@@ -254,12 +258,14 @@ def _run(
     deadline: float,
 ) -> RunOutcome:
     (case,) = load_entry({**trial.entry, "absent_without_faults": list(trial.absent_without_faults)})
-    directory, trigger_events = make_run_directory(results, case), TriggerEventCounter()
+    directory = make_run_directory(results, case)
+    trigger_events = TriggerEventCounter()
     observe = trigger_events.observe if trial.purpose == "shape" or case.replicas == 1 else None
     phases: MakePhases = Phases
     seconds = case.duration_seconds
     if trial.purpose == "flow":
-        observe, phases = None, partial(FlowPhases, deadline=deadline)
+        observe = None
+        phases = partial(FlowPhases, deadline=deadline)
         seconds = min(seconds, deadline - time.monotonic())
     try:
         with RunProgress(out, seconds, interrupt) as progress:
@@ -298,7 +304,7 @@ def _run(
 def _describe(trial: Trial) -> str:
     (case,) = load_entry(trial.entry)
     if WORKLOADS[case.workload.name].runs_flows:
-        faults = " with faults at each step" * bool(case.nemesis.streams)
+        faults = " with faults at each step" if case.nemesis.streams else ""
         return f"the flow {case.workload.options['flow']}{faults} ({counted(case.replicas, 'replica')})"
     size = f"{counted(case.replicas, 'replica')}, {counted(case.clients.concurrency, 'client')}"
     length = counted(len(case.nemesis.streams), "step") if case.has_request_steps else f"{case.duration_seconds:g} s"
@@ -325,8 +331,11 @@ def _print_plan(out: Console, search: Search, budget: ExplorationBudget, notes: 
         subject = plan.subject
         within = ", limited to the campaign's faults" if "faults" in subject.entry else ""
         faults = f"{counted(len(plan.shapes), 'fault pattern')}{within}"
-        parts = [counted(len(subject.flow_options), "flow")] * bool(subject.flow_options)
-        parts += [", ".join(subject.workloads), faults] * bool(subject.workloads)
+        parts = []
+        if subject.flow_options:
+            parts.append(counted(len(subject.flow_options), "flow"))
+        if subject.workloads:
+            parts += [", ".join(subject.workloads), faults]
         out.print(f"  {subject.name}: {'; '.join(parts)}", markup=False)
         for reason in dict.fromkeys(plan.reason_by_skipped_shape.values()):
             shapes = ", ".join(
@@ -339,7 +348,7 @@ def _describe_new_plan(plan: Plan) -> str:
     """Say how the watched request has changed the fault patterns."""
     services = join_names([name_of(service) for service in plan.used_services])
     text = f"now {counted(len(plan.shapes), 'fault pattern')}: the request used {services}"
-    return text + ", and no link between replicas" * plan.has_independent_replicas
+    return f"{text}, and no link between replicas" if plan.has_independent_replicas else text
 
 
 def _print_estimate(out: Console, search: Search, budget: ExplorationBudget, label: str) -> None:
@@ -402,7 +411,8 @@ def _print_outcome(
 
 def _print_finding(out: Console, search: Search, number: int, directory: Path, campaign: Path) -> None:
     finding = search.state.findings[number]
-    title, anomalies = f"\n[bold red]finding {number + 1}[/]", ", ".join(finding.anomalies)
+    title = f"\n[bold red]finding {number + 1}[/]"
+    anomalies = ", ".join(finding.anomalies)
     if finding.is_final:
         headline, _, details = finding.sentence.partition("\n")
         out.print(f"{title}: {escape(headline[:1].lower() + headline[1:].rstrip('.'))}")
@@ -426,9 +436,8 @@ def _print_summary(out: Console, search: Search, outcome: CommandOutcome, direct
     found = counted(len(state.findings), "distinct finding") if state.findings else "No finding"
     found = "A violation" if verdicts["violation"] and not state.findings else found  # as earlier versions stored it
     counts = ", ".join(f"{count} {verdict}" for verdict, count in verdicts.most_common())
-    out.print(
-        f"\n{found} in {counted(len(state.runs), 'run')} and {state.seconds / 60:.1f} min{': ' * bool(counts)}{counts}."
-    )
+    total = f"{found} in {counted(len(state.runs), 'run')} and {state.seconds / 60:.1f} min"
+    out.print(f"\n{total}: {counts}." if counts else f"\n{total}.")
     for sentence in (*outcome.describe_set_aside(), *remarks):
         out.print(sentence, markup=False)
     for tally in outcome.tallies:
@@ -468,9 +477,10 @@ def _summarize(title: str, search: Search, tallies: Sequence[Tally], directory: 
         lines = [
             f"in {_describe(Trial('shape', finding.subject, finding.best.entry))}",
             *stored_proof(finding.folder, finding.sentence),
-            *[finding.reproduction] * (not finding.is_final),
-            f"run again: {_repeat_command(search, number, directory, campaign)}",
         ]
+        if not finding.is_final:
+            lines.append(finding.reproduction)
+        lines.append(f"run again: {_repeat_command(search, number, directory, campaign)}")
         heading = f"Finding {number + 1}: {', '.join(finding.anomalies)}"
         tally = tallies[finding.subject]
         summary.sections.append(SummarySection(heading, lines, tally.as_expected, tally.name))

@@ -13,7 +13,8 @@ from rashomon.harness.history.request_steps import Exchange
 
 def by_service(services: ServiceMap, seen: Iterable[SeenExchange]) -> list[Exchange]:
     """Name the ends of each message by their services, and number the messages between each two services."""
-    exchanges, counts = list[Exchange](), Counter[tuple[str, str]]()
+    exchanges = list[Exchange]()
+    counts = Counter[tuple[str, str]]()
     for message in seen:
         ends = ends_of(services, message.link)
         counts[ends] += 1
@@ -26,7 +27,9 @@ def ends_of(services: ServiceMap, link: Link) -> tuple[str, str]:
 
     def name(end: str) -> str:
         service = services.service_of(end)
-        return end if service is None else SERVICE_PREFIX * (service in services.reserved) + service
+        if service is None:
+            return end
+        return SERVICE_PREFIX + service if service in services.reserved else service
 
     return name(link.source), name(link.target)
 
@@ -47,8 +50,11 @@ def retried_by(exchange: Exchange, usual: Sequence[Exchange], seen: Sequence[Exc
     requests = [number for number, message in enumerate(seen) if message.source == CLIENT]
     usual_requests = sum(message.source == CLIENT for message in usual)
     end = requests[usual_requests] if len(requests) > usual_requests else len(seen)
-    expected, sent = (
-        Counter(message.text for message in messages if message[:2] == exchange[:2]) for messages in (usual, seen[:end])
-    )
-    repeats = any(sent[text] > count for text, count in expected.items())
-    return [exchange.source] * repeats + [CLIENT] * (end < len(seen))
+    expected = Counter(message.text for message in usual if message.ends == exchange.ends)
+    sent = Counter(message.text for message in seen[:end] if message.ends == exchange.ends)
+    senders = []
+    if any(sent[text] > count for text, count in expected.items()):
+        senders.append(exchange.source)
+    if end < len(seen):
+        senders.append(CLIENT)
+    return senders

@@ -94,7 +94,9 @@ class RequestStepPhases(Phases):
 
     def _work(self) -> None:
         show_phase(self._progress, "working")
-        began, spec, is_done = self._runtime.now(), self._spec, threading.Event()
+        began = self._runtime.now()
+        spec = self._spec
+        is_done = threading.Event()
         self._faults = self._runtime.tasks()
         self._usual: list[Exchange] = []
         """The exchanges of an undisturbed request."""
@@ -120,7 +122,8 @@ class RequestStepPhases(Phases):
         self.seconds["work"] = round(self._runtime.now() - began, 3)
 
     def _try_steps(self, client: ClientProcess, requests: _WatchedRequests) -> Task[None]:
-        self._requests, watched = requests, []
+        self._requests = requests
+        watched = []
         for _ in range(_WATCHED_REQUESTS):
             watched.append((yield from self._watch_request(client)))
         # Background traffic, such as health checks, only adds exchanges.
@@ -145,17 +148,20 @@ class RequestStepPhases(Phases):
         seen = self._watch.exchanges()
         for _ in range(_MAX_QUIET_WAITS):
             yield from _wait(_QUIET_SECONDS)
-            before, seen = seen, self._watch.exchanges()
+            before = seen
+            seen = self._watch.exchanges()
             if seen == before:
                 break
         return seen
 
     def _try_step(self, client: ClientProcess, number: int, stream: FaultStream) -> Task[None]:
-        trigger, choice = stream.trigger, stream.choices[0]
+        trigger = stream.trigger
+        choice = stream.choices[0]
         assert trigger is not None
         exchange = None
         if trigger.step != "acknowledgment":
-            source, target = trigger.from_ or choice.options.get("from"), trigger.to or choice.options.get("to")
+            source = trigger.from_ or choice.options.get("from")
+            target = trigger.to or choice.options.get("to")
             matching = between(self._services, self._usual, source, target)
             if len(matching) < trigger.message:
                 problem = f"a request has only {len(matching)} such messages, not {trigger.message}"
@@ -176,7 +182,8 @@ class RequestStepPhases(Phases):
     ) -> Task[bool]:
         """Send a request, and inject the fault at its step. Returns whether the request reached that step."""
         operation = yield from self._requests.next()
-        began, injections = self._history.now(), len(self.nemesis.plan)
+        began = self._history.now()
+        injections = len(self.nemesis.plan)
         if exchange is None:
             yield from self._disturb_after_acknowledgment(client, operation, choice, trigger)
             senders = []

@@ -37,7 +37,8 @@ class StepInjector:
         self, choice: FaultChoice, step: str | None, exchange: Exchange | None, seen: Sequence[SeenExchange]
     ) -> Task[None]:
         """Inject and heal a fault. If its target is a service, it hits the instance that took part in `seen`."""
-        options, now = dict(choice.options), self.now()
+        options = dict(choice.options)
+        now = self.now()
         instances = services_of(self.cluster).resolve(options.get("target", ""))
         if hit := next((end for message in seen for end in message.link if end in instances), None):
             options["target"] = hit

@@ -21,7 +21,8 @@ from rashomon.harness.history.events import HARNESS, Event
 from rashomon.harness.history.request_steps import Exchange, describe_step, name_of
 
 TRIAL = "trial"
-_BEGINS, _ENDS = "flow begins", "flow ends"
+_BEGINS = "flow begins"
+_ENDS = "flow ends"
 
 Overlap = Literal["ran", "blocked", "never started", "missed", "abandoned", "lease expired", "interrupted", "no effect"]
 """What happened during a hold. The other request `ran` to its end, was `blocked` on its way, or `never started`. Or the
@@ -49,7 +50,7 @@ class HoldPoint(Struct, frozen=True):
     def __str__(self) -> str:
         if not self.text:
             return f"message {self.occurrence} to {name_of(self.target)}"
-        return self.text + f" #{self.occurrence}" * (self.occurrence > 1)
+        return f"{self.text} #{self.occurrence}" if self.occurrence > 1 else self.text
 
     @property
     def quoted(self) -> str:
@@ -85,17 +86,25 @@ class Schedule(Struct, frozen=True, omit_defaults=True):
     @property
     def hold_name(self) -> str:
         """The hold as the workload's option `hold` names it."""
-        if fault := self.fault:
-            step = f"{'before' if fault.step == 'request' else 'after'} {self.hold or 'the acknowledgment'}"
-            return f"{self.actions[0]}: {fault.name} {name_of(fault.service)} {step}"
+        if self.fault:
+            return f"{self.actions[0]}: {self.fault_name}"
         return f"{self.actions[0]} before {self.hold}" if self.hold else ""
+
+    @property
+    def fault_name(self) -> str:
+        """The fault and its step, as in "kill api after COMMIT". Empty without a fault."""
+        if self.fault is None:
+            return ""
+        relation = "before" if self.fault.step == "request" else "after"
+        return f"{self.fault.name} {name_of(self.fault.service)} {relation} {self.hold or 'the acknowledgment'}"
 
     @property
     def fault_description(self) -> str:
         """What the fault does, as in "db's response to api's `COMMIT` was lost". Empty without a fault."""
         if (fault := self.fault) is None:
             return ""
-        point, options = self.hold, {"target": fault.service, "power": fault.power}
+        point = self.hold
+        options = {"target": fault.service, "power": fault.power}
         exchange = Exchange(point.source, point.target, point.text, point.occurrence) if point else None
         return describe_step(fault.name, options, fault.step, exchange, point.quoted if point else "")
 
@@ -108,6 +117,7 @@ class TrialMessage(Struct, frozen=True):
     point: HoldPoint
     time: int
     tables: tuple[str, ...]
+    """The data that the message touches. An empty name stands for all data of the target. `COMMIT` has no tables."""
     writes: bool
     is_held: bool = False
 
@@ -212,15 +222,22 @@ def as_json(value: Struct) -> Any:
 
 
 def flow_event(part: FlowPlan | FlowEnd) -> Event:
-    f, name = (_BEGINS, "plan") if isinstance(part, FlowPlan) else (_ENDS, "end")
+    if isinstance(part, FlowPlan):
+        f = _BEGINS
+        name = "plan"
+    else:
+        f = _ENDS
+        name = "end"
     return {"type": "info", "process": HARNESS, "f": f, "value": f"{f}: {part.flow}", name: as_json(part)}
 
 
 def find_flows(history: Iterable[Event]) -> list[RecordedFlow]:
     """Return the flows of a run with their complete trials. Raises `msgspec.ValidationError` if an event is malformed."""
-    flows, invoked = dict[str, RecordedFlow](), dict[Any, int]()
+    flows = dict[str, RecordedFlow]()
+    invoked = dict[Any, int]()
     for event in history:
-        f, process = event.get("f"), event.get("process")
+        f = event.get("f")
+        process = event.get("process")
         if (process, f) == (HARNESS, _BEGINS):
             plan = msgspec.convert(event["plan"], FlowPlan)
             flows[plan.flow] = RecordedFlow(plan, [], None)
@@ -230,6 +247,7 @@ def find_flows(history: Iterable[Event]) -> list[RecordedFlow]:
         elif f == TRIAL and event["type"] == "invoke":
             invoked[process] = event["index"]
         elif f == TRIAL and event["type"] == "ok":
-            schedule, result = msgspec.convert(event["value"], Schedule), msgspec.convert(event["result"], TrialResult)
+            schedule = msgspec.convert(event["value"], Schedule)
+            result = msgspec.convert(event["result"], TrialResult)
             flows[event["key"]].trials.append(FlowTrial(invoked[process], schedule, result))
     return list(flows.values())

@@ -10,12 +10,13 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import groupby
 from typing import Any, NamedTuple
 
-from rashomon.faults.cluster import CLIENT
+from rashomon.faults.cluster import CLIENT, Link
 from rashomon.faults.services import SERVICE_PREFIX
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import HARNESS, NEMESIS, Event
 
-_WATCHED, _STEP = "watched request", "request step"
+_WATCHED = "watched request"
+_STEP = "request step"
 _STEP_FIELDS = ("stream", "began", "retried_by", "failed_assertions", "fault", "target", "step")
 
 
@@ -32,6 +33,10 @@ class Exchange(NamedTuple):
 
     def __str__(self) -> str:
         return f"of {name_of(self.source)}'s {self.message} to {name_of(self.target)}"
+
+    @property
+    def ends(self) -> Link:
+        return Link(self.source, self.target)
 
     @property
     def message(self) -> str:
@@ -78,14 +83,15 @@ def describe_request(exchanges: Sequence[Exchange]) -> str:
     """List the messages of a request, as in `one request: client->api POST /orders; api->db BEGIN, message 2`."""
     groups = [
         f"{source}->{target} " + ", ".join(exchange.text or f"message {exchange.number}" for exchange in group)
-        for (source, target), group in groupby(exchanges, lambda exchange: exchange[:2])
+        for (source, target), group in groupby(exchanges, lambda exchange: exchange.ends)
     ]
     return f"one request: {'; '.join(groups)}"
 
 
 def find_steps(history: Iterable[Event]) -> tuple[list[Exchange], list[TriedStep]]:
     """Return the exchanges of the request that a run watched, and the steps that it tried."""
-    exchanges, steps = list[Exchange](), list[TriedStep]()
+    exchanges = list[Exchange]()
+    steps = list[TriedStep]()
     fault_times: list[int] = []
     for event in history:
         if event.get("process") == NEMESIS and (event.get("type"), event.get("f")) == ("invoke", "inject"):
@@ -109,11 +115,13 @@ def describe_step(
 
     `name` replaces the words for the message.
     """
-    traits, target = recorded_fault_traits(fault), describe_target(options)
+    traits = recorded_fault_traits(fault)
+    target = describe_target(options)
     effect = f"{target} {'lost power' if options.get('power') else traits.outage_phrase or f'had the fault {fault}'}"
     if exchange is None:
         return f"{effect} just after the client's acknowledgment"
-    caller, callee = name_of(exchange.source), name_of(exchange.target)
+    caller = name_of(exchange.source)
+    callee = name_of(exchange.target)
     owner = "its" if target == caller and traits.loses_step != step else f"{caller}'s"
     message = f"{owner} {name or exchange.message}"
     message = f"{message} to {callee}" if step == "request" else f"{callee}'s response to {message}"

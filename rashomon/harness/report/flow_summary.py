@@ -3,19 +3,19 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
 import msgspec
 
 from rashomon.harness.checkers.flows.checker import FlowsChecker
+from rashomon.harness.checkers.flows.details import RaceDetails, details_of
 from rashomon.harness.history.flow_trials import FlowTrial, RecordedFlow, Schedule, find_flows
 from rashomon.harness.report.operations import describe_schedule, describe_statuses
-from rashomon.harness.report.pictures.finding import FindingView
 from rashomon.harness.report.pictures.flow_lanes import TrialLanes, lay_out_trial
 from rashomon.harness.report.run_directory import RunDirectory
-from rashomon.harness.report.text import as_dictionaries, as_dictionary, as_integer, as_list, as_sentences, plain_text
+from rashomon.harness.report.text import as_dictionary, as_list, as_sentences, plain_text
 
 
 @dataclass(frozen=True)
@@ -47,7 +47,7 @@ class FlowsView:
     left_out_by_reason: dict[str, list[str]]
 
 
-def read_flows(run: RunDirectory, findings: Sequence[FindingView]) -> FlowsView | None:
+def read_flows(run: RunDirectory) -> FlowsView | None:
     """Return what the report shows of a run's flows. None if they were not checked, or if their events are damaged."""
     if not (statistics := run.results.statistics(FlowsChecker.name)):
         return None
@@ -56,13 +56,13 @@ def read_flows(run: RunDirectory, findings: Sequence[FindingView]) -> FlowsView 
     except (msgspec.ValidationError, KeyError, TypeError):
         return None
     trials = {trial.index: trial for flow in flows for trial in flow.trials}
-    numbers = (finding.number for finding in findings if finding.checker == FlowsChecker.name)
-    proofs = {
-        number: _proof(trials[index], race)
-        for number, race in zip(numbers, as_dictionaries(statistics.get("races")), strict=False)
-        if (index := as_integer(race.get("trial"))) is not None and index in trials
-    }
-    noise, left_out = (as_dictionary(statistics.get(name)) for name in ("ignored_fields", "left_out"))
+    proofs = {}
+    for number, finding in enumerate(run.results.findings):
+        details = details_of(finding, run.results.checks)
+        if details and details.trial in trials:
+            proofs[number] = _proof(trials[details.trial], details)
+    noise = as_dictionary(statistics.get("ignored_fields"))
+    left_out = as_dictionary(statistics.get("left_out"))
     return FlowsView(
         proofs,
         [schedule for flow in flows for schedule in _tried(flow)],
@@ -75,10 +75,12 @@ def _distinct(names: Any) -> list[str]:
     return list(dict.fromkeys(as_sentences(names)))
 
 
-def _proof(trial: FlowTrial, race: dict[str, Any]) -> FlowProof:
-    rows = [row for row in as_list(race.get("rows")) if isinstance(row, list) and row]
-    columns = list(dict.fromkeys(column for row in rows for column in as_dictionary(row[-1])))
-    fields = [as_sentences([*row[:2], *(as_dictionary(row[-1]).get(column, "") for column in columns)]) for row in rows]
+def _proof(trial: FlowTrial, details: RaceDetails) -> FlowProof:
+    columns = list(dict.fromkeys(column for row in details.rows for column in row.allowed))
+    fields = []
+    for row in details.rows:
+        allowed = [row.allowed.get(column, "") for column in columns]
+        fields.append(as_sentences([row.name, row.seen, *allowed]))
     return FlowProof(lay_out_trial(trial), columns, fields)
 
 

@@ -97,7 +97,8 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
     why = (result.kept and plain_text(result.kept.sentence, 2000)) or (
         _explain_first(run, findings[0]) if findings else ""
     )
-    flows, script = read_flows(run, findings), scripts()
+    flows = read_flows(run)
+    script = scripts()
     html = render(
         "report.html",
         policy=policy(script),

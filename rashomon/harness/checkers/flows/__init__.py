@@ -4,5 +4,9 @@ fields      turns responses into comparable fields, and learns which of them are
 serial      compares a trial with the serial trials
 causes      groups the trials that differ by their cause, and decides which causes are confirmed
 evidence    the conditions for `valid`
-checker     the verdict, and the wording of findings
+jobs        reads the states of background work
+checker     the verdict
+details     the stored details of a finding, which reports and searches read
+tables      the table of a finding
+explain     the wording of findings and summaries
 """

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from rashomon.harness.checkers.flows.serial import HALF_DONE, REPETITIONS, WRONG_STATE, Deviation, SerialModel
 from rashomon.harness.history.flow_trials import FlowTrial, TrialMessage
@@ -35,40 +36,63 @@ def held_message(trial: FlowTrial) -> TrialMessage | None:
     return next((message for message in trial.result.messages if message.is_held), None)
 
 
-def _rank(deviation: Deviation) -> tuple[object, ...]:
-    trial, held = deviation.trial, held_message(deviation.trial)
-    severity = {WRONG_STATE: 0, HALF_DONE: 1}.get(deviation.anomaly or "", 2)
-    # After a blocked request is released, the order of the messages is no longer controlled.
-    return (
-        len(trial.schedule.requests),
-        severity,
-        trial.result.overlap != "ran",
-        trial.schedule.hold is None,
-        not (held and held.writes),
-        trial.index,
+class _ProofRank(NamedTuple):
+    """The sort key that puts the best proof first."""
+
+    requests: int
+    mildness: int
+    is_uncontrolled: bool
+    """After a blocked request is released, the order of the messages is no longer controlled."""
+    has_no_hold: bool
+    holds_no_write: bool
+    trial: int
+
+
+def _rank(deviation: Deviation) -> _ProofRank:
+    trial = deviation.trial
+    held = held_message(trial)
+    return _ProofRank(
+        requests=len(trial.schedule.requests),
+        mildness={WRONG_STATE: 0, HALF_DONE: 1}.get(deviation.anomaly or "", 2),
+        is_uncontrolled=trial.result.overlap != "ran",
+        has_no_hold=trial.schedule.hold is None,
+        holds_no_write=not (held and held.writes),
+        trial=trial.index,
     )
 
 
 def are_related(model: SerialModel, first: Deviation, second: Deviation) -> bool:
     """Return whether two trials damage the same field, with the same actions or with the same hold."""
-    schedules = first.trial.schedule, second.trial.schedule
-    if len({schedule.fault.is_background for schedule in schedules if schedule.fault and schedule.hold}) > 1:
+    schedule = first.trial.schedule
+    other = second.trial.schedule
+    faults_at_messages = [compared.fault for compared in (schedule, other) if compared.fault and compared.hold]
+    if len({fault.is_background for fault in faults_at_messages}) > 1:
         return False  # a request and its worker need separate fixes
     shares_field = not set(first.fields).isdisjoint(second.fields)
-    if schedules[0].fault and schedules[0] != schedules[1]:
+    if shares_field and schedule.fault and schedule != other:
         # Every early fault also omits the last write, so one common field says little about the cause.
-        shares_field &= {path[0] for path in first.fields} == {path[0] for path in second.fields}
-    if sorted(schedules[0].actions) == sorted(schedules[1].actions):
+        shares_field = _damaged_observers(first) == _damaged_observers(second)
+    if sorted(schedule.actions) == sorted(other.actions):
         # With write skew, the same state differs from each serial order in another field.
         is_same_state = model.state(first.trial) == model.state(second.trial)
         return shares_field or is_same_state or not (first.fields and second.fields)
-    if schedules[0].hold_name == schedules[1].hold_name != "" and shares_field:
+    if shares_field and schedule.hold_name and schedule.hold_name == other.hold_name:
         return True
-    # Actions that send the same statements, such as one request by two users, probably run the same code.
-    points = [[message.point for message in found.trial.messages_of(0)] for found in (first, second)]
-    is_same_code = points[0] == points[1] and all(point.text for point in points[0])
-    is_same_hold = schedules[0].hold == schedules[1].hold is not None and not any(each.fault for each in schedules)
-    return is_same_code and is_same_hold and (shares_field or not (first.fields or second.fields))
+    if schedule.fault or other.fault or schedule.hold is None or schedule.hold != other.hold:
+        return False
+    is_same_damage = shares_field or not (first.fields or second.fields)
+    return is_same_damage and _run_same_code(first.trial, second.trial)
+
+
+def _damaged_observers(deviation: Deviation) -> set[str]:
+    return {observer for observer, *_ in deviation.fields}
+
+
+def _run_same_code(first: FlowTrial, second: FlowTrial) -> bool:
+    """Return whether the held requests send the same statements, as one request by two users does."""
+    points = [message.point for message in first.messages_of(0)]
+    other_points = [message.point for message in second.messages_of(0)]
+    return points == other_points and all(point.text for point in points)
 
 
 def _is_confirmed(model: SerialModel, cause: RaceCause, deviation: Deviation) -> bool:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from rashomon.harness.checkers.flows.jobs import job_states
-from rashomon.harness.checkers.flows.serial import SerialModel, is_success, responses_of
+from rashomon.harness.checkers.flows.serial import AnsweredRequest, SerialModel, is_success, responses_of
 from rashomon.harness.history.flow_trials import FlowTrial, Overlap
 from rashomon.harness.text import join_names, shorten
 
@@ -30,15 +30,13 @@ def problems_of_serial_trials(model: SerialModel) -> Iterator[str]:
     """Yield the reasons why the serial trials could not reveal a race. Nothing else is worth trying then."""
     trials = [trial for trials in model.serial.values() for trial in trials]
     responses = list(responses_of(trials))
-    for action in dict.fromkeys(request.action for request, _, _ in responses):
-        own = [(status, body) for request, status, body in responses if request.action == action]
-        if not any(is_success(status) for status, _ in own):
-            yield f"{action} never succeeded ({describe_response(*own[0])}): fix the action or `setup`"
-    for replica in dict.fromkeys(request.replica for request, _, _ in responses):
-        own = [(status, body) for request, status, body in responses if request.replica == replica]
-        if not any(is_success(status) for status, _ in own):
+    for action in dict.fromkeys(response.action for response in responses):
+        if failure := _describe_if_all_failed([response for response in responses if response.action == action]):
+            yield f"{action} never succeeded ({failure}): fix the action or `setup`"
+    for replica in dict.fromkeys(response.replica for response in responses):
+        if failure := _describe_if_all_failed([response for response in responses if response.replica == replica]):
             yield (
-                f"no action succeeded on {replica} ({describe_response(*own[0])}): if the replicas do not share their "
+                f"no action succeeded on {replica} ({failure}): if the replicas do not share their "
                 "data, use a campaign with `replicas: 1`"
             )
     for name, first in trials[0].result.state.items() if trials else ():
@@ -46,12 +44,20 @@ def problems_of_serial_trials(model: SerialModel) -> Iterator[str]:
             yield f"the observer {name} never succeeded ({describe_response(first.status, first.body)}): fix its request"
 
 
+def _describe_if_all_failed(responses: Sequence[AnsweredRequest]) -> str | None:
+    """Describe the first response, unless one of the requests succeeded."""
+    if any(is_success(response.status) for response in responses):
+        return None
+    return describe_response(responses[0].status, responses[0].body) or "no response"
+
+
 def problems_of_flow(model: SerialModel) -> Iterator[str]:
     """Yield the reasons why the trials do not show that the flow has no race."""
     yield from problems_of_serial_trials(model)
     for action in model.plan.actions:
         if model.plan.methods[action] not in READING_METHODS and not has_visible_effect(model, action):
-            noise = f" (ignored as noise: {shorten(', '.join(model.noise.ignored), 150)})" * bool(model.noise.ignored)
+            ignored = shorten(", ".join(model.noise.ignored), 150)
+            noise = f" (ignored as noise: {ignored})" if ignored else ""
             yield f"the observers see no effect of {action}{noise}: add an observer that shows what it changes"
     jobs = {job for trial in model.trials_of(model.serial) for job in job_states(model.plan, trial)}
     for observer in model.plan.until:

@@ -16,7 +16,8 @@ from typing import Any, NamedTuple
 FieldPath = tuple[str, ...]
 Fields = dict[FieldPath, list[Any]]
 
-STATUS, LENGTH = "(status)", "(length)"
+STATUS = "(status)"
+LENGTH = "(length)"
 _TIME = re.compile(
     r"(\d{4}[-/]\d\d[-/]\d\d[T ])?\b\d\d?:\d\d:\d\d([.,]\d+)?(Z|[+-]\d\d(:?\d\d)?)?"
     r"|\d{4}-\d\d-\d\d[T ]\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d(:?\d\d)?)?|\b(\d+|an?) (second|minute)s? ago|\bjust now"
@@ -59,17 +60,18 @@ def fields_of(name: str, status: int | None, body: Any, unique: str, prefix: str
             yield (*path, LENGTH), len(elements)
             for element in elements:
                 yield from walk(element, (*path, "*"))
+        elif isinstance(value, str):
+            yield path, masked(value)
         else:
-            yield path, masked(value) if isinstance(value, str) else "<time>" if _is_unix_time(value) else value
+            yield path, "<time>" if _is_unix_time(value) else value
 
     def walk_text(text: str) -> Iterator[tuple[FieldPath, Any]]:
         for line in (masked(line.strip()) for line in text.splitlines() if line.strip() and not is_foreign(line)):
             template = _VARIABLE_WORD.sub("#", line)
             yield (name, template, LENGTH), 1
             for number, word in enumerate(_VARIABLE_WORD.findall(line), 1):
-                yield from walk(
-                    int(word) if re.fullmatch(r"-?[0-9]{1,19}", word) else word, (name, template, str(number))
-                )
+                value = int(word) if re.fullmatch(r"-?[0-9]{1,19}", word) else word
+                yield from walk(value, (name, template, str(number)))
 
     fields: Fields = defaultdict(list, {} if status is None else {(name, STATUS): [status]})
     for path, value in walk_text(body) if isinstance(body, str) else walk(body, (name,)):

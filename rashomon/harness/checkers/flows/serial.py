@@ -12,7 +12,9 @@ from rashomon.harness.checkers.flows.fields import FieldPath, Fields, Noise, See
 from rashomon.harness.checkers.flows.jobs import job_states
 from rashomon.harness.history.flow_trials import FlowPlan, FlowTrial, PlannedRequest
 
-WRONG_STATE, WRONG_STATUS, HALF_DONE = "wrong state", "wrong status", "half-done request"
+WRONG_STATE = "wrong state"
+WRONG_STATUS = "wrong status"
+HALF_DONE = "half-done request"
 REPETITIONS = 2
 """How often a serial order or a schedule must have run before a finding rests on it."""
 
@@ -29,6 +31,15 @@ class Deviation(NamedTuple):
     """The most similar serial trial."""
     fields: tuple[FieldPath, ...] = ()
     note: str = ""
+
+
+class AnsweredRequest(NamedTuple):
+    """A request of a trial, with its response."""
+
+    action: str
+    replica: str
+    status: int | None
+    body: object
 
 
 class SerialModel:
@@ -89,7 +100,8 @@ class SerialModel:
     def _compare(self, trial: FlowTrial) -> Deviation | None:
         if trial.schedule.fault:
             return self._compare_interrupted(trial)
-        state, aborted = self.state(trial), self._aborted(trial)
+        state = self.state(trial)
+        aborted = self._aborted(trial)
         candidates = self.trials_of(orders_of(trial.schedule.requests, optional=aborted))
         statuses = _statuses(trial, without=aborted)
         same_state = [serial for serial in candidates if self.state(serial) == state]
@@ -115,16 +127,18 @@ class SerialModel:
 
     def allowed_orders(self, trial: FlowTrial) -> list[Order]:
         """Return the orders "once" and "not at all", as far as the responses to an interrupted request allow them."""
-        once, (last,) = trial.schedule.requests, trial.result.responses
+        once = trial.schedule.requests
+        (last,) = trial.result.responses
         if last.status in self.plan.not_done:
             is_refused = all(attempt.status in self.plan.not_done for attempt in trial.result.earlier_attempts)
             return [()] if is_refused else [once, ()]
         # A redirect can also lead to an error page.
-        successes = {*range(200, 300), *(status for _, status, _ in responses_of(self.trials_of([once])))}
+        successes = {*range(200, 300), *(response.status for response in responses_of(self.trials_of([once])))}
         return [once] if is_success(last.status) and last.status in successes else [once, ()]
 
     def _compare_interrupted(self, trial: FlowTrial) -> Deviation | None:
-        state, candidates = self.state(trial), self.trials_of(self.allowed_orders(trial))
+        state = self.state(trial)
+        candidates = self.trials_of(self.allowed_orders(trial))
         if state in map(self.state, candidates):
             return None
         jobs = job_states(self.plan, trial)
@@ -135,7 +149,8 @@ class SerialModel:
         return min(differences, key=lambda found: len(found.fields))
 
     def differences(self, trial: FlowTrial, serial: FlowTrial) -> tuple[FieldPath, ...]:
-        first, second = self.state(trial), self.state(serial)
+        first = self.state(trial)
+        second = self.state(serial)
         return tuple(path for path in first | second if first.get(path) != second.get(path))
 
     def trials_of(self, orders: Iterable[Order]) -> list[FlowTrial]:
@@ -143,14 +158,14 @@ class SerialModel:
 
     def _aborted(self, trial: FlowTrial) -> set[int]:
         """Return the requests that got no response, a 5xx, or a 4xx that they get in no serial order."""
-        requests, responses = trial.schedule.requests, trial.result.responses
-        usual = {key for serial in self.trials_of(orders_of(requests)) for key in _statuses(serial)}
-        return {
-            index
-            for index, (request, response) in enumerate(zip(requests, responses, strict=True))
-            if not is_success(status := response.status)
-            and (status is None or status >= 500 or (request.action, status) not in usual)
-        }
+        usual = {key for serial in self.trials_of(orders_of(trial.schedule.requests)) for key in _statuses(serial)}
+        aborted = set()
+        for index, response in enumerate(responses_of([trial])):
+            status = response.status
+            is_unusual_error = not is_success(status) and (response.action, status) not in usual
+            if status is None or status >= 500 or is_unusual_error:
+                aborted.add(index)
+        return aborted
 
     def _read_state(self, trial: FlowTrial) -> SeenFields:
         fields: Fields = {}
@@ -187,14 +202,13 @@ def is_success(status: int | None) -> bool:
     return status is not None and status < 400
 
 
-def responses_of(trials: Iterable[FlowTrial]) -> Iterator[tuple[PlannedRequest, int | None, object]]:
-    """Yield each request of the trials, with the status and the body of its response."""
+def responses_of(trials: Iterable[FlowTrial]) -> Iterator[AnsweredRequest]:
     for trial in trials:
         for request, response in zip(trial.schedule.requests, trial.result.responses, strict=True):
-            yield request, response.status, response.body
+            yield AnsweredRequest(request.action, request.replica, response.status, response.body)
 
 
 def _statuses(trial: FlowTrial, without: Collection[int] = ()) -> Counter[tuple[str, int | None]]:
     """Count the statuses by action. Two requests of the same action are interchangeable."""
     responses = enumerate(responses_of([trial]))
-    return Counter((request.action, status) for index, (request, status, _) in responses if index not in without)
+    return Counter((response.action, response.status) for index, response in responses if index not in without)

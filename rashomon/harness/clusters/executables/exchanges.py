@@ -22,7 +22,9 @@ if TYPE_CHECKING or __package__:
 else:
     import statements
 
-_FIN, _SYN, _RST = 0x01, 0x02, 0x04
+_FIN = 0x01
+_SYN = 0x02
+_RST = 0x04
 _FROM_HARNESS = "harness->"
 _QUIET_SECONDS = 0.02
 """The reset waits until no data has been withheld for this long. A server that streams its response, or acknowledges a
@@ -127,7 +129,8 @@ class ExchangeTracker:
         if how == "deliver" and not connection.hangs:
             for packet in connection.withheld:
                 self.deliver(packet)
-            connection.withheld_part, connection.withheld = None, []
+            connection.withheld_part = None
+            connection.withheld = []
         elif not connection.hangs:
             effect = "reset" if connection.withheld_part == "request" else "responses lost"
             self.counts[f"{connection.link} {effect}"] += 1
@@ -155,12 +158,14 @@ class ExchangeTracker:
             self.withhold(connection, part, packet)
         if part == "request" and statements.gets_no_response(payload(packet)):
             return connection, False
-        begins, connection.turn = connection.turn != part, part
+        begins = connection.turn != part
+        connection.turn = part
         return connection, begins and connection.withheld_part is None
 
     def withhold(self, connection: TrackedConnection, part: Part, packet: bytes) -> None:
         """Withhold this packet, and all later data in its direction."""
-        connection.withheld_part, connection.withheld_at = part, time.monotonic()
+        connection.withheld_part = part
+        connection.withheld_at = time.monotonic()
         connection.withheld.append(packet)
 
     def reset_when_quiet(self, connection: TrackedConnection) -> None:
@@ -190,7 +195,8 @@ class ExchangeTracker:
     def _end(self, connection: TrackedConnection) -> None:
         if connection.withheld:
             self.reset(connection.withheld[0])
-        connection.withheld_part, connection.withheld = None, []
+        connection.withheld_part = None
+        connection.withheld = []
 
 
 def _start(packet: bytes) -> int:
@@ -245,7 +251,8 @@ class ExchangeRecorder:
     def should_hold(self, connection: TrackedConnection, part: Part, data: bytes) -> bool:
         """Record that a request or a response begins with `data`, and return whether it is to be held back."""
         if part == "request":
-            statement, seconds = connection.reader.read_request(data), time.monotonic() - self._began
+            statement = connection.reader.read_request(data)
+            seconds = time.monotonic() - self._began
             connection.exchange = RecordedExchange(connection.link, connection.number, statement, seconds)
             if len(self.exchanges) < MAX_EXCHANGES and self._counts(connection, statement):
                 self._add(connection.exchange)
@@ -254,7 +261,9 @@ class ExchangeRecorder:
             connection.exchange.has_response = True
         for name, hold in self.holds.items():
             if hold.part == part and hold.chosen is not None and hold.chosen is connection.exchange:
-                hold.connection, hold.part, hold.chosen.hold = connection, None, name
+                hold.connection = connection
+                hold.part = None
+                hold.chosen.hold = name
                 return True
         return False
 

@@ -1,7 +1,9 @@
 """Names the messages of HTTP, PostgreSQL, MySQL and Redis.
 
-Only keywords, the names of tables, and the words of a path are kept, so that no value or credential leaves the packet
-forwarder. This file imports only the standard library.
+A name consists of keywords, the name of a table, or the short lowercase words of a path. Values in SQL, keys, query strings,
+headers and bodies never leave the packet forwarder. A secret that looks like a word of a path does, as in `GET /reset/sesame`.
+
+This file imports only the standard library.
 """
 
 from __future__ import annotations
@@ -101,14 +103,18 @@ class StatementReader:
         self._unnumbered = None
 
     def _read_postgresql(self, text: str) -> Iterator[Statement]:
-        position, tag, parsed = 0, "", None
+        position = 0
+        tag = ""
+        parsed = None
         while message := _POSTGRESQL_MESSAGE.match(text, position):
-            tag, position = message[1], position + 1 + max(4, int.from_bytes(message[2].encode("latin-1"), "big"))
+            tag = message[1]
+            position = position + 1 + max(4, int.from_bytes(message[2].encode("latin-1"), "big"))
             first, second, *_ = [*text[message.end() : position].split("\0", 2), ""]
             if tag == "Q":
                 yield from _read_sql(first, _POSTGRESQL_LITERAL)
             elif tag == "P":
-                self._remember(first, parsed := _read_sql(second, _POSTGRESQL_LITERAL)[0])
+                parsed = _read_sql(second, _POSTGRESQL_LITERAL)[0]
+                self._remember(first, parsed)
             elif tag == "B":
                 yield self._prepared.get(second, _unrecognized(0))
         if parsed is not None and tag == "P":  # the rest of the message follows in another packet
@@ -117,7 +123,9 @@ class StatementReader:
     def _read_mysql(self, text: str) -> Iterator[Statement]:
         while len(text) > 4 and text[3] == "\0":  # packets of the handshake have other sequence numbers
             end = 4 + int.from_bytes(text[:3].encode("latin-1"), "little")
-            command, body, text = text[4], text[5:end], text[end:]
+            command = text[4]
+            body = text[5:end]
+            text = text[end:]
             if command == _QUERY:
                 yield from _read_sql(body.removeprefix("\0\x01"), _MYSQL_LITERAL)
             elif command == _PREPARE:
@@ -158,10 +166,12 @@ def _is_mysql(data: bytes) -> bool:
 
 
 def _read_redis(command: re.Match[str], text: str) -> Statement:
-    name, lease_seconds = command[1].upper(), None
+    name = command[1].upper()
+    lease_seconds = None
     if expiry := _REDIS_EXPIRY.search(text):
         lease_seconds = int(expiry[3]) / (1000 if (expiry[1] or expiry[2] or "").upper() == "P" else 1)
-    shape, writes = _checksum(f"{name} {command[2]}"), not _REDIS_READ.fullmatch(name)
+    shape = _checksum(f"{name} {command[2]}")
+    writes = not _REDIS_READ.fullmatch(name)
     return Statement(name, shape, ("",), writes, bool(_REDIS_ROUTINE.fullmatch(name)), lease_seconds)
 
 
@@ -171,14 +181,18 @@ def _read_sql(sql: str, literals: re.Pattern[str]) -> list[Statement]:
 
 
 def _read_statement(sql: str) -> Statement:
-    shape, is_routine = _checksum(re.sub(r"(?:(?:\w*\d\w*|[?$])[, ]*)+", "?", sql)), bool(_ROUTINE_SQL.match(sql))
+    shape = _checksum(re.sub(r"(?:(?:\w*\d\w*|[?$])[, ]*)+", "?", sql))
+    is_routine = bool(_ROUTINE_SQL.match(sql))
     if not (keywords := _KEYWORDS.match(sql)):
         return _ROUTINE if is_routine else _unrecognized(shape)
-    text, tables = keywords[1].upper(), tuple(dict.fromkeys(_TABLE.findall(sql)))
+    text = keywords[1].upper()
+    tables = tuple(dict.fromkeys(_TABLE.findall(sql)))
     if tables and text != "WITH":
-        text += f"{' FROM' * (text == 'SELECT')} {tables[0]}"
+        text = f"SELECT FROM {tables[0]}" if text == "SELECT" else f"{text} {tables[0]}"
     writes = bool(_WRITES.search(sql))
-    return Statement(text, shape, tables or ("",) * writes, writes, is_routine)
+    if writes and not tables:
+        tables = ("",)
+    return Statement(text, shape, tables, writes, is_routine)
 
 
 def _unrecognized(shape: int) -> Statement:

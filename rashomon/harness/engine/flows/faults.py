@@ -46,22 +46,29 @@ class RequestInterrupter:
 
     def choice_for(self, fault: StepFault, point: HoldPoint | None) -> FaultChoice | None:
         """Return the first fault of the campaign that has this name, and whose options allow this step."""
-        services, members = self.traffic.services, (CLIENT, *self.sender.cluster.replicas)
         ends = Exchange(fault.service, point.target if point else "", "", 1)
         for choice in self.choices:
             stated = {name: choice.options[name] for name in choice.stated}
-            names = stated.get("from", stated.get("target")), stated.get("to")
-            source, target = (name if name and (services.resolve(name) or name in members) else None for name in names)
-            is_same_fault = (choice.fault, bool(stated.get("power"))) == (fault.name, fault.power)
-            if is_same_fault and between(services, [ends], source, target):
+            if choice.fault != fault.name or bool(stated.get("power")) != fault.power:
+                continue
+            source = self._fixed_target(stated.get("from", stated.get("target")))
+            target = self._fixed_target(stated.get("to"))
+            if between(self.traffic.services, [ends], source, target):
                 hit = {"target": fault.service} if fault_traits(fault.name).kills_target else {}
                 return choice.model_copy(update={"options": {**choice.options, **hit}})
         return None
 
+    def _fixed_target(self, name: str | None) -> str | None:
+        """Return the name if it means a service, a replica or the client. A target such as `random` allows every step."""
+        members = (CLIENT, *self.sender.cluster.replicas)
+        return name if name and (self.traffic.services.resolve(name) or name in members) else None
+
     def run(self, schedule: Schedule, steps: TrialSteps, quiet_seconds: float, resend_seconds: float) -> TrialResult:
         """Send the request of a schedule. After an error, it is sent again unless `resend_seconds` have passed."""
         give_up = self.traffic.now() + resend_seconds * 1e9
-        traffic, fault, (request,) = self.traffic, schedule.fault, schedule.requests
+        traffic = self.traffic
+        fault = schedule.fault
+        (request,) = schedule.requests
         assert fault is not None
         result = TrialResult(steps.unique, [], [], {}, "missed")
         traffic.restart(schedule.hold, fault.step)
@@ -88,7 +95,8 @@ class RequestInterrupter:
 
     def _inject(self, fault: StepFault, point: HoldPoint | None, seen: Sequence[SeenExchange]) -> bool:
         """Inject and heal a fault, and return whether its effect was measured."""
-        choice, nemesis = self.choice_for(fault, point), self.injector.nemesis
+        choice = self.choice_for(fault, point)
+        nemesis = self.injector.nemesis
         assert choice is not None
         exchange = by_service(self.traffic.services, seen)[-1] if point else None
         seen = seen[::-1] if point else seen  # the held message comes first

@@ -1,162 +1,108 @@
-"""Chooses the trials that search a flow for half-done requests.
+"""Chooses the trials that search a flow for half-done requests. `fault_selection.py` lists and ranks the faults.
 
-    each action alone    learn its messages and those of its workers, its effect, and which fields are noise
-    commits              lose each request and each response -- kill the sender -- kill each service after the acknowledgment
-    other writes         the same
-    reads                the same, if nothing was found
+1. Each action runs alone, to learn its messages and those of its workers, its effect, and which fields are noise.
+2. The faults at commits are tried, and then those at other writes.
+3. The faults at reads are tried, unless the flow has a finding.
 
-A write outside a transaction counts as a commit. After each fault, an undisturbed trial must show that the application works
-again, so that no wrong state is blamed on the next fault.
+Within a rank, lost messages come before kills, because a kill needs a slow restart.
 """
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
-from enum import IntEnum
-from itertools import chain, count
-
-from msgspec.structs import replace
+from collections.abc import Iterator
+from typing import NamedTuple
 
 from rashomon.faults.cluster import CLIENT, Link
-from rashomon.harness.checkers.flows.evidence import describe_response, problems_of_serial_trials
-from rashomon.harness.checkers.flows.fields import name_of_field
-from rashomon.harness.checkers.flows.serial import Order, is_success
+from rashomon.harness.checkers.flows.evidence import problems_of_serial_trials
+from rashomon.harness.checkers.flows.serial import Order
 from rashomon.harness.engine.exchanges import ends_of
-from rashomon.harness.engine.flows.races import IN_LOOP, MAX_OCCURRENCES, RaceFinder, common_messages
+from rashomon.harness.engine.flows.examiner import FlowExaminer
+from rashomon.harness.engine.flows.fault_selection import FaultCandidate, RequestProfile, StepRank
+from rashomon.harness.engine.flows.messages import IN_LOOP, common_messages, renumbered
 from rashomon.harness.engine.flows.steps import StepFailed
 from rashomon.harness.engine.flows.trials import OutOfTime
 from rashomon.harness.fault_catalog import fault_traits
-from rashomon.harness.history.flow_trials import FlowEnd, FlowTrial, HoldPoint, Schedule, StepFault, TrialMessage
+from rashomon.harness.history.flow_trials import FlowEnd, Schedule
+from rashomon.harness.workloads.flows import FlowsOptions
 
-_RETRY_SECONDS = 0.1
-_MIN_RETRIES = 3
-"""Each connection in a pool may fail once after a fault."""
-_MAX_COMMITS = 12
-"""More commits with the same text are taken for a loop, of which only the first rounds and the last one are tried."""
 _NO_TIME = "the time was up, and the message changes no data"
 
 
-class _Rank(IntEnum):
-    COMMIT = 0
-    WRITE = 1
-    READ = 2
+class _Priority(NamedTuple):
+    """The sort key of a schedule with a fault."""
+
+    rank: StepRank
+    needs_restart: bool
 
 
-class HalfDoneFinder(RaceFinder):
-    """Runs the trials of one flow in a case with faults. A wrong state is confirmed in the same way as a race."""
+class HalfDoneFinder:
+    """Searches one flow in a case with faults."""
+
+    def __init__(self, examiner: FlowExaminer, options: FlowsOptions) -> None:
+        self._examiner = examiner
+        self._model = examiner.model
+        self._options = options
+        self._interrupter = examiner.runner.context.interrupter
+        self._untried: dict[Schedule, _Priority] = {}
+        self._left_out: dict[str, list[str]] = {}
 
     def run(self) -> FlowEnd:
-        plan, problem = self._model.plan, ""
-        orders = [self._requests(pair) for pair in plan.pairs]
-        ranks: dict[Schedule, tuple[_Rank, bool]] = {}
+        problem = ""
         try:
-            for order in orders:
-                self._try(Schedule("warm-up", order))
-            self._learn([(), *orders])
-            if not any(problems_of_serial_trials(self._model)):
-                ranks = dict(sorted(chain.from_iterable(map(self._steps, orders)), key=lambda step: step[1]))
-            named = [schedule for schedule in ranks if schedule.hold_name == self._options.hold]
-            for schedule in dict.fromkeys([*named, *ranks]):
-                if self._has_finding() and (named or ranks[schedule][0] == _Rank.READ):
-                    break
-                self._try_holds([schedule])
-                self._confirm()
-                del ranks[schedule]
+            self._search()
         except StepFailed as error:
             problem = str(error)
         except OutOfTime as error:
-            if str(error) or not ranks or min(ranks.values())[0] < _Rank.READ:
+            untried_ranks = {priority.rank for priority in self._untried.values()}
+            if str(error) or untried_ranks != {StepRank.READ}:
                 untested = str(error) or "every write"
                 problem = f"the time was up before {untested} had been tested: allow more time"
             else:
-                self._left_out[_NO_TIME] = [schedule.hold_name for schedule in ranks]
-        return FlowEnd(plan.flow, problem, self._left_out)
+                self._left_out[_NO_TIME] = [schedule.hold_name for schedule in self._ranked()]
+        return FlowEnd(self._model.plan.flow, problem, self._left_out)
 
-    def _steps(self, order: Order) -> Iterator[tuple[Schedule, tuple[_Rank, bool]]]:
-        """Yield each schedule that the campaign's faults allow, with the rank of its step and whether it needs a restart."""
-        interrupter = self._runner.context.interrupter
-        messages = common_messages(_renumbered(trial.result.messages) for trial in self._model.serial[order])
-        totals = Counter(replace(message.point, occurrence=1) for message in messages)
-        services = [end for message in messages for end in (message.point.target, message.point.source)]
-        services.append(server := ends_of(interrupter.traffic.services, Link(CLIENT, order[0].replica))[1])
-        workers = set(services) - {server, *(message.point.target for message in messages)}
+    def _search(self) -> None:
+        examiner = self._examiner
+        examiner.learn_actions()
+        if any(problems_of_serial_trials(self._model)):
+            return
+        for action in self._model.plan.actions:
+            self._add_schedules(examiner.requests_for([action]))
+        ranked = self._ranked()
+        named = [schedule for schedule in ranked if schedule.hold_name == self._options.hold]
+        others = [schedule for schedule in ranked if schedule not in named]
+        for schedule in [*named, *others]:
+            is_read = self._untried[schedule].rank is StepRank.READ
+            if examiner.confirms_finding() and (named or is_read):
+                return
+            examiner.try_schedules([schedule])
+            examiner.confirm()
+            del self._untried[schedule]
 
-        def is_background(message: TrialMessage) -> bool:
-            return message.request is None or message.point.source in workers
+    def _ranked(self) -> list[Schedule]:
+        return sorted(self._untried, key=lambda schedule: self._untried[schedule])
 
-        kinds = ((choice.fault, bool(choice.options.get("power"))) for choice in interrupter.choices)
-        for name, power in dict.fromkeys(kinds):
-            lost = fault_traits(name).loses_step
-            steps: list[tuple[StepFault, HoldPoint | None, _Rank]] = [
-                (StepFault(name, step, message.point.source, is_background(message), power), message.point, rank)
-                for message, rank in _ranked(messages)
-                for step in ("response", "request")
-                if step == lost or (not lost and (step == "response" or rank == _Rank.COMMIT))
-            ]
-            if lost == "response" and (sent := self._runner.client_requests.get(order[0].action)):
-                steps.append((StepFault(name, "response", sent.source), sent, _Rank.COMMIT))
-            for service in () if lost else dict.fromkeys(services):
-                steps.append((StepFault(name, "acknowledgment", service, power=power), None, _Rank.COMMIT))
-            for fault, point, rank in steps:
-                schedule = Schedule("fault", order, point, fault)
-                if interrupter.choice_for(fault, point) is None:
-                    continue
-                limit = _MAX_COMMITS if rank == _Rank.COMMIT else MAX_OCCURRENCES
-                if point and point.text and limit < point.occurrence < totals[replace(point, occurrence=1)]:
-                    self._left_out.setdefault(IN_LOOP, []).append(schedule.hold_name)
-                else:
-                    yield schedule, (rank, not lost)
+    def _add_schedules(self, order: Order) -> None:
+        """Note the schedules of one request as untried, or as left out."""
+        profile = self._profile(order)
+        for candidate in self._allowed_candidates(profile):
+            schedule = Schedule("fault", order, candidate.point, candidate.fault)
+            if profile.is_in_loop(candidate):
+                self._left_out.setdefault(IN_LOOP, []).append(schedule.hold_name)
+            else:
+                needs_restart = not fault_traits(candidate.fault.name).loses_step
+                self._untried[schedule] = _Priority(candidate.rank, needs_restart)
 
-    def _try(self, schedule: Schedule, patience_seconds: float = 0.0) -> FlowTrial:
-        trial = super()._try(schedule, patience_seconds)
-        if schedule.fault and trial.result.overlap != "missed":
-            self._wait_until_working(schedule)
-        return trial
+    def _profile(self, order: Order) -> RequestProfile:
+        (request,) = order
+        messages = common_messages(renumbered(trial.result.messages) for trial in self._model.serial[order])
+        _, server = ends_of(self._interrupter.traffic.services, Link(CLIENT, request.replica))
+        return RequestProfile(messages, server, self._examiner.runner.client_requests.get(request.action))
 
-    def _wait_until_working(self, after: Schedule) -> None:
-        """Repeat an undisturbed trial until it ends as usual. That also refills the application's connection pools."""
-        context, problem = self._runner.context, ""
-        deadline = context.history.now() + context.recovery_seconds * 1e9
-        for attempt in count():
-            try:
-                trial = self._try(Schedule("warm-up", after.requests))
-                found, response = self._model.compare(trial), trial.result.responses[0]
-                if is_success(response.status) and not (found and found.anomaly):
-                    return
-                problem = f"{after.actions[0]} got {describe_response(response.status, response.body)}"
-                problem += f", and left an unusual {name_of_field(found.fields[0])}" if found and found.fields else ""
-            except (StepFailed, OutOfTime) as error:  # the pause names the recovery that the deadline has cut short
-                problem = str(error) or problem
-            if attempt >= _MIN_RETRIES and context.history.now() >= deadline:
-                break
-            self._runner.pause(_RETRY_SECONDS * attempt, f"the recovery from `{after.hold_name}`")
-        raise StepFailed(
-            f"the application did not work again within {context.recovery_seconds:g} s after the fault "
-            f"`{after.hold_name}` ({problem}): make it reconnect, or raise `recovery_seconds`"
-        )
-
-
-def _renumbered(messages: Sequence[TrialMessage]) -> Iterator[TrialMessage]:
-    """Number the messages of a request and of its workers together."""
-    counts = Counter[HoldPoint]()
-    for message in messages:
-        counts[first := replace(message.point, occurrence=1)] += 1
-        yield replace(message, point=replace(first, occurrence=counts[first]))
-
-
-def _ranked(messages: Sequence[TrialMessage]) -> Iterator[tuple[TrialMessage, _Rank]]:
-    """Rank each message. A transaction is recognized by its end, because its `BEGIN` may be implicit or look like a poll."""
-    ranks = [_Rank.COMMIT if message.writes else _Rank.READ for message in messages]
-    open_writes = defaultdict[tuple[str, str], list[int]](list)
-    for index, message in enumerate(messages):
-        writes, text = open_writes[message.point.source, message.point.target], message.point.text
-        if text in ("COMMIT", "ROLLBACK", "EXEC"):
-            ranks[index] = _Rank.COMMIT if writes else _Rank.READ
-            for write in writes:
-                ranks[write] = _Rank.WRITE
-        if text in ("BEGIN", "START TRANSACTION", "MULTI", "COMMIT", "ROLLBACK", "EXEC"):
-            writes.clear()
-        elif message.writes:
-            writes.append(index)
-    return zip(messages, ranks, strict=True)
+    def _allowed_candidates(self, profile: RequestProfile) -> Iterator[FaultCandidate]:
+        """Yield the candidates that the campaign's faults and their options allow."""
+        kinds = dict.fromkeys((choice.fault, bool(choice.options.get("power"))) for choice in self._interrupter.choices)
+        for name, power in kinds:
+            for candidate in profile.candidates(name, power):
+                if self._interrupter.choice_for(candidate.fault, candidate.point) is not None:
+                    yield candidate

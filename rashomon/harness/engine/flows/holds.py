@@ -37,7 +37,8 @@ def hold_request(
     before = [exchange for exchange in traffic.wait_until_held(first.done) if exchange.link.source != CLIENT]
     others = [start() for start in starts[1:]]
     if not before:
-        result.overlap, result.responses = "missed", [future.result() for future in (first, *others)]
+        result.overlap = "missed"
+        result.responses = [future.result() for future in (first, *others)]
         result.messages = traffic.messages(traffic.wait_for_silence(quiet_seconds), repeat(0), result.responses)
         return
     seconds = max(_MAX_HOLD_SECONDS, 3 * _request_seconds(usual) * len(others), 2 * quiet_seconds)
@@ -46,7 +47,9 @@ def hold_request(
     if result.overlap == "ran":
         seconds = quiet_seconds if others else max(quiet_seconds, _MIN_QUIET_SECONDS)
         traffic.wait_for_silence(seconds, deadline, skipped=range(len(before)))
-    during, has_ended, result.released = traffic.seen(), first.done(), traffic.now()
+    during = traffic.seen()
+    has_ended = first.done()
+    result.released = traffic.now()
     traffic.watch.release("deliver")
     result.responses = [future.result() for future in (first, *others)]
     seen = traffic.wait_for_silence(quiet_seconds, skipped=range(len(before), len(during)))
@@ -54,9 +57,11 @@ def hold_request(
         result.overlap = "abandoned"
     elif any(expiry < result.responses[0].ended for expiry in _expiries(traffic, during)):
         result.overlap = "lease expired"
-    # After the release, only the connection tells two unfinished requests apart.
-    after = [int(result.overlap != "ran" and sent.connection != before[-1].connection) for sent in seen[len(during) :]]
-    requests = [0] * len(before) + [1] * (len(during) - len(before)) + after
+    requests = [0] * len(before) + [1] * (len(during) - len(before))
+    for exchange in seen[len(during) :]:
+        # After the release, only the connection tells two unfinished requests apart.
+        is_from_other = result.overlap != "ran" and exchange.connection != before[-1].connection
+        requests.append(1 if is_from_other else 0)
     result.messages = traffic.messages(seen, requests, result.responses)
 
 
@@ -64,12 +69,15 @@ def _wait_for_other(
     traffic: FlowTraffic, other: Future[ActionResponse], start: int, usual: FlowTrial, deadline: int
 ) -> Overlap:
     """Wait until a request ends or blocks. Its messages begin at the index `start`."""
-    progress, progressed = 0, traffic.now()
+    progress = 0
+    progressed = traffic.now()
     while not other.done():
-        sent, now = traffic.foreground(traffic.seen()[start:]), traffic.now()
+        sent = traffic.foreground(traffic.seen()[start:])
+        now = traffic.now()
         is_retrying = len(sent) > len(usual.messages_of(0)) + _EXTRA_MESSAGES
         if len(sent) != progress and not is_retrying:
-            progress, progressed = len(sent), now
+            progress = len(sent)
+            progressed = now
         is_waiting = is_retrying or (bool(sent) and not sent[-1].has_response)
         seconds = (_BLOCKED_SECONDS if is_waiting else _SILENT_SECONDS) + 2 * _request_seconds(usual)
         if now > min(deadline, progressed + seconds * 1e9):

@@ -11,6 +11,7 @@ from typing import Any, cast
 
 from rashomon.harness.checkers.flows.serial import SerialModel
 from rashomon.harness.clusters.cluster import RealCluster
+from rashomon.harness.engine.flows.examiner import FlowExaminer
 from rashomon.harness.engine.flows.faults import RequestInterrupter
 from rashomon.harness.engine.flows.half_done import HalfDoneFinder
 from rashomon.harness.engine.flows.races import RaceFinder
@@ -50,12 +51,14 @@ class FlowPhases(Phases):
         trials.result()
 
     def _run_flows(self, pool: ThreadPoolExecutor) -> None:
-        options, http = cast(FlowsOptions, self._workload.options), self._cluster.system.http
+        options = cast(FlowsOptions, self._workload.options)
+        http = self._cluster.system.http
         assert http is not None
         replicas = [self._spec.clients.replica] if self._spec.clients.replica else list(self.serving_replicas)
         sender = StepSender(self._cluster, http, replicas[0], self._spec.clients.timeout_seconds, self._history.now)
         traffic = FlowTraffic(self._cluster, self._history.now, self._sleep)
-        spec, history = self._spec, self._history
+        spec = self._spec
+        history = self._history
         faults = [choice for stream in spec.nemesis.streams for choice in stream.choices]
         injector = StepInjector(self._cluster, self.nemesis, traffic.watch, history.now, spec.seed, delivers=False)
         interrupter = RequestInterrupter(faults, injector, sender, traffic, pool, self._stopped)
@@ -72,7 +75,8 @@ class FlowPhases(Phases):
             for number, plan in enumerate(plans):
                 end = time.monotonic() + (self._deadline - time.monotonic()) / (len(plans) - number)
                 runner = TrialRunner(http.flows[plan.flow], SerialModel(plan), context, end)
-                finder = (HalfDoneFinder if faults else RaceFinder)(runner, replicas, options)
+                examiner = FlowExaminer(runner, replicas, options.repetitions)
+                finder = HalfDoneFinder(examiner, options) if faults else RaceFinder(examiner, options)
                 history.append(flow_event(finder.run()))
 
     def _sleep(self, seconds: float) -> None:

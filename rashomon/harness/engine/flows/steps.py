@@ -49,7 +49,8 @@ class StepSender:
 
     def __post_init__(self) -> None:
         self.prefix = f"u{secrets.randbelow(10)}{secrets.token_hex(3)}"
-        self._requests, self._trials = itertools.count(), itertools.count()
+        self._requests = itertools.count()
+        self._trials = itertools.count()
         self._connections = defaultdict[int, Connections](self.connect)
 
     def connect(self) -> Connections:
@@ -97,7 +98,8 @@ class TrialSteps:
         self, request: PlannedRequest, barrier: threading.Barrier | None = None, request_id: RequestId | None = None
     ) -> ActionResponse:
         """Send an action. Requests with the same `barrier` are sent together."""
-        operation = self._saved.operation(step := self._flow.actions[request.action])
+        step = self._flow.actions[request.action]
+        operation = self._saved.operation(step)
         if barrier is not None:
             barrier.wait()
         began = self._sender.now()

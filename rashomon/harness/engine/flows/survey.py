@@ -9,26 +9,34 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from typing import NamedTuple
 
 from rashomon.harness.clusters.executables.exchanges import MAX_EXCHANGES
 from rashomon.harness.engine.flows.steps import StepFailed, StepSender, TrialSteps
 from rashomon.harness.engine.flows.traffic import FIRST_QUIET_SECONDS, FlowTraffic, signature_of
 from rashomon.harness.history.flow_trials import FlowPlan, PlannedRequest
 
-_Step = tuple[str, str | None]
-"""The names of a flow and an action. None stands for the setup."""
+
+class _SurveyStep(NamedTuple):
+    flow: str
+    action: str | None
+    """None stands for the setup."""
 
 
 def rules_out_late_work(sender: StepSender, traffic: FlowTraffic, plans: Sequence[FlowPlan]) -> bool:
     """Return whether no message follows a response in any setup or action of these flows."""
-    steps: list[_Step] = []
+    steps: list[_SurveyStep] = []
     for plan in plans:
         flow = sender.http.flows[plan.flow]
         if traffic.background or flow.quiet_seconds or plan.until:
             return False
-        steps += [(plan.flow, action) for action in ([None, *plan.actions] if flow.setup else plan.actions)]
+        if flow.setup:
+            steps.append(_SurveyStep(plan.flow, None))
+        steps += [_SurveyStep(plan.flow, action) for action in plan.actions]
     deadline = traffic.now() + len(steps) * FIRST_QUIET_SECONDS * 1e9  # separate waits would be faster
-    signatures, count, is_regular = dict[_Step, object](), 0, False
+    signatures = dict[_SurveyStep, object]()
+    count = 0
+    is_regular = False
     with suppress(StepFailed):  # the first trial reports it
         if sender.http.login:  # only the first setup has the messages of a login
             TrialSteps(sender, sender.http.flows[plans[0].flow]).set_up()
@@ -43,11 +51,12 @@ def rules_out_late_work(sender: StepSender, traffic: FlowTraffic, plans: Sequenc
     return len(traffic.wait_for_silence(FIRST_QUIET_SECONDS)) == count and is_regular
 
 
-def _execute(sender: StepSender, steps: Sequence[_Step]) -> Iterator[_Step]:
+def _execute(sender: StepSender, steps: Sequence[_SurveyStep]) -> Iterator[_SurveyStep]:
     """Run each step on fresh data, and yield after each setup and each action."""
     for flow, action in steps:
-        (trial := TrialSteps(sender, sender.http.flows[flow])).set_up()
-        yield flow, None
+        trial = TrialSteps(sender, sender.http.flows[flow])
+        trial.set_up()
+        yield _SurveyStep(flow, None)
         if action is not None:
             trial.act(PlannedRequest(action, sender.first_replica))
-            yield flow, action
+            yield _SurveyStep(flow, action)

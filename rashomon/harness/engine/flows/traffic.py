@@ -6,6 +6,7 @@ import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from itertools import pairwise
+from typing import NamedTuple
 
 from rashomon.faults.cluster import CLIENT, Link
 from rashomon.faults.services import services_of
@@ -29,6 +30,14 @@ _MAX_QUIET_SECONDS_FOR_READS = 0.4
 _MAX_BUSY_SECONDS = 5.0
 
 
+class MessageSignature(NamedTuple):
+    """The properties of a message that stay the same when a request is repeated with other values."""
+
+    link: Link
+    shape: int
+    has_response: bool
+
+
 class FlowTraffic:
     """The messages since the last `restart`, without handshakes and those that the idle application sends anyway."""
 
@@ -44,7 +53,7 @@ class FlowTraffic:
         """The interval at which the idle application polls each table, by server and table."""
         self.is_synchronous = False
         """Whether `survey.py` has found that the application does all its work before it responds."""
-        self._complete: set[object] = set()
+        self._complete: set[tuple[MessageSignature, ...]] = set()
         """The signatures of the series of messages that have been followed by silence."""
         self._began = 0
 
@@ -102,15 +111,20 @@ class FlowTraffic:
         """
         last = time.monotonic()
         deadline = deadline or self.now() + round((seconds + _MAX_BUSY_SECONDS) * 1e9)
-        count = len(self.foreground(seen := self.seen()))
+        seen = self.seen()
+        count = len(self.foreground(seen))
         if self.is_synchronous and seconds <= _MIN_QUIET_SECONDS and signature_of(seen, skipped) in self._complete:
             return seen
         while (left := last + seconds - time.monotonic()) > 0 and self.now() < deadline:
             self.sleep(min(left, max(POLL_SECONDS, seconds / 10)))
-            if (new_count := len(self.foreground(seen := self.seen()))) != count:
-                last, count, self.is_synchronous = time.monotonic(), new_count, False
+            seen = self.seen()
+            new_count = len(self.foreground(seen))
+            if new_count != count:
+                last = time.monotonic()
+                count = new_count
+                self.is_synchronous = False
         signature = signature_of(seen, skipped)
-        if left <= 0 and signature and all(is_answered for *_, is_answered in signature):
+        if left <= 0 and signature and all(message.has_response for message in signature):
             self._complete.add(signature)
         return seen
 
@@ -133,21 +147,24 @@ class FlowTraffic:
 
         `requests` has the index of the request that caused each message, provided that its response had not arrived yet.
         """
-        messages, counts = [], Counter[object]()
+        messages = []
+        counts = Counter[object]()
         for exchange, index in zip(seen, requests, strict=False):
-            sent, tables = self.time_of(exchange), tuple(exchange.statement.tables)
+            sent = self.time_of(exchange)
+            tables = tuple(exchange.statement.tables)
             request = index if index < len(responses) and sent <= responses[index].ended else None
-            ends, statement = ends_of(self.services, exchange.link), exchange.statement
+            ends = ends_of(self.services, exchange.link)
+            statement = exchange.statement
             counts[request, ends, statement.text] += 1
             point = HoldPoint(*ends, statement.text, counts[request, ends, statement.text])
             messages.append(TrialMessage(request, point, sent, tables, statement.writes, exchange.is_held))
         return messages
 
 
-def signature_of(seen: Sequence[SeenExchange], skipped: range) -> tuple[tuple[Link, int, bool], ...]:
+def signature_of(seen: Sequence[SeenExchange], skipped: range) -> tuple[MessageSignature, ...]:
     """Return a value that is equal whenever the same statements have been sent and answered."""
     kept = (*seen[: skipped.start], *seen[skipped.stop :])
-    return tuple((exchange.link, exchange.statement.shape, exchange.has_response) for exchange in kept)
+    return tuple(MessageSignature(exchange.link, exchange.statement.shape, exchange.has_response) for exchange in kept)
 
 
 class QuietPeriod:
@@ -166,7 +183,8 @@ class QuietPeriod:
         polling_seconds = traffic.polling_seconds()
         first_seconds = 0.0
         if self._is_first and not traffic.is_synchronous:
-            first_seconds, self._is_first = FIRST_QUIET_SECONDS + polling_seconds, False
+            first_seconds = FIRST_QUIET_SECONDS + polling_seconds
+            self._is_first = False
         seen = traffic.wait_for_silence(max(self.seconds, first_seconds))
         work = [
             sent for sent in traffic.foreground(seen) if sent.statement.tables and traffic.time_of(sent) > responded
@@ -177,7 +195,8 @@ class QuietPeriod:
         if gaps or len({link.source for link in links} - {link.target for link in links}) > 1:
             limit = _MAX_QUIET_SECONDS if any(sent.statement.writes for sent in work) else _MAX_QUIET_SECONDS_FOR_READS
             needed = max(_WORKER_QUIET_SECONDS + polling_seconds, min(1.5 * max(gaps, default=0.0), limit))
-            was_too_short, self.has_work = max(self.seconds, first_seconds) < needed, True
+            was_too_short = max(self.seconds, first_seconds) < needed
+            self.has_work = True
             self.seconds = max(self.seconds, needed)
             if was_too_short:
                 return traffic.wait_for_silence(self.seconds)

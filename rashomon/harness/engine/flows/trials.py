@@ -10,6 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from itertools import repeat
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -58,6 +59,12 @@ class TrialContext:
     process: int = 0
 
 
+class _FinishedTrial(NamedTuple):
+    steps: TrialSteps
+    ended: float
+    """A time of `time.monotonic`."""
+
+
 class TrialRunner:
     """Runs the trials of one flow, and adds them to the history and to `model`.
 
@@ -75,8 +82,7 @@ class TrialRunner:
         self.quiet_by_action = defaultdict[str, QuietPeriod](lambda: QuietPeriod(context.traffic, flow.quiet_seconds))
         self._setup_quiet = QuietPeriod(context.traffic, flow.quiet_seconds)
         self._flow = flow
-        self._finished: dict[int, tuple[TrialSteps, float]] = {}
-        """The steps of each trial and the time of its end, by the trial's index."""
+        self._finished_by_index: dict[int, _FinishedTrial] = {}
 
     def run(self, schedule: Schedule, patience_seconds: float = 0.0) -> FlowTrial:
         """Run a trial. Raises `StepFailed` if `setup`, an observer or a serial request fails.
@@ -106,11 +112,11 @@ class TrialRunner:
         context.history.append({"type": "ok", **event, "result": as_json(trial.result)})
         context.outcomes.add(Outcome.ok(None), invoked["time"], context.history.now())
         self.model.add(trial)
-        self._finished[trial.index] = steps, time.monotonic()
+        self._finished_by_index[trial.index] = _FinishedTrial(steps, time.monotonic())
         return trial
 
     def seconds_since(self, trial: FlowTrial) -> float:
-        return time.monotonic() - self._finished[trial.index][1]
+        return time.monotonic() - self._finished_by_index[trial.index].ended
 
     def has_lasted(self, trial: FlowTrial, seconds: float) -> bool:
         """Return whether the observers still see the state of an earlier trial when it is at least `seconds` old."""
@@ -118,7 +124,7 @@ class TrialRunner:
             return False
         self.pause(seconds - self.seconds_since(trial))
         try:
-            result = replace(trial.result, state=self._finished[trial.index][0].observe())
+            result = replace(trial.result, state=self._finished_by_index[trial.index].steps.observe())
         except StepFailed:  # a later setup may have removed the data
             return False
         return self.model.state(FlowTrial(-1, trial.schedule, result)) == self.model.state(trial)
@@ -138,24 +144,16 @@ class TrialRunner:
 
     def _send(self, schedule: Schedule, steps: TrialSteps) -> TrialResult:
         """Send the requests, and wait for the work that follows them."""
-        context, traffic, result = self.context, self.context.traffic, TrialResult(steps.unique, [], [], {})
         if schedule.kind in ("warm-up", "serial"):
-            for index, request in enumerate(schedule.requests):
-                traffic.restart()
-                result.responses.append(response := steps.act(request))
-                if response.status is None:
-                    problem = f"{request.action} got no response although it ran alone ({response.body})"
-                    raise StepFailed(f"{problem}: fix the action, or raise `clients.timeout_seconds`")
-                if context.sender.http.uses_request_id(self._flow.actions[request.action]):
-                    self.client_requests[request.action] = traffic.client_request()
-                seen = self.quiet_by_action[request.action].wait(response.ended)
-                result.messages += traffic.messages(seen, repeat(index), result.responses)
-            return result
+            return self._send_serially(schedule, steps)
+        context = self.context
+        traffic = context.traffic
         quiet_seconds = max(self.quiet_by_action[action].seconds for action in schedule.actions)
         if schedule.fault:
             limit = context.recovery_seconds if schedule.actions[0] in self.client_requests else 0.0
             resend_seconds = min(limit, self._deadline - time.monotonic())
             return context.interrupter.run(schedule, steps, quiet_seconds, resend_seconds)
+        result = TrialResult(steps.unique, [], [], {})
         if schedule.hold is None:
             traffic.restart()
             barrier = threading.Barrier(len(schedule.requests))
@@ -165,6 +163,22 @@ class TrialRunner:
             starts = [partial(context.pool.submit, steps.act, request) for request in schedule.requests]
             usual = self.model.serial[schedule.requests[::-1]][-1]
             hold_request(traffic, schedule.hold, starts, usual, quiet_seconds, result)
+        return result
+
+    def _send_serially(self, schedule: Schedule, steps: TrialSteps) -> TrialResult:
+        traffic = self.context.traffic
+        result = TrialResult(steps.unique, [], [], {})
+        for index, request in enumerate(schedule.requests):
+            traffic.restart()
+            response = steps.act(request)
+            if response.status is None:
+                problem = f"{request.action} got no response although it ran alone ({response.body})"
+                raise StepFailed(f"{problem}: fix the action, or raise `clients.timeout_seconds`")
+            result.responses.append(response)
+            if self.context.sender.http.uses_request_id(self._flow.actions[request.action]):
+                self.client_requests[request.action] = traffic.client_request()
+            seen = self.quiet_by_action[request.action].wait(response.ended)
+            result.messages += traffic.messages(seen, repeat(index), result.responses)
         return result
 
     def _observe(self, trial: FlowTrial, steps: TrialSteps, patience_seconds: float) -> None:
@@ -183,16 +197,20 @@ class TrialRunner:
 
     def _wait_for_jobs(self, trial: FlowTrial, steps: TrialSteps) -> None:
         """Repeat the observers until the jobs that the actions have started are in a final state."""
-        context, schedule, responses = self.context, trial.schedule, trial.result.responses
+        context = self.context
+        schedule = trial.schedule
+        responses = trial.result.responses
         done = [action for action, sent in zip(schedule.actions, responses, strict=True) if is_success(sent.status)]
         if not any(self._has_job.get(action, True) for action in done):
             return
-        began, waited = context.history.now(), 0.0
+        began = context.history.now()
+        waited = 0.0
         while not (jobs := job_states(self.model.plan, trial)) or not all(job.is_final for job in jobs):
             if waited >= (context.recovery_seconds if jobs else _NEW_JOB_SECONDS):
                 break
             self.pause(_OBSERVE_AGAIN_SECONDS)
-            trial.result.state, waited = steps.observe(), (context.history.now() - began) / 1e9
+            trial.result.state = steps.observe()
+            waited = (context.history.now() - began) / 1e9
         pending = sorted(job.value for job in jobs if not job.is_final)
         if schedule.kind == "serial" and pending:
             raise StepFailed(
@@ -209,11 +227,14 @@ class TrialRunner:
 
         A state that another schedule has already confirmed as a finding only has to be stable.
         """
-        context, model, result = self.context, self.model, trial.result
+        context = self.context
+        model = self.model
+        result = trial.result
         proofs = (cause.proof for cause in find_causes(model) if cause.proof)
         known = [proof for proof in proofs if proof.trial.schedule != trial.schedule]
         seconds = max(_OBSERVE_AGAIN_SECONDS, self.quiet_by_action[trial.schedule.actions[0]].seconds)
-        deadline, previous = context.history.now() + context.recovery_seconds * 1e9, None
+        deadline = context.history.now() + context.recovery_seconds * 1e9
+        previous = None
         while True:
             context.traffic.restart()
             is_last = context.history.now() >= deadline
@@ -224,8 +245,11 @@ class TrialRunner:
                     raise StepFailed(f"after the fault `{trial.schedule.hold_name}`, {error}") from None
                 previous = None
             else:
-                is_stable, previous = model.state(trial) == previous, model.state(trial)
-                result.settled = result.settled if is_stable else context.history.now()
+                state = model.state(trial)
+                is_stable = state == previous
+                previous = state
+                if not is_stable:
+                    result.settled = context.history.now()
                 found = model.compare(trial)
                 if is_last or (is_stable and (not found or any(are_related(model, found, proof) for proof in known))):
                     return

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from itertools import product
 
-from rashomon.harness.checkers.flows.checker import FlowsChecker
+from rashomon.harness.checkers.flows.details import details_of
 from rashomon.harness.explore.real.state import Purpose, RealFinding, SearchState, Version
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.explore.real.trials import FlowFinding, RunOutcome, Trial
@@ -34,7 +34,9 @@ class RaceSearch:
                 if has_faults and not faults:
                     continue
                 entry = {"duration_seconds": _MAX_SECONDS, **subject.with_flow(options, self._state.seed, faults)}
-                words = ["the flow", options["flow"], *options.get("pair", ()), *["with faults"] * has_faults]
+                words = ["the flow", options["flow"], *options.get("pair", ())]
+                if has_faults:
+                    words.append("with faults")
                 trial = Trial("flow", number, entry, " ".join(words))
                 if trial.shape_key not in (*self._state.flow_runs, *self._undecided):
                     yield trial
@@ -44,7 +46,8 @@ class RaceSearch:
             self._undecided.add(trial.shape_key)
             return None
         self._state.flow_runs.append(trial.shape_key)
-        subject, finding = self._subjects[trial.subject], None
+        subject = self._subjects[trial.subject]
+        finding = None
         for found in outcome.flow_findings:
             options = {**trial.entry["workloads"][FlowsWorkload.name], **found.options}
             best = Version(entry={**subject.with_flow(options, self._state.seed), "faults": trial.entry["faults"]})
@@ -62,12 +65,13 @@ class RaceSearch:
 
 def flow_findings(result: RunResult) -> list[FlowFinding]:
     """Return each race of a run, and the first finding of each other anomaly, such as a crash."""
-    findings = result.findings if result.verdict == "violation" else []
-    races = [finding for finding in findings if finding.checker == FlowsChecker.name]
-    details = result.statistics(FlowsChecker.name).get("races", ())
-    options = [{key: race[key] for key in ("pair", "hold")} for race in details]
-    others = {finding.anomaly: finding for finding in reversed(findings) if finding.checker != FlowsChecker.name}
-    return [
-        *(FlowFinding(found.anomaly, found.sentence, chosen) for found, chosen in zip(races, options, strict=False)),
-        *(FlowFinding(anomaly, found.sentence, {}) for anomaly, found in others.items()),
-    ]
+    if result.verdict != "violation":
+        return []
+    races = []
+    others_by_anomaly: dict[str, FlowFinding] = {}
+    for finding in result.findings:
+        if details := details_of(finding, result.checks):
+            races.append(FlowFinding(finding.anomaly, finding.sentence, {"pair": details.pair, "hold": details.hold}))
+        else:
+            others_by_anomaly.setdefault(finding.anomaly, FlowFinding(finding.anomaly, finding.sentence, {}))
+    return [*races, *others_by_anomaly.values()]

@@ -121,11 +121,14 @@ class Subject:
 
     def step_faults(self, flow_options: Mapping[str, Any]) -> list[FaultItem]:
         """Return the faults for the steps of a flow that both the campaign and the system allow."""
-        items = [
-            {fault: {"for_seconds": _DOWN_SECONDS, **options}}
-            for fault in (STEP_FAULTS if self.explore.triggers != {} else ())
-            for options in self.declared_options(fault) or [{}] * bool(self.allowed(fault, {}))
-        ]
+        if self.explore.triggers == {}:
+            return []
+        items: list[FaultItem] = []
+        for fault in STEP_FAULTS:
+            variants = self.declared_options(fault)
+            if not variants and self.allowed(fault, {}):
+                variants = [{}]
+            items += [{fault: {"for_seconds": _DOWN_SECONDS, **options}} for options in variants]
         return [item for item in items if not why_impossible(self.with_flow(flow_options, 1, [item]))]
 
     def as_written(self, case: RunSpec, seed: int) -> Entry:

@@ -74,13 +74,18 @@ def _request_rows(trial: FlowTrial) -> Iterator[LaneRow]:
 
 def _fault_rows(trial: FlowTrial, messages: Sequence[LaneRow]) -> Iterator[LaneRow]:
     """Yield the beginning and the end of the trial's fault, in the lane of the message at which it struck."""
-    schedule, result = trial.schedule, trial.result
+    schedule = trial.schedule
+    result = trial.result
     if schedule.fault is None or result.released is None or not result.responses:
         return
-    responded = (*result.earlier_attempts, *result.responses)[0].ended
-    # Without a held message between services, the fault follows the response, or is the reason why there was none.
-    began = responded if schedule.hold is None else min(responded - 1, result.released)
-    began, lane = next(((row.time, row.lane) for row in messages if row.kind == "held"), (began, 0))
+    if held := next((row for row in messages if row.kind == "held"), None):
+        began = held.time
+        lane = held.lane
+    else:
+        # Without a held message between services, the fault follows the response, or is the reason why there was none.
+        responded = (*result.earlier_attempts, *result.responses)[0].ended
+        began = responded if schedule.hold is None else min(responded - 1, result.released)
+        lane = 0
     yield LaneRow(began, lane, "fault", plain_text(schedule.fault_description, 300))
     yield LaneRow(max(began, result.released), lane, "fault", "the fault ends")
 
@@ -88,15 +93,18 @@ def _fault_rows(trial: FlowTrial, messages: Sequence[LaneRow]) -> Iterator[LaneR
 def _response_row(lane: int, response: ActionResponse) -> LaneRow:
     body = response.body if isinstance(response.body, str) else value_text(response.body)
     text = "no response" if response.status is None else f"status {response.status}"
-    return LaneRow(response.ended, lane, "response", text, plain_text(body, _MAX_BODY_LENGTH) * (body != "null"))
+    remark = "" if body == "null" else plain_text(body, _MAX_BODY_LENGTH)
+    return LaneRow(response.ended, lane, "response", text, remark)
 
 
 def _message_rows(trial: FlowTrial) -> Iterator[LaneRow]:
-    messages, background = trial.result.messages, len(trial.schedule.requests)
+    messages = trial.result.messages
+    background = len(trial.schedule.requests)
     held_tables = {table for message in messages if message.is_held for table in message.tables if table}
     competing = [trial.messages_of(1), trial.messages_of(0), []]
     for message, request in zip(messages, _requests_of(messages), strict=True):
-        point, lane = message.point, background if request is None else request
+        point = message.point
+        lane = background if request is None else request
         ends = plain_text(f"{name_of(point.source)} → {name_of(point.target)}", 80)
         is_related = not held_tables.isdisjoint(message.tables)
         is_contended = point.occurrence == 1 and message.conflicts_with(competing[lane])
@@ -110,9 +118,11 @@ def _requests_of(messages: Sequence[TrialMessage]) -> Iterator[int | None]:
     """Yield the request of each message, or None if its sender is a worker, which no request has called."""
     called = {message.point.source for message in messages[:1]}
     for message in messages:
-        is_called = message.point.source in called
-        called |= {message.point.target} if is_called else set()
-        yield message.request if is_called else None
+        if message.point.source in called:
+            called.add(message.point.target)
+            yield message.request
+        else:
+            yield None
 
 
 def _folded(rows: Sequence[LaneRow]) -> Iterator[LaneRow]:

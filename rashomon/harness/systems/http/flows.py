@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from itertools import combinations_with_replacement
-from typing import Annotated, Any
+from typing import Annotated, Any, NamedTuple
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, model_validator
 
@@ -74,6 +74,13 @@ def _parse_step(step: Any) -> Any:
 FlowStep = Annotated[RequestStep | CommandStep, BeforeValidator(_parse_step)]
 
 
+class StepPlace(NamedTuple):
+    """The place of a step in its flow."""
+
+    section: str
+    key: str | int
+
+
 class Flow(BaseModel):
     """Requests that work on the same data, with the steps that create and show that data."""
 
@@ -114,11 +121,11 @@ class Flow(BaseModel):
     def commands(self) -> list[CommandStep]:
         return [step for _, step in self.steps() if isinstance(step, CommandStep)]
 
-    def steps(self) -> Iterator[tuple[tuple[str, str | int], HttpRequest | CommandStep]]:
+    def steps(self) -> Iterator[tuple[StepPlace, HttpRequest | CommandStep]]:
         """Yield each step with its place in the flow, in the order of a trial."""
-        yield from ((("setup", number), step) for number, step in enumerate(self.setup))
-        yield from ((("actions", name), step) for name, step in self.actions.items())
-        yield from ((("observe", name), step) for name, step in self.observe.items())
+        yield from ((StepPlace("setup", number), step) for number, step in enumerate(self.setup))
+        yield from ((StepPlace("actions", name), step) for name, step in self.actions.items())
+        yield from ((StepPlace("observe", name), step) for name, step in self.observe.items())
 
     @model_validator(mode="after")
     def _is_consistent(self) -> Flow:
@@ -135,7 +142,7 @@ class Flow(BaseModel):
                 )
         saved = {"unique", *(name for step in self.setup for name in step.save)}
         for place, step in self.steps():
-            if step.save and place[0] != "setup":
+            if step.save and place.section != "setup":
                 sentence = "only `setup` can save values, because not every trial sends every action: find the data by {unique}"
                 raise validation_error(sentence, *place, "save")
             script = str(step.run) if isinstance(step, CommandStep) else ""
