@@ -5,24 +5,29 @@
 The packet forwarder holds the message back until the fault is in effect, so no timing is involved. `reset` and
 `lose-response` then lose only that message. The warm-up refills connection pools, whose handshakes would change the
 numbers of the messages. Afterwards, the run continues like any other (see `phases.py`).
+
+Saved findings depend on two differences from flows: background messages count in the numbering, and a held message is
+delivered after its sender was killed. Add new abilities to flows only.
 """
 
 from __future__ import annotations
 
 import threading
+import time
 from collections.abc import Callable, Sequence
 from contextlib import closing
 from functools import partial
 
 from rashomon.faults.cluster import ClusterError, NetworkError
-from rashomon.faults.services import services_of
 from rashomon.harness.checkers.run.fault_evidence import never_triggered
 from rashomon.harness.clusters.cluster import RealCluster
-from rashomon.harness.clusters.networks.exchange_watch import Hold, SeenExchange
+from rashomon.harness.clusters.networks.exchange_watch import SeenExchange
 from rashomon.harness.engine.clients import Clients
-from rashomon.harness.engine.exchanges import between, by_service, ends_of, retried_by
+from rashomon.harness.engine.exchanges import between, by_service, retried_by
 from rashomon.harness.engine.phases import Phases, show_phase
 from rashomon.harness.engine.step_injector import StepInjector
+from rashomon.harness.engine.traffic import RequestTraffic
+from rashomon.harness.history.flow_trials import HoldPoint
 from rashomon.harness.history.request_steps import Exchange, TriedStep, describe_step, describe_target, watched_request
 from rashomon.harness.spec.run import FaultChoice, FaultStream, Trigger
 from rashomon.harness.workloads.client_process import ClientProcess, Task, Wait
@@ -35,9 +40,9 @@ _MAX_TRIES = 3
 _MAX_READS = 100
 _POLL_SECONDS = 0.005
 _RETRY_SECONDS = 0.2
-_QUIET_SECONDS = 0.04
+_QUIET_SECONDS = 0.06
 """A request is over when no exchange has begun for this long. A worker may still be handling it after the response."""
-_MAX_QUIET_WAITS = 5
+_MAX_BUSY_SECONDS = 0.2
 _FILL_SECONDS = 20.0
 """How long the clients may work after the steps, in order to reach `minimum_operations`."""
 _KEEP_SENDING_SECONDS = 1.5
@@ -100,11 +105,11 @@ class RequestStepPhases(Phases):
         self._faults = self._runtime.tasks()
         self._usual: list[Exchange] = []
         """The exchanges of an undisturbed request."""
-        self._services = services_of(self._cluster)
 
         def steps(client: ClientProcess) -> Task[None]:
             try:
-                with closing(self._cluster.network.watch_exchanges()) as self._watch:
+                self._traffic = RequestTraffic(self._cluster, self._history.now, time.sleep)
+                with closing(self._traffic.watch):
                     yield from self._try_steps(client, _WatchedRequests(client, self._workload.is_read))
             except (_Stopped, ClusterError, NetworkError) as error:
                 if str(error):
@@ -137,22 +142,18 @@ class RequestStepPhases(Phases):
         deadline = self._runtime.now() + self._spec.recovery_seconds
         while self._runtime.now() < deadline:
             operation = yield from self._requests.next()
-            self._watch.restart()
+            self._traffic.restart()
             outcome = yield from client.perform(operation)
             if outcome is not None and outcome.type == "ok":
-                return by_service(self._services, (yield from self._wait_until_quiet()))
+                return self._wait_until_quiet()
             yield from _wait(_RETRY_SECONDS)
         raise _Stopped(f"no {self._requests.function} succeeded for {self._spec.recovery_seconds:g} s")
 
-    def _wait_until_quiet(self) -> Task[list[SeenExchange]]:
-        seen = self._watch.exchanges()
-        for _ in range(_MAX_QUIET_WAITS):
-            yield from _wait(_QUIET_SECONDS)
-            before = seen
-            seen = self._watch.exchanges()
-            if seen == before:
-                break
-        return seen
+    def _wait_until_quiet(self) -> list[Exchange]:
+        """Wait briefly for the end of a request's messages. Returns all of them, including those of the client."""
+        deadline = self._history.now() + round(_MAX_BUSY_SECONDS * 1e9)
+        self._traffic.wait_for_silence(_QUIET_SECONDS, deadline)
+        return by_service(self._traffic.services, self._traffic.watch.exchanges())
 
     def _try_step(self, client: ClientProcess, number: int, stream: FaultStream) -> Task[None]:
         trigger = stream.trigger
@@ -162,7 +163,7 @@ class RequestStepPhases(Phases):
         if trigger.step != "acknowledgment":
             source = trigger.from_ or choice.options.get("from")
             target = trigger.to or choice.options.get("to")
-            matching = between(self._services, self._usual, source, target)
+            matching = between(self._traffic.services, self._usual, source, target)
             if len(matching) < trigger.message:
                 problem = f"a request has only {len(matching)} such messages, not {trigger.message}"
                 self._history.append(never_triggered(f"{choice.fault} was never triggered: {problem}"))
@@ -201,11 +202,11 @@ class RequestStepPhases(Phases):
     def _disturb_after_acknowledgment(
         self, client: ClientProcess, operation: Operation, choice: FaultChoice, trigger: Trigger
     ) -> Task[None]:
-        self._watch.restart()
+        self._traffic.restart()
         outcome = yield from client.perform(operation)
         if outcome is None or outcome.type != "ok":
             return
-        self._faults.start(choice.fault, self._inject(choice, trigger, None, self._watch.exchanges()))
+        self._faults.start(choice.fault, self._inject(choice, trigger, None, self._traffic.watch.exchanges()))
         deadline = self._runtime.now() + _KEEP_SENDING_SECONDS
         while outcome and outcome.type == "ok" and self._runtime.now() < deadline and self._faults.running():
             outcome = yield from client.perform((yield from self._requests.next()), before_retry=_give_up)
@@ -215,18 +216,18 @@ class RequestStepPhases(Phases):
         self, client: ClientProcess, operation: Operation, choice: FaultChoice, trigger: Trigger, exchange: Exchange
     ) -> Task[list[str]]:
         """Send an operation, and inject the fault while `exchange` is held. Returns who then sent a message again."""
-        same = [usual for usual in self._usual if usual[:3] == exchange[:3]]
-        links = [link for link in self._cluster.network.conditions() if ends_of(self._services, link) == exchange[:2]]
-        self._watch.restart(Hold(links, trigger.step, exchange.text, same.index(exchange) + 1))
+        same = [usual for usual in self._usual if usual.ends == exchange.ends and usual.text == exchange.text]
+        point = HoldPoint(exchange.source, exchange.target, exchange.text, same.index(exchange) + 1)
+        self._traffic.restart(point, trigger.step)
         is_over = threading.Event()
         self._faults.start(choice.fault, self._inject_when_held(choice, trigger, exchange, is_over))
         try:
             yield from client.perform(operation, before_retry=partial(self._retry_after_healing, is_over))
-            yield from self._wait_until_quiet()
+            self._wait_until_quiet()
         finally:
             is_over.set()
         yield from self._wait_for_healing()
-        return retried_by(exchange, self._usual, by_service(self._services, (yield from self._wait_until_quiet())))
+        return retried_by(exchange, self._usual, self._wait_until_quiet())
 
     def _retry_after_healing(self, is_over: threading.Event, seconds: float) -> Task[bool]:
         is_over.set()
@@ -245,7 +246,7 @@ class RequestStepPhases(Phases):
     ) -> Task[None]:
         while not (yield Wait(_POLL_SECONDS)):
             is_last = is_over.is_set()
-            if held := [seen for seen in self._watch.exchanges(disarm=is_last) if seen.is_held]:
+            if held := self._traffic.up_to_held(disarm=is_last)[-1:]:
                 yield from self._inject(choice, trigger, exchange, held)
             if held or is_last:
                 return
@@ -253,7 +254,7 @@ class RequestStepPhases(Phases):
     def _inject(
         self, choice: FaultChoice, trigger: Trigger, exchange: Exchange | None, seen: Sequence[SeenExchange]
     ) -> Task[None]:
-        injector = StepInjector(self._cluster, self.nemesis, self._watch, self._history.now, self._spec.seed)
+        injector = StepInjector(self._cluster, self.nemesis, self._traffic.watch, self._history.now, self._spec.seed)
         return injector.inject(choice, trigger.step, exchange, seen)
 
 

@@ -17,6 +17,7 @@ from enum import IntEnum
 from typing import NamedTuple
 
 from rashomon.harness.engine.flows.messages import middle_rounds
+from rashomon.harness.engine.step_faults import steps_at_message
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.history.flow_trials import HoldPoint, StepFault, TrialMessage
 
@@ -65,9 +66,8 @@ class RequestProfile:
         for message, rank in zip(self._messages, rank_messages(self._messages), strict=True):
             sender = message.point.source
             is_background = message.request is None or sender in self._workers
-            for step in ("response", "request"):
-                if step == lost_part or (not lost_part and (step == "response" or rank is StepRank.COMMIT)):
-                    yield FaultCandidate(StepFault(name, step, sender, is_background, power), message.point, rank)
+            for step in steps_at_message(name, sender, is_commit=rank is StepRank.COMMIT):
+                yield FaultCandidate(StepFault(name, step, sender, is_background, power), message.point, rank)
         if lost_part == "response" and self._client_request:
             fault = StepFault(name, "response", self._client_request.source)
             yield FaultCandidate(fault, self._client_request, StepRank.COMMIT)

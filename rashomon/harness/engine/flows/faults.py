@@ -19,9 +19,9 @@ from rashomon.harness.checkers.flows.serial import is_success
 from rashomon.harness.clusters.networks.exchange_watch import SeenExchange
 from rashomon.harness.engine.exchanges import between, by_service
 from rashomon.harness.engine.flows.steps import StepSender, TrialSteps
-from rashomon.harness.engine.flows.traffic import FlowTraffic
 from rashomon.harness.engine.runtime import drive
 from rashomon.harness.engine.step_injector import StepInjector
+from rashomon.harness.engine.traffic import RequestTraffic
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.history.flow_trials import HoldPoint, Schedule, StepFault, TrialResult
 from rashomon.harness.history.request_steps import Exchange
@@ -40,7 +40,7 @@ class RequestInterrupter:
     choices: Sequence[FaultChoice]
     injector: StepInjector
     sender: StepSender
-    traffic: FlowTraffic
+    traffic: RequestTraffic
     pool: Executor
     stopped: threading.Event
 

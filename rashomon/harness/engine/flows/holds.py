@@ -8,7 +8,7 @@ from itertools import repeat
 
 from rashomon.faults.cluster import CLIENT
 from rashomon.harness.clusters.networks.exchange_watch import SeenExchange
-from rashomon.harness.engine.flows.traffic import POLL_SECONDS, FlowTraffic
+from rashomon.harness.engine.traffic import POLL_SECONDS, RequestTraffic
 from rashomon.harness.history.flow_trials import ActionResponse, FlowTrial, HoldPoint, Overlap, TrialResult
 
 _BLOCKED_SECONDS = 0.15
@@ -21,7 +21,7 @@ _EXTRA_MESSAGES = 3
 
 
 def hold_request(
-    traffic: FlowTraffic,
+    traffic: RequestTraffic,
     point: HoldPoint,
     starts: Sequence[Callable[[], Future[ActionResponse]]],
     usual: FlowTrial,
@@ -66,7 +66,7 @@ def hold_request(
 
 
 def _wait_for_other(
-    traffic: FlowTraffic, other: Future[ActionResponse], start: int, usual: FlowTrial, deadline: int
+    traffic: RequestTraffic, other: Future[ActionResponse], start: int, usual: FlowTrial, deadline: int
 ) -> Overlap:
     """Wait until a request ends or blocks. Its messages begin at the index `start`."""
     progress = 0
@@ -90,7 +90,7 @@ def _request_seconds(trial: FlowTrial) -> float:
     return (trial.result.responses[0].ended - trial.result.responses[0].began) / 1e9
 
 
-def _expiries(traffic: FlowTraffic, seen: Sequence[SeenExchange], share: float = 1.0) -> list[int]:
+def _expiries(traffic: RequestTraffic, seen: Sequence[SeenExchange], share: float = 1.0) -> list[int]:
     """Return the times at which this share of each lease is over."""
     leases = ((exchange, exchange.statement.lease_seconds) for exchange in seen if not exchange.is_held)
     return [traffic.time_of(exchange) + round(seconds * share * 1e9) for exchange, seconds in leases if seconds]

@@ -17,10 +17,10 @@ from rashomon.harness.engine.flows.half_done import HalfDoneFinder
 from rashomon.harness.engine.flows.races import RaceFinder
 from rashomon.harness.engine.flows.steps import StepSender
 from rashomon.harness.engine.flows.survey import rules_out_late_work
-from rashomon.harness.engine.flows.traffic import FlowTraffic
 from rashomon.harness.engine.flows.trials import OutOfTime, TrialContext, TrialRunner, TrialsStopped
 from rashomon.harness.engine.phases import Phases, show_phase
 from rashomon.harness.engine.step_injector import StepInjector
+from rashomon.harness.engine.traffic import RequestTraffic
 from rashomon.harness.history.flow_trials import FlowPlan, flow_event
 from rashomon.harness.systems.http.description import HttpDescription
 from rashomon.harness.workloads.flows import FlowsOptions
@@ -56,7 +56,7 @@ class FlowPhases(Phases):
         assert http is not None
         replicas = [self._spec.clients.replica] if self._spec.clients.replica else list(self.serving_replicas)
         sender = StepSender(self._cluster, http, replicas[0], self._spec.clients.timeout_seconds, self._history.now)
-        traffic = FlowTraffic(self._cluster, self._history.now, self._sleep)
+        traffic = RequestTraffic(self._cluster, self._history.now, self._sleep)
         spec = self._spec
         history = self._history
         faults = [choice for stream in spec.nemesis.streams for choice in stream.choices]

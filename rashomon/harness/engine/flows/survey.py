@@ -12,8 +12,9 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from rashomon.harness.clusters.executables.exchanges import MAX_EXCHANGES
+from rashomon.harness.engine.flows.quiet_period import FIRST_QUIET_SECONDS
 from rashomon.harness.engine.flows.steps import StepFailed, StepSender, TrialSteps
-from rashomon.harness.engine.flows.traffic import FIRST_QUIET_SECONDS, FlowTraffic, signature_of
+from rashomon.harness.engine.traffic import RequestTraffic, signature_of
 from rashomon.harness.history.flow_trials import FlowPlan, PlannedRequest
 
 
@@ -23,7 +24,7 @@ class _SurveyStep(NamedTuple):
     """None stands for the setup."""
 
 
-def rules_out_late_work(sender: StepSender, traffic: FlowTraffic, plans: Sequence[FlowPlan]) -> bool:
+def rules_out_late_work(sender: StepSender, traffic: RequestTraffic, plans: Sequence[FlowPlan]) -> bool:
     """Return whether no message follows a response in any setup or action of these flows."""
     steps: list[_SurveyStep] = []
     for plan in plans:

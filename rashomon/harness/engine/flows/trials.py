@@ -19,9 +19,10 @@ from rashomon.harness.checkers.flows.jobs import job_states
 from rashomon.harness.checkers.flows.serial import SerialModel, is_success
 from rashomon.harness.engine.flows.faults import RequestInterrupter
 from rashomon.harness.engine.flows.holds import hold_request
+from rashomon.harness.engine.flows.quiet_period import QuietPeriod
 from rashomon.harness.engine.flows.steps import StepFailed, StepSender, TrialSteps
-from rashomon.harness.engine.flows.traffic import FlowTraffic, QuietPeriod
 from rashomon.harness.engine.runtime import History
+from rashomon.harness.engine.traffic import RequestTraffic
 from rashomon.harness.history.flow_trials import TRIAL, FlowTrial, HoldPoint, Schedule, TrialResult, as_json
 from rashomon.harness.systems.http.flows import Flow
 from rashomon.harness.text import join_names, shorten
@@ -49,7 +50,7 @@ class TrialContext:
     """What the trials of all flows in a run share."""
 
     sender: StepSender
-    traffic: FlowTraffic
+    traffic: RequestTraffic
     history: History
     outcomes: OutcomeCounts
     pool: Executor

@@ -7,9 +7,11 @@ than a step. `rashomon.harness.engine.request_steps` executes the steps.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import product
 from typing import Any
 
 from rashomon.faults.cluster import CLIENT
+from rashomon.harness.engine.step_faults import steps_at_message
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import FAULT_BY_STEP
 from rashomon.harness.explore.real.subject import Entry, FaultItem, Subject, why_impossible
@@ -32,12 +34,12 @@ def step_runs(plan: Plan, exchanges: Sequence[Exchange]) -> dict[str, Entry]:
         return {}
     # Any step makes a run watch a request. The campaign may not allow the first choice.
     guesses = [Exchange(source, "", "", 1) for source in (CLIENT, *services.targets, *subject.cases[0].replica_names)]
-    first = [*_losses(subject, guesses, "response"), *_losses(subject, guesses, "request")]
+    first = list(_losses(subject, guesses))
     first = [*first, *_kills(subject, [*services.targets, *subject.cases[0].replica_names], False)][:1]
     exchanges = exchanges[:_MAX_EXCHANGES]
     callees = list(dict.fromkeys(exchange.target for exchange in exchanges if exchange.source != CLIENT))
     callees += dict.fromkeys(exchange.target for exchange in exchanges if exchange.target not in callees)
-    losses = [*_losses(subject, exchanges, "response"), *_losses(subject, exchanges, "request")]
+    losses = list(_losses(subject, exchanges))
     power = [*_kills(subject, callees, True)]
     if power and why_impossible(_entry(plan, "power", power)):
         power = []
@@ -59,18 +61,17 @@ def _application_workloads(subject: Subject) -> list[str]:
     return [name for name in subject.workloads if WORKLOADS[name].is_for_applications]
 
 
-def _losses(subject: Subject, exchanges: Iterable[Exchange], step: str) -> Iterator[FaultItem]:
-    for exchange in exchanges:
-        if step == "request" or exchange.has_response:
+def _losses(subject: Subject, exchanges: Sequence[Exchange]) -> Iterator[FaultItem]:
+    for fault, exchange in product((FAULT_BY_STEP["response"], FAULT_BY_STEP["request"]), exchanges):
+        for step in steps_at_message(fault, exchange.source, has_response=exchange.has_response):
             has_target = exchange.target and (exchange.source, exchange.number) != (CLIENT, 1)  # as in the first run
             ends = {"from": exchange.source} | ({"to": exchange.target} if has_target else {})
-            yield from _at_step(subject, FAULT_BY_STEP[step], ends, step=step, message=exchange.number)
+            yield from _at_step(subject, fault, ends, step=step, message=exchange.number)
 
 
 def _kills_of_callers(subject: Subject, exchanges: Iterable[Exchange]) -> Iterator[FaultItem]:
     for exchange in exchanges:
-        if exchange.source != CLIENT:
-            step = "response" if exchange.has_response else "request"
+        for step in steps_at_message("kill", exchange.source, has_response=exchange.has_response):
             trigger = {"step": step, "from": exchange.source, "to": exchange.target, "message": exchange.number}
             yield from _at_step(subject, "kill", {"target": exchange.source, "for_seconds": _DOWN_SECONDS}, **trigger)
 

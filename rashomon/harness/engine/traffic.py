@@ -1,4 +1,4 @@
-"""Watches the messages between an application's services during trials, and waits until its workers are silent."""
+"""Watches the messages between an application's services, holds single messages, and waits for silence."""
 
 from __future__ import annotations
 
@@ -21,12 +21,7 @@ _IDLE_SECONDS = 1.1
 
 No request may precede or overlap this wait, because the messages of its jobs would pass for polls.
 """
-FIRST_QUIET_SECONDS = 0.3
-_MIN_QUIET_SECONDS = 0.015
-_WORKER_QUIET_SECONDS = 0.25
-_MAX_QUIET_SECONDS = 2.0
-_MAX_QUIET_SECONDS_FOR_READS = 0.4
-"""Work that only reads, such as that of a search indexer, is not worth a long wait in every trial."""
+MIN_QUIET_SECONDS = 0.015
 _MAX_BUSY_SECONDS = 5.0
 
 
@@ -38,8 +33,11 @@ class MessageSignature(NamedTuple):
     has_response: bool
 
 
-class FlowTraffic:
-    """The messages since the last `restart`, without handshakes and those that the idle application sends anyway."""
+class RequestTraffic:
+    """The messages since the last `restart`.
+
+    After `learn_background`, handshakes and the messages that the idle application sends anyway are left out.
+    """
 
     def __init__(self, cluster: RealCluster, now: Callable[[], int], sleep: Callable[[float], None]) -> None:
         self.watch = cluster.network.watch_exchanges()
@@ -49,15 +47,18 @@ class FlowTraffic:
         """Waits, and raises an exception if the run is ending."""
         self._cluster = cluster
         self.background: set[tuple[Link, int]] = set()
+        """The link and the shape of each statement that the idle application sends."""
+        self._omits_background = False
         self._polls: dict[tuple[str, str], float] = {}
         """The interval at which the idle application polls each table, by server and table."""
         self.is_synchronous = False
-        """Whether `survey.py` has found that the application does all its work before it responds."""
+        """Whether `flows/survey.py` has found that the application does all its work before it responds."""
         self._complete: set[tuple[MessageSignature, ...]] = set()
         """The signatures of the series of messages that have been followed by silence."""
         self._began = 0
 
     def learn_background(self) -> None:
+        self._omits_background = True
         self.restart()
         self.sleep(_IDLE_SECONDS)
         exchanges_by_kind = defaultdict[tuple[Link, int], list[SeenExchange]](list)
@@ -76,7 +77,7 @@ class FlowTraffic:
         tables = ((exchange.link.target, table) for exchange in writes for table in exchange.statement.tables)
         return max((self._polls.get(table, 0.0) for table in tables), default=0.0)
 
-    def restart(self, hold: HoldPoint | None = None, part: str = "request") -> None:
+    def restart(self, hold: HoldPoint | None = None, part: str | None = "request") -> None:
         """Deliver a held message, and begin a new list. This part of the exchange at `hold` will be held."""
         holds = []
         if hold is not None:
@@ -84,7 +85,7 @@ class FlowTraffic:
             chosen = [link for link in links if ends_of(self.services, link) == (hold.source, hold.target)]
             holds.append(Hold(chosen, part, hold.text, hold.occurrence))
         self._began = self.now()
-        self.watch.restart(*holds, background=self.background)
+        self.watch.restart(*holds, background=self.background if self._omits_background else None)
 
     def seen(self) -> list[SeenExchange]:
         return [exchange for exchange in self.watch.exchanges() if exchange.link.source != CLIENT]
@@ -113,7 +114,7 @@ class FlowTraffic:
         deadline = deadline or self.now() + round((seconds + _MAX_BUSY_SECONDS) * 1e9)
         seen = self.seen()
         count = len(self.foreground(seen))
-        if self.is_synchronous and seconds <= _MIN_QUIET_SECONDS and signature_of(seen, skipped) in self._complete:
+        if self.is_synchronous and seconds <= MIN_QUIET_SECONDS and signature_of(seen, skipped) in self._complete:
             return seen
         while (left := last + seconds - time.monotonic()) > 0 and self.now() < deadline:
             self.sleep(min(left, max(POLL_SECONDS, seconds / 10)))
@@ -128,13 +129,22 @@ class FlowTraffic:
             self._complete.add(signature)
         return seen
 
+    def up_to_held(self, disarm: bool = False) -> list[SeenExchange]:
+        """Return the messages up to the held one, including those of clients, or none if no message is held yet.
+
+        With `disarm`, no later message will be held.
+        """
+        seen = self.watch.exchanges(disarm)
+        for index, exchange in enumerate(seen):
+            if exchange.is_held:
+                return seen[: index + 1]
+        return []
+
     def wait_until_held(self, is_over: Callable[[], bool]) -> list[SeenExchange]:
-        """Return the messages up to the held one, including those of clients, or none if `is_over` is true before that."""
+        """Wait for the result of `up_to_held`. Returns no messages if `is_over` is true before a message is held."""
         while not is_over():
-            seen = self.watch.exchanges()
-            for index, exchange in enumerate(seen):
-                if exchange.is_held:
-                    return seen[: index + 1]
+            if seen := self.up_to_held():
+                return seen
             self.sleep(POLL_SECONDS)
         self.watch.exchanges(disarm=True)
         self.watch.release("deliver")  # a worker may have sent the message
@@ -165,39 +175,3 @@ def signature_of(seen: Sequence[SeenExchange], skipped: range) -> tuple[MessageS
     """Return a value that is equal whenever the same statements have been sent and answered."""
     kept = (*seen[: skipped.start], *seen[skipped.stop :])
     return tuple(MessageSignature(exchange.link, exchange.statement.shape, exchange.has_response) for exchange in kept)
-
-
-class QuietPeriod:
-    """Learns how long a silence must last before the work that follows a response can be considered finished."""
-
-    def __init__(self, traffic: FlowTraffic, stated_seconds: float) -> None:
-        self.seconds = max(stated_seconds, _MIN_QUIET_SECONDS)
-        self.has_work = False
-        """Whether a message with data has ever followed the response."""
-        self._traffic = traffic
-        self._is_first = True
-
-    def wait(self, responded: int) -> list[SeenExchange]:
-        """Wait for silence after a response at the time `responded`. Returns all messages. The first wait is longer."""
-        traffic = self._traffic
-        polling_seconds = traffic.polling_seconds()
-        first_seconds = 0.0
-        if self._is_first and not traffic.is_synchronous:
-            first_seconds = FIRST_QUIET_SECONDS + polling_seconds
-            self._is_first = False
-        seen = traffic.wait_for_silence(max(self.seconds, first_seconds))
-        work = [
-            sent for sent in traffic.foreground(seen) if sent.statement.tables and traffic.time_of(sent) > responded
-        ]
-        gaps = [(b - a) / 1e9 for a, b in pairwise([responded, *map(traffic.time_of, work)])]
-        # A sender that nobody has called is a worker. It may have been faster than the response, but only this time.
-        links = [exchange.link for exchange in traffic.foreground(seen)]
-        if gaps or len({link.source for link in links} - {link.target for link in links}) > 1:
-            limit = _MAX_QUIET_SECONDS if any(sent.statement.writes for sent in work) else _MAX_QUIET_SECONDS_FOR_READS
-            needed = max(_WORKER_QUIET_SECONDS + polling_seconds, min(1.5 * max(gaps, default=0.0), limit))
-            was_too_short = max(self.seconds, first_seconds) < needed
-            self.has_work = True
-            self.seconds = max(self.seconds, needed)
-            if was_too_short:
-                return traffic.wait_for_silence(self.seconds)
-        return seen

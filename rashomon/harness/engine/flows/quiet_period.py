@@ -1,0 +1,50 @@
+"""Waits for the background work that follows a step of a flow."""
+
+from __future__ import annotations
+
+from itertools import pairwise
+
+from rashomon.harness.clusters.networks.exchange_watch import SeenExchange
+from rashomon.harness.engine.traffic import MIN_QUIET_SECONDS, RequestTraffic
+
+FIRST_QUIET_SECONDS = 0.3
+_WORKER_QUIET_SECONDS = 0.25
+_MAX_QUIET_SECONDS = 2.0
+_MAX_QUIET_SECONDS_FOR_READS = 0.4
+"""Work that only reads, such as that of a search indexer, is not worth a long wait in every trial."""
+
+
+class QuietPeriod:
+    """Learns how long a silence must last before the work that follows a response can be considered finished."""
+
+    def __init__(self, traffic: RequestTraffic, stated_seconds: float) -> None:
+        self.seconds = max(stated_seconds, MIN_QUIET_SECONDS)
+        self.has_work = False
+        """Whether a message with data has ever followed the response."""
+        self._traffic = traffic
+        self._is_first = True
+
+    def wait(self, responded: int) -> list[SeenExchange]:
+        """Wait for silence after a response at the time `responded`. Returns all messages. The first wait is longer."""
+        traffic = self._traffic
+        polling_seconds = traffic.polling_seconds()
+        first_seconds = 0.0
+        if self._is_first and not traffic.is_synchronous:
+            first_seconds = FIRST_QUIET_SECONDS + polling_seconds
+            self._is_first = False
+        seen = traffic.wait_for_silence(max(self.seconds, first_seconds))
+        work = [
+            sent for sent in traffic.foreground(seen) if sent.statement.tables and traffic.time_of(sent) > responded
+        ]
+        gaps = [(b - a) / 1e9 for a, b in pairwise([responded, *map(traffic.time_of, work)])]
+        # A sender that nobody has called is a worker. It may have been faster than the response, but only this time.
+        links = [exchange.link for exchange in traffic.foreground(seen)]
+        if gaps or len({link.source for link in links} - {link.target for link in links}) > 1:
+            limit = _MAX_QUIET_SECONDS if any(sent.statement.writes for sent in work) else _MAX_QUIET_SECONDS_FOR_READS
+            needed = max(_WORKER_QUIET_SECONDS + polling_seconds, min(1.5 * max(gaps, default=0.0), limit))
+            was_too_short = max(self.seconds, first_seconds) < needed
+            self.has_work = True
+            self.seconds = max(self.seconds, needed)
+            if was_too_short:
+                return traffic.wait_for_silence(self.seconds)
+        return seen
