@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import shlex
 import threading
 import time
 from collections import Counter
@@ -32,6 +31,7 @@ from rashomon.harness.cli.output.ci import (
     verdict_text,
 )
 from rashomon.harness.cli.output.json_document import JsonFields
+from rashomon.harness.cli.output.real_findings import FindingPrinter, describe_trial, repeat_command
 from rashomon.harness.cli.output.terminal import VERDICT_STYLE, console, print_indented, print_plain
 from rashomon.harness.engine.flows.phases import FlowPhases
 from rashomon.harness.engine.phases import Phases
@@ -43,7 +43,6 @@ from rashomon.harness.explore.real.races import flow_findings
 from rashomon.harness.explore.real.resume import (
     STATE,
     Resumption,
-    campaign_path,
     find_resumption,
     new_state,
     save_state,
@@ -65,7 +64,6 @@ from rashomon.harness.runs.real import MakePhases
 from rashomon.harness.runs.run import run
 from rashomon.harness.sources import short_name, source_of
 from rashomon.harness.text import counted, join_names
-from rashomon.harness.workloads import WORKLOADS
 
 MINUTES = 10.0
 _PLANNED_RUNS = 8  # the number of runs that --dry-run prints by default
@@ -113,16 +111,16 @@ def explore_real(
             notes = _describe_start(resumption)
             _print_plan(out, search, budget, notes)
             _print_estimate(out, search, budget, "estimate")
+            printer = FindingPrinter(out, search, directory, campaign)
             has_failed = False
             try:
-                has_failed = _explore(out, search, budget, directory, campaign, results, interrupt, client_bugs)
+                has_failed = _explore(out, search, budget, directory, printer, results, interrupt, client_bugs)
             finally:
                 outcome = search.outcome(interrupt.is_set(), EXIT_RUN_FAILED if has_failed else 0)
                 fields.update(search.state.model_dump(mode="json"), campaign=first.campaign, verdict=outcome.verdict)
                 fields.update(directory=str(directory), resume_notes=notes, interrupted=interrupt.is_set())
     remarks = [*_describe_regressions(search, runs_before), *_describe_coverage(search)]
-    for number in range(len(search.state.findings)):
-        _print_finding(out, search, number, directory, campaign)
+    printer.print_remaining()
     _print_summary(out, search, outcome, directory, remarks)
     summary = _summarize(title, search, outcome.tallies, directory, campaign)
     summary.notes += [*notes, *remarks]
@@ -197,7 +195,7 @@ def _explore(
     search: Search,
     budget: ExplorationBudget,
     directory: Path,
-    campaign: Path,
+    printer: FindingPrinter,
     results: Path,
     interrupt: threading.Event,
     client_bugs: Mapping[str, str],
@@ -211,12 +209,15 @@ def _explore(
     new_runs = 0
     seconds_before = state.seconds
     failures = 0
+    has_printed_finding = False
     save_state(directory, state)
     while failures < _MAX_CONSECUTIVE_FAILURES and not interrupt.is_set():
         is_time_up = budget.minutes is not None and time.monotonic() - began >= budget.minutes * 60
         if is_time_up or new_runs == budget.runs or (trial := search.next_trial()) is None:
             break
-        print_indented(out, f"[bold]run {len(state.runs) + 1}[/]  {escape(_describe(trial))}", "  ")
+        if has_printed_finding:
+            out.print()
+        print_indented(out, f"[bold]run {len(state.runs) + 1}[/]  {escape(describe_trial(trial))}", "  ")
         flows_left = max(1, sum(other.purpose == "flow" for other in search.targeted_trials()))
         seconds_left = math.inf if budget.minutes is None else began + budget.minutes * 60 - time.monotonic()
         outcome = _run(out, trial, results, interrupt, client_bugs, time.monotonic() + seconds_left / flows_left)
@@ -231,10 +232,8 @@ def _explore(
         state.seconds = round(seconds_before + time.monotonic() - began, 3)
         save_state(directory, state)
         _print_outcome(out, state, trial, outcome, finding)
-        if outcome.flow_findings and search.next_trial() is not None:  # the summary may be minutes away
-            for number in range(len(state.findings) - len(outcome.flow_findings), len(state.findings)):
-                _print_finding(out, search, number, directory, campaign)
-            out.print()
+        printer.print_newest(len(outcome.flow_findings))
+        has_printed_finding = bool(outcome.flow_findings)
         if search.plans[trial.subject].shapes != plan.shapes:
             print_indented(out, f"  {escape(_describe_new_plan(search.plans[trial.subject]))}", "    ")
         if not was_measured and measured_overhead(state, trial.subject) is not None:
@@ -299,26 +298,6 @@ def _run(
         reason += f"; no request reached {missed} of the steps"
     # The duration of such a run is only an estimate, so its overhead is unknown.
     return replace(outcome, reason=reason, overhead_seconds=None, exchanges=exchanges, step_findings=found)
-
-
-def _describe(trial: Trial) -> str:
-    (case,) = load_entry(trial.entry)
-    if WORKLOADS[case.workload.name].runs_flows:
-        faults = " with faults at each step" if case.nemesis.streams else ""
-        return f"the flow {case.workload.options['flow']}{faults} ({counted(case.replicas, 'replica')})"
-    size = f"{counted(case.replicas, 'replica')}, {counted(case.clients.concurrency, 'client')}"
-    length = counted(len(case.nemesis.streams), "step") if case.has_request_steps else f"{case.duration_seconds:g} s"
-    size = f"({size}, {length})"
-    if trial.purpose == "regression":
-        return f"{case.case}, which showed {trial.words} before {size}"
-    if trial.purpose in ("control", "isolation"):
-        faults = "without faults" if trial.purpose == "control" else f"with {case.nemesis.name}"
-        return f"finding {trial.number + 1} again, {faults} {size}"
-    if trial.purpose == "repetition":
-        return f"finding {trial.number + 1} again, with seed {case.seed} {size}"
-    if trial.purpose == "reduction":
-        return f"finding {trial.number + 1} reduced: {trial.words} {size}"
-    return f"{case.case} {size}"
 
 
 def _print_plan(out: Console, search: Search, budget: ExplorationBudget, notes: Sequence[str]) -> None:
@@ -409,27 +388,6 @@ def _print_outcome(
         print_plain(out, f"    run: {outcome.folder}")
 
 
-def _print_finding(out: Console, search: Search, number: int, directory: Path, campaign: Path) -> None:
-    finding = search.state.findings[number]
-    title = f"\n[bold red]finding {number + 1}[/]"
-    anomalies = ", ".join(finding.anomalies)
-    if finding.is_final:
-        headline, _, details = finding.sentence.partition("\n")
-        out.print(f"{title}: {escape(headline[:1].lower() + headline[1:].rstrip('.'))}")
-        print_indented(out, f"  {escape(details)}", "  ")
-    else:
-        out.print(f"{title}: {escape(anomalies)}")
-        print_indented(out, f"  {escape(finding.sentence)}", "    ")
-        print_indented(out, f"  in {escape(_describe(Trial('shape', finding.subject, finding.best.entry)))}", "    ")
-        parts = [finding.reproduction]
-        parts += [f"reduced: {', '.join(finding.changes)}"] if finding.changes else []
-        parts += [] if finding.is_reduced else ["the next invocation will continue to reduce it"]
-        out.print(f"  {'; '.join(parts)}", markup=False)
-    if (report := Path(finding.folder) / "report.html").exists():
-        print_plain(out, f"  report: {report}")
-    print_plain(out, f"  repeat: {_repeat_command(search, number, directory, campaign)}")
-
-
 def _print_summary(out: Console, search: Search, outcome: CommandOutcome, directory: Path, remarks: list[str]) -> None:
     state = search.state
     verdicts = Counter(run.verdict for run in state.runs)
@@ -454,16 +412,6 @@ def _print_summary(out: Console, search: Search, outcome: CommandOutcome, direct
     print_plain(out, f"The next invocation resumes from {directory / STATE}")
 
 
-def _repeat_command(search: Search, number: int, directory: Path, campaign: Path) -> str:
-    """Return the command that runs the saved campaign of the finding with index `number`."""
-    command = shlex.join(["rashomon", "run", str(campaign_path(directory, number))])
-    (case,) = load_entry(search.state.findings[number].best.entry)
-    if any(source_of(name).is_python_class for name in case.external_code_names()):
-        # The user's classes are in the directory of the original campaign.
-        return f"PYTHONPATH={shlex.quote(str(campaign.parent))} {command}"
-    return command
-
-
 def _summarize(title: str, search: Search, tallies: Sequence[Tally], directory: Path, campaign: Path) -> JobSummary:
     """Return the Markdown summary, which has a row for each system and a section for each finding."""
     state = search.state
@@ -475,12 +423,12 @@ def _summarize(title: str, search: Search, tallies: Sequence[Tally], directory: 
         summary.notes += [f"{tally.name}: {tally.reason}"] if tally.verdict == "unknown" else []
     for number, finding in enumerate(state.findings):
         lines = [
-            f"in {_describe(Trial('shape', finding.subject, finding.best.entry))}",
+            f"in {describe_trial(Trial('shape', finding.subject, finding.best.entry))}",
             *stored_proof(finding.folder, finding.sentence),
         ]
         if not finding.is_final:
             lines.append(finding.reproduction)
-        lines.append(f"run again: {_repeat_command(search, number, directory, campaign)}")
+        lines.append(f"run again: {repeat_command(search, number, directory, campaign)}")
         heading = f"Finding {number + 1}: {', '.join(finding.anomalies)}"
         tally = tallies[finding.subject]
         summary.sections.append(SummarySection(heading, lines, tally.as_expected, tally.name))
