@@ -44,6 +44,11 @@ def test_workers_compete_only_after_the_first_write():
     assert chances(holds_against_workers(REDEEM, False)) == {"INSERT credits": "UNLIKELY", "COMMIT": "UNLIKELY"}
 
 
+def test_a_savepoint_does_not_end_the_transaction():
+    messages = request("SAVEPOINT", "UPDATE coupons", "RELEASE", "COMMIT")
+    assert chances(holds_against_request(messages, messages))["COMMIT"] == "LIKELY"
+
+
 def test_a_loop_keeps_its_first_rounds_and_its_last():
     assert {point.occurrence for point in middle_rounds(request(*["UPDATE items"] * 7))} == {5, 6}
 

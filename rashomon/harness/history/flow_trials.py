@@ -76,7 +76,7 @@ class Schedule(Struct, frozen=True, omit_defaults=True):
     kind: Literal["warm-up", "serial", "hold", "at once", "fault"]
     requests: tuple[PlannedRequest, ...]
     hold: HoldPoint | None = None
-    """The message before which the first request is held."""
+    """The message before which the first request is held, or at which `fault` strikes."""
     fault: StepFault | None = None
 
     @property
@@ -85,7 +85,7 @@ class Schedule(Struct, frozen=True, omit_defaults=True):
 
     @property
     def hold_name(self) -> str:
-        """The hold as the workload's option `hold` names it."""
+        """The hold or the fault, as the workload's option `hold` names it."""
         if self.fault:
             return f"{self.actions[0]}: {self.fault_name}"
         return f"{self.actions[0]} before {self.hold}" if self.hold else ""

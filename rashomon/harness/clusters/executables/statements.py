@@ -13,6 +13,9 @@ import zlib
 from collections.abc import Iterator
 from typing import NamedTuple
 
+TRANSACTION_STARTS = ("BEGIN", "START TRANSACTION", "MULTI")
+TRANSACTION_ENDS = ("COMMIT", "ROLLBACK", "EXEC")
+
 _MAX_SEARCHED = 20_000
 _MAX_PREPARED = 5_000
 _HTTP_REQUEST = re.compile(r"([A-Z]{3,7}) (/[^ ?#;]*)\S* HTTP/1")
@@ -55,7 +58,7 @@ class Statement(NamedTuple):
     shape: int = 0
     """A checksum that is the same whenever the statement is sent, also with other values."""
     tables: tuple[str, ...] = ()
-    """The tables that an SQL statement names. For other protocols, one empty name stands for all data."""
+    """The tables that the message touches. One empty name stands for all data, as in Redis. A commit has no tables."""
     writes: bool = False
     """Whether the message may change or lock the `tables`."""
     is_routine: bool = False
@@ -76,6 +79,7 @@ class StatementReader:
         """The statement whose number MySQL's next response contains."""
 
     def read_request(self, data: bytes) -> Statement:
+        """Name a message by the data of its first packet."""
         text = data[:_MAX_SEARCHED].decode("latin-1")
         if request := _HTTP_REQUEST.match(text):
             words = [word if _PATH_WORD.fullmatch(word) else "*" for word in request[2].split("/")[1:5]]

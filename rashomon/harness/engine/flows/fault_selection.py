@@ -7,6 +7,8 @@ they include the messages that workers send after the response. `messages.py` le
     lose-response   loses the response to each message, and the client's response if the action uses {request_id}
     kill            kills the sender before the response to each message arrives, and before each commit arrives;
                     also kills each service that took part, after the client's acknowledgment
+
+A write outside a transaction, such as `LPUSH`, counts as a commit. `engine/step_faults.py` has the rule for a single message.
 """
 
 from __future__ import annotations
@@ -16,6 +18,7 @@ from collections.abc import Iterator, Sequence
 from enum import IntEnum
 from typing import NamedTuple
 
+from rashomon.harness.clusters.executables.statements import TRANSACTION_ENDS, TRANSACTION_STARTS
 from rashomon.harness.engine.flows.messages import middle_rounds
 from rashomon.harness.engine.step_faults import steps_at_message
 from rashomon.harness.fault_catalog import fault_traits
@@ -23,8 +26,6 @@ from rashomon.harness.history.flow_trials import HoldPoint, StepFault, TrialMess
 
 _MAX_COMMIT_ROUNDS = 12
 """All commits have the same text, so only many of them are taken for a loop."""
-_TRANSACTION_STARTS = ("BEGIN", "START TRANSACTION", "MULTI")
-_TRANSACTION_ENDS = ("COMMIT", "ROLLBACK", "EXEC")
 
 
 class StepRank(IntEnum):
@@ -35,6 +36,7 @@ class StepRank(IntEnum):
     WRITE = 1
     """A write within a transaction."""
     READ = 2
+    """Any message that changes no data, including `BEGIN`."""
 
 
 class FaultCandidate(NamedTuple):
@@ -87,12 +89,12 @@ def rank_messages(messages: Sequence[TrialMessage]) -> list[StepRank]:
     for index, message in enumerate(messages):
         point = message.point
         open_writes = open_writes_by_link[point.source, point.target]
-        if point.text in _TRANSACTION_ENDS:
+        if point.text in TRANSACTION_ENDS:
             ranks[index] = StepRank.COMMIT if open_writes else StepRank.READ
             for write in open_writes:
                 ranks[write] = StepRank.WRITE
             open_writes.clear()
-        elif point.text in _TRANSACTION_STARTS:
+        elif point.text in TRANSACTION_STARTS:
             open_writes.clear()
         elif message.writes:
             open_writes.append(index)

@@ -4,7 +4,9 @@
 2. The faults at commits are tried, and then those at other writes.
 3. The faults at reads are tried, unless the flow has a finding.
 
-Within a rank, lost messages come before kills, because a kill needs a slow restart.
+Within a rank, lost messages come before kills, because a kill needs a slow restart. The order of the campaign's faults,
+and then that of the messages, decides the rest. If the option `hold` names a fault, that fault is tried first, and any finding
+ends the search.
 """
 
 from __future__ import annotations

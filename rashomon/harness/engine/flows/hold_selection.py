@@ -3,7 +3,13 @@
 The candidates are the messages between services that precede the request's response in every serial trial. A hold delays the
 message itself, never its response. `messages.py` leaves out the middle rounds of a loop.
 
-A message that touches no data, such as `COMMIT`, is taken for the end of a transaction.
+               against another request                         against the request's own workers
+    likely     a conflicting write after an earlier conflict;  a commit after a write
+               a commit after a conflicting write
+    possible   a conflicting read after an earlier conflict    a write after an earlier write
+    unlikely   every other message                             every other message after the first write
+
+Two messages conflict if they touch the same table and either writes. Any message without tables is rated like a commit.
 """
 
 from __future__ import annotations
@@ -13,6 +19,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import NamedTuple
 
+from rashomon.harness.clusters.executables.statements import TRANSACTION_ENDS
 from rashomon.harness.history.flow_trials import HoldPoint, TrialMessage
 
 
@@ -31,20 +38,20 @@ class RatedHold(NamedTuple):
 
 @dataclass
 class _TransactionState:
-    """Follows a request's messages, and remembers what the request has done to the data that matters for a race."""
+    """What a request has done so far. Against another request its conflicts are relevant, and against workers its writes."""
 
-    has_touched_data: bool = False
+    has_relevant_message: bool = False
     has_uncommitted_write: bool = False
 
-    def is_committed_by(self, message: TrialMessage) -> bool:
+    def may_be_committed_by(self, message: TrialMessage) -> bool:
         return self.has_uncommitted_write and not message.tables
 
-    def advance(self, message: TrialMessage, matters: bool) -> None:
-        if matters:
-            self.has_touched_data = True
-        if not message.tables:
+    def advance(self, message: TrialMessage, is_relevant: bool) -> None:
+        if is_relevant:
+            self.has_relevant_message = True
+        if message.point.text in TRANSACTION_ENDS and not message.tables:
             self.has_uncommitted_write = False
-        elif matters and message.writes:
+        elif is_relevant and message.writes:
             self.has_uncommitted_write = True
 
 
@@ -57,14 +64,14 @@ def holds_against_request(messages: Sequence[TrialMessage], competing: Collectio
     state = _TransactionState()
     for message in messages:
         conflicts = message.conflicts_with(competing)
-        if state.is_committed_by(message):
+        if state.may_be_committed_by(message):
             chance = Chance.LIKELY
-        elif conflicts and state.has_touched_data:
+        elif conflicts and state.has_relevant_message:
             chance = Chance.LIKELY if message.writes else Chance.POSSIBLE
         else:
             chance = Chance.UNLIKELY
         yield RatedHold(message.point, chance)
-        state.advance(message, matters=conflicts)
+        state.advance(message, is_relevant=conflicts)
 
 
 def holds_against_workers(messages: Sequence[TrialMessage], has_late_work: bool) -> Iterator[RatedHold]:
@@ -77,12 +84,12 @@ def holds_against_workers(messages: Sequence[TrialMessage], has_late_work: bool)
     may_have_workers = has_late_work or len(links) > 1
     state = _TransactionState()
     for message in messages:
-        if may_have_workers and state.is_committed_by(message):
+        if may_have_workers and state.may_be_committed_by(message):
             chance = Chance.LIKELY
         elif may_have_workers and message.writes:
             chance = Chance.POSSIBLE
         else:
             chance = Chance.UNLIKELY
-        if state.has_touched_data:
+        if state.has_relevant_message:
             yield RatedHold(message.point, chance)
-        state.advance(message, matters=message.writes)
+        state.advance(message, is_relevant=message.writes)

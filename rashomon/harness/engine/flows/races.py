@@ -5,6 +5,8 @@
    If a pair has a write that cannot be held, as with SQLite, its requests are also sent at once.
 3. The possible holds are tried.
 4. The unlikely holds are tried, unless the flow has a finding.
+
+A saved finding sets the options `pair` and `hold`. Only that pair is then tested, and a finding at that hold ends the search.
 """
 
 from __future__ import annotations
