@@ -23,6 +23,9 @@ else:  # this Python may not have Rashomon installed
     from http_connection import ServiceResponse, UnusableResponse
     from http_requests import operation_errors
 
+if TYPE_CHECKING:
+    from rashomon.harness.systems.executables.http_templates import OperationTemplate, RequestTemplate
+
 STEP = "http step"
 """The function of an operation that sends the request in its value. See `rashomon.harness.systems.http.steps`."""
 
@@ -75,9 +78,10 @@ class HttpOperations:
         if function == STEP:
             with closing(self.sender):  # an idle connection would block a server with one thread
                 return self._send_step(values, **arguments["value"])
-        if self.options["operations"][function]["takes_value"]:
+        operation: OperationTemplate = self.options["operations"][function]
+        if operation["takes_value"]:
             arguments = {**arguments, **arguments["value"]}
-        operation = {**self.options["operations"][function], "arguments": arguments}
+        operation = {**operation, "arguments": list(arguments)}
         user = self._users.setdefault(operation["user"], http_requests.HttpUser({}, {}))
         values.update(arguments)
         response = self.sender.send_logged_in(operation, user, values)
@@ -99,7 +103,7 @@ class HttpOperations:
     def _read_pages(
         self,
         function: str,
-        operation: dict[str, Any],
+        operation: OperationTemplate,
         user: http_requests.HttpUser,
         values: dict[str, Any],
         response: ServiceResponse,
@@ -142,7 +146,7 @@ class HttpOperations:
     def _send_step(
         self,
         defaults: dict[str, Any],
-        request: dict[str, Any] | None,
+        request: RequestTemplate | None,
         name: str,
         user: list[Any],
         values: dict[str, Any],
@@ -169,8 +173,9 @@ class HttpOperations:
         return result
 
 
-def _result(response: ServiceResponse, operation: dict[str, Any]) -> Any:
+def _result(response: ServiceResponse, operation: OperationTemplate) -> Any:
     path = operation["result"]
+    assert path is not None
     try:
         return templates.select(json.loads(response.body), path.split("."))
     except (ValueError, LookupError) as error:

@@ -1,7 +1,7 @@
 """Sends one request of an `http` description as a user: fills it in, logs in, follows redirects, and keeps cookies and saved
 values.
 
-A request is a mapping from `HttpDescription.for_client`. This file imports only the standard library and its neighbors.
+`http_templates.py` describes the keys of a request. This file imports only the standard library and its neighbors.
 """
 
 from __future__ import annotations
@@ -41,7 +41,8 @@ else:  # this Python may not have Rashomon installed
         **runpy.run_path(str(Path(__file__).resolve().parents[2] / "history/operation_errors.py"))
     )
 
-Template = Mapping[str, Any]
+if TYPE_CHECKING:
+    from rashomon.harness.systems.executables.http_templates import RequestTemplate
 
 _MAX_REDIRECTS = 10
 _SECRET_COOKIE = re.compile(r"\d|.{12}")
@@ -94,7 +95,7 @@ class UserRequests:
             connection.close()
 
     def send_logged_in(
-        self, request: Template, user: HttpUser, values: Mapping[str, Any], path: str = ""
+        self, request: RequestTemplate, user: HttpUser, values: Mapping[str, Any], path: str = ""
     ) -> ServiceResponse:
         """Like `send`, but log in first, and again if the service has forgotten the user.
 
@@ -121,7 +122,7 @@ class UserRequests:
         if shared and (login := shared.user) and login.values[_LOGIN] == user.values.get(_LOGIN):
             shared.user = None
 
-    def asks_for_login(self, request: Template, response: ServiceResponse) -> bool:
+    def asks_for_login(self, request: RequestTemplate, response: ServiceResponse) -> bool:
         """Return whether a response has the status 401, or redirects to a page to which the user's `login` posts."""
         steps = self._options["login"].get(request["user"], ())
         pages = {step["path"].partition("?")[0] for step in steps if step["method"] != "GET"} - {"/"}
@@ -164,17 +165,19 @@ class UserRequests:
                 raise NotDone(f"the login failed at {step['request']}: {error}") from None
         return user
 
-    def path_of(self, request: Template, user: HttpUser, values: Mapping[str, Any]) -> str:
+    def path_of(self, request: RequestTemplate, user: HttpUser, values: Mapping[str, Any]) -> str:
         options = self._options["options"].keys() - request["arguments"]
         return templates.fill_path(
             request["path"], self._all_values(request, user, values), options, request["is_login"]
         )
 
-    def _all_values(self, request: Template, user: HttpUser, values: Mapping[str, Any]) -> dict[str, Any]:
+    def _all_values(self, request: RequestTemplate, user: HttpUser, values: Mapping[str, Any]) -> dict[str, Any]:
         arguments = {name: values[name] for name in request["arguments"] if name in values}
         return {**values, **user.values, **self._options["options"], **arguments}
 
-    def send(self, request: Template, user: HttpUser, values: Mapping[str, Any], path: str = "") -> ServiceResponse:
+    def send(
+        self, request: RequestTemplate, user: HttpUser, values: Mapping[str, Any], path: str = ""
+    ) -> ServiceResponse:
         """Send a request, and follow its redirects. `values` has what the user has not saved. `path` replaces the request's."""
         path, values = path or self.path_of(request, user, values), self._all_values(request, user, values)
         if missing := [name for name in request["needs"] if name not in values]:
@@ -226,7 +229,7 @@ class UserRequests:
             if _SECRET_COOKIE.search(value):
                 self.secrets.update((value.strip('" '), unquote(value.strip('" '))))
 
-    def save(self, request: Template, user: HttpUser, response: ServiceResponse) -> dict[str, Any]:
+    def save(self, request: RequestTemplate, user: HttpUser, response: ServiceResponse) -> dict[str, Any]:
         """Keep and return the values of a request's `save`. Raises `UnusableResponse` if one is missing."""
         saved = {name: _find(source, user, response) for name, source in request["save"].items()}
         for name, value in saved.items():
@@ -263,7 +266,7 @@ def _redirect_target(url: str, response: ServiceResponse) -> SplitResult | None:
     return None
 
 
-def _may_follow(request: Template, path: str, status: int, target: SplitResult) -> bool:
+def _may_follow(request: RequestTemplate, path: str, status: int, target: SplitResult) -> bool:
     """Return whether the response from the target of a redirect is the response to the original request.
 
     That needs the same method. If the status alone can decide the outcome, it also needs the same last part of the path.
@@ -273,7 +276,7 @@ def _may_follow(request: Template, path: str, status: int, target: SplitResult) 
         return False
     is_same = Path(target.path).name == Path(path.partition("?")[0]).name
     if request["method"] in ("GET", "HEAD"):
-        return is_same or bool(request["needs_body"])
+        return is_same or request["needs_body"]
     return status in (307, 308) and is_same
 
 

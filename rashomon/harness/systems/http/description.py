@@ -12,6 +12,7 @@ from urllib.parse import unquote
 from pydantic import BaseModel, ConfigDict, Field, field_validator, model_validator
 
 from rashomon.harness.systems.executables.http_pages import MAX_PAGES
+from rashomon.harness.systems.executables.http_templates import OperationTemplate, RequestTemplate
 from rashomon.harness.systems.executables.templates import placeholders_in
 from rashomon.harness.systems.http.flows import Flow
 from rashomon.harness.systems.http.request import Headers, HttpRequest
@@ -206,13 +207,17 @@ class HttpDescription(BaseModel):
             "secret_names": sorted(self.secret_names),
         }
 
-    def request_for_client(self, request: HttpRequest) -> dict[str, Any]:
+    def request_for_client(self, request: HttpRequest) -> RequestTemplate:
         """Return a request as `executables/http_requests.py` takes it."""
         has_type = "content-type" in map(str.lower, request.headers)
         type_header = next((name for name in self.headers if name.lower() == "content-type"), "Content-Type")
         form_type = {} if request.form is None or has_type else {type_header: "application/x-www-form-urlencoded"}
+        as_json = request.model_dump(mode="json", include={"body", "form"})
         return {
-            **request.model_dump(mode="json", include={"request", "body", "form", "user"}),
+            "request": request.request,
+            "body": as_json["body"],
+            "form": as_json["form"],
+            "user": request.user,
             "method": request.method,
             "path": request.request.partition(" ")[2],
             "headers": {**request.headers, **form_type},
@@ -220,24 +225,25 @@ class HttpDescription(BaseModel):
             "needs": sorted(self.saved_names & (request.placeholders | placeholders_in(request.body))),
             "in_strings": None,
             "arguments": [],
-            "final": self.not_done,  # the statuses after which nothing more is sent
+            "final": self.not_done,
             "needs_body": True,
             "is_login": False,
             "logs_in_first": True,
             "sends_cookies": True,
         }
 
-    def _operation_for_client(self, name: str) -> dict[str, Any]:
+    def _operation_for_client(self, name: str) -> OperationTemplate:
         operation = self.operations[name]
         # `role` is also the health check, and a standby must not report the role of the leader to which it redirects.
         is_role = name == "role"
         saved = _saved_by([*self.login, *self.operations.values()])  # what flows save is ordinary text here
         return {
             **self.request_for_client(operation),
-            **operation.model_dump(mode="json", include={"result", "results"}),
+            "result": operation.result,
+            "results": operation.model_dump(mode="json", include={"results"})["results"],
             "passes_on": sorted({used for other in self.operations for used in self._taken_from(other).get(name, ())}),
             "takes_value": bool(self._taken_from(name)),
-            "next": operation.next and operation.next.model_dump(exclude_defaults=True),
+            "next": operation.next.model_dump(exclude_defaults=True) if operation.next else None,
             "needs": sorted(saved & (operation.placeholders | placeholders_in(operation.body))),
             "in_strings": sorted(saved & placeholders_in(operation.body)),
             "final": [*self.not_done, *operation.results, *(range(300, 309) if is_role else ())],

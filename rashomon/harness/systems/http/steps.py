@@ -50,7 +50,8 @@ class SavedValues:
         """Return the operation that sends a step, or that only logs `user` in. It holds secrets, so never record it."""
         name = user if step is None else step.user
         with self._lock:
-            values, state = dict(self.values), [dict(part) for part in self._users[name]]
+            values = dict(self.values)
+            state = [dict(part) for part in self._users[name]]
             learn_secrets(as_text(values[secret]) for secret in self._http.secret_names & values.keys())
             for credential in self._http.credential_names & values.keys():
                 if any(other.values.get(credential) == values[credential] for other in self._users.values()):
@@ -63,12 +64,12 @@ class SavedValues:
         if outcome.type != "ok":
             return StepResponse(None, None, outcome.error or "")
         result = outcome.result
-        cookies, values = result["changes"]
+        changes = HttpUser(*result["changes"])
         with self._lock:
             state = self._users[user if step is None else step.user]
-            state.cookies.update(cookies)
-            state.values.update(values)
-            self.values.update(
-                {name: values[name] for name in self._http.saved_names & values.keys()}, **result["saved"]
-            )
+            state.cookies.update(changes.cookies)
+            state.values.update(changes.values)
+            for name in self._http.saved_names & changes.values.keys():
+                self.values[name] = changes.values[name]
+            self.values.update(result["saved"])
         return StepResponse(result["status"], redact_json(result["body"]), redact(result["error"]))
