@@ -22,7 +22,7 @@ import shlex
 import time
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from itertools import filterfalse
 from os import PathLike
@@ -142,109 +142,145 @@ def check(
 
         checker = strongest.Consistency(consistency)
 
-    def check_record(
-        record: PairedOperations, name: str, locate: Locate, reader: HistoryReader | None = None
+    history_check = _HistoryCheck(
+        model=model,
+        initial=initial,
+        limits=limits,
+        checker=checker,
+        consistency=consistency,
+        wants_order=consistency is not None or linearization,
+        nil_is_unknown=nil_is_unknown,
+        verdict_only=verdict_only,
+    )
+    if isinstance(history, str | PathLike | HistoryReader):
+        return history_check.of_file(history, format)
+    return history_check.of_list(history)
+
+
+@dataclass(frozen=True)
+class _HistoryCheck:
+    """Checks each kind of history with the options of one call of `check`."""
+
+    model: Model | type[Model] | str
+    initial: Any
+    limits: Limits
+    checker: Linearizable | Consistency
+    consistency: str | None
+    wants_order: bool
+    """Whether the options ask about an order of the operations, which a `RuleModel` does not define."""
+    nil_is_unknown: bool
+    verdict_only: bool
+
+    def of_list(self, history: PairedOperations | Iterable[Mapping[str, Any] | HistoryOperation]) -> Result:
+        if isinstance(history, PairedOperations):
+            has_transactions, _ = look_for_transactions(history.operations or history.failed)
+        else:
+            has_transactions, history = look_for_transactions(_iterable(history))
+        if level := _isolation_level(self.model, self.consistency, lambda: has_transactions):
+            return check_list(history, level, self.limits, self.initial)
+        record = history if isinstance(history, PairedOperations) else record_from(history)
+        result = self._of_record(record, "the history", _locate_event)
+        return result if record.has_times else name_positions(result)
+
+    def of_file(self, file: str | PathLike[str] | HistoryReader, format: str) -> Result:
+        path = file.path if isinstance(file, HistoryReader) else file
+        progress = _ReadingProgress(self.limits)
+        try:
+            reader = (
+                file if isinstance(file, HistoryReader) else open_history(Path(path), format, progress.report_bytes)
+            )
+            if level := _isolation_level(self.model, self.consistency, lambda: reader.has_transactions):
+                return self._of_transaction_file(reader, level, progress)
+            if self.nil_is_unknown and reader.format not in JEPSEN_FORMATS:
+                raise BadInput(
+                    f"{path}: --nil-is-unknown applies only to Jepsen's formats, but this file is {reader.format}"
+                )
+            return self._of_operation_file(reader, progress)
+        except _Canceled:
+            return Result(Linearizable.name, "unknown", f"the check was canceled while {path} was being read")
+
+    def _of_transaction_file(self, reader: HistoryReader, level: str, progress: _ReadingProgress) -> Result:
+        required = read_run_settings(reader.path).consistency_models if self.model == AUTO else ()
+        if len(required) == 1 and required[0] in ISOLATION_LEVELS:
+            level = required[0]
+        read_and_check = partial(check_file, reader, level, self.limits, progress.report_operations, self.initial)
+        result = check_truncated_file(reader, read_and_check) if reader.may_be_truncated else read_and_check(True)
+        if is_history_of_maelstrom(reader.path):
+            return add_maelstrom_remarks(result)
+        if is_history_of_run(reader.path):
+            from rashomon.harness.checkers.isolation.of_runs import with_lost_writes_of_run  # slow to import
+
+            return with_stored_conditions(with_lost_writes_of_run(result, reader.path), reader.path.parent)
+        return result
+
+    def _of_operation_file(self, reader: HistoryReader, progress: _ReadingProgress) -> Result:
+        read_and_check = partial(self._read_and_check_operations, reader, progress)
+        result = check_truncated_file(reader, read_and_check) if reader.may_be_truncated else read_and_check(True)
+        return with_stored_conditions(result, reader.path.parent) if is_history_of_run(reader.path) else result
+
+    def _read_and_check_operations(self, reader: HistoryReader, progress: _ReadingProgress, whole: bool) -> Result:
+        record = reader.read(progress.report_operations, whole)
+        nil_reads = sum(map(is_read_of_nil, record.operations)) if reader.format in JEPSEN_FORMATS else 0
+        if nil_reads and self.nil_is_unknown:
+            record.operations = list(filterfalse(is_read_of_nil, record.operations))
+        result = self._of_record(record, str(reader.path), reader.locate, reader)
+        if not record.has_times:
+            result = name_positions(result, record.lines)
+        return _explain_nil(result, nil_reads, self.nil_is_unknown) if nil_reads else result
+
+    def _of_record(
+        self, record: PairedOperations, name: str, locate: Locate, reader: HistoryReader | None = None
     ) -> Result:
-        if _is_builtin(model):
+        if _is_builtin(self.model):
             _lowercase_function_names(record)
             if record.is_from_rows:
-                name_of_model = model if isinstance(model, str) else getattr(model, "name", "")
-                interpret_results(record, initial, traits_by_name(name_of_model).write_may_be_rejected)
+                name_of_model = self.model if isinstance(self.model, str) else getattr(self.model, "name", "")
+                interpret_results(record, self.initial, traits_by_name(name_of_model).write_may_be_rejected)
         is_from_maelstrom = record.is_from_programs or (reader is not None and _is_from_maelstrom(reader, record))
-        wants_order = consistency is not None or linearization
-        named = model
-        if model == AUTO:
+        chosen = self._choose_model(record, locate, reader, is_from_maelstrom)
+        if self.consistency not in (None, "linearizable") and not record.has_processes:
+            raise BadInput(f"{name}: {describe_missing_processes(f'{self.consistency} consistency')}")
+        run_checker = partial(_run_checker, locate=locate, model=chosen, checker=self.checker, limits=self.limits)
+        # Runs record every response, but leave out most results of null.
+        is_run = record.is_from_run or (reader is not None and is_history_of_run(reader.path))
+        may_have_gaps = _is_builtin(self.model) and not is_run
+        result = check_what_was_recorded(record, locate, run_checker) if may_have_gaps else run_checker(record)
+        if result.verdict != "violation":
+            result = require_operations(result, collect_evidence(operations_of_record(record), chosen))
+        if self.verdict_only and isinstance(chosen, RuleModel):
+            result = replace(result, findings=[])
+        traits = traits_of(chosen)
+        if traits.remark is not None and (remark := load_part(traits.remark)(record)):
+            result = replace(result, sentence=f"{result.sentence}; {remark}")
+        if self.model == AUTO and result.verdict == "violation" and traits.doubt_guess is not None:
+            doubt: str | None = load_part(traits.doubt_guess)(record, self.limits)
+            if doubt is not None:
+                return replace(result, verdict="unknown", sentence=doubt, findings=[])
+        if self.model == AUTO and result.verdict == "violation" and not self.wants_order:
+            is_from_jepsen = reader is not None and reader.format in JEPSEN_FORMATS
+            result = suggest_eventual_model(result, record, chosen, self.limits, is_from_jepsen)
+        if self.initial is None and traits.has_initial_value:
+            _suggest_initial_value(result, record, type(chosen), self.limits)
+        return add_maelstrom_remarks(result) if is_from_maelstrom else result
+
+    def _choose_model(
+        self, record: PairedOperations, locate: Locate, reader: HistoryReader | None, is_from_maelstrom: bool
+    ) -> Model:
+        named = self.model
+        if self.model == AUTO:
             likely_model = None if reader is None else model_of_workload(read_run_settings(reader.path).workload)
             promises_convergence = (
                 is_from_maelstrom
                 or likely_model in eventual_variants().values()
                 or (not record.is_from_run and has_final_marks(record))
             )
-            named = detect_model(record, locate, promises_convergence and not wants_order, likely_model)
-        chosen = _make_model(named, initial, reader and reader.initial_value)
+            named = detect_model(record, locate, promises_convergence and not self.wants_order, likely_model)
+        chosen = _make_model(named, self.initial, reader and reader.initial_value)
         chosen = variant_of(chosen, record) or chosen
-        if isinstance(chosen, RuleModel) and wants_order:
-            option = "--linearization" if consistency is None else "--consistency"
+        if isinstance(chosen, RuleModel) and self.wants_order:
+            option = "--linearization" if self.consistency is None else "--consistency"
             raise BadInput(f"{describe_missing_specification(chosen)}: remove {option}")
-        if consistency not in (None, "linearizable") and not record.has_processes:
-            raise BadInput(f"{name}: {describe_missing_processes(f'{consistency} consistency')}")
-        run_checker = partial(_run_checker, locate=locate, model=chosen, checker=checker, limits=limits)
-        # Runs record every response, but leave out most results of null.
-        is_run = record.is_from_run or (reader is not None and is_history_of_run(reader.path))
-        may_have_gaps = _is_builtin(model) and not is_run
-        result = check_what_was_recorded(record, locate, run_checker) if may_have_gaps else run_checker(record)
-        if result.verdict != "violation":
-            result = require_operations(result, collect_evidence(operations_of_record(record), chosen))
-        if verdict_only and isinstance(chosen, RuleModel):
-            result = replace(result, findings=[])
-        traits = traits_of(chosen)
-        if traits.remark is not None and (remark := load_part(traits.remark)(record)):
-            result = replace(result, sentence=f"{result.sentence}; {remark}")
-        if model == AUTO and result.verdict == "violation" and traits.doubt_guess is not None:
-            doubt: str | None = load_part(traits.doubt_guess)(record, limits)
-            if doubt is not None:
-                return replace(result, verdict="unknown", sentence=doubt, findings=[])
-        if model == AUTO and result.verdict == "violation" and not wants_order:
-            is_from_jepsen = reader is not None and reader.format in JEPSEN_FORMATS
-            result = suggest_eventual_model(result, record, chosen, limits, is_from_jepsen)
-        if initial is None and traits.has_initial_value:
-            _suggest_initial_value(result, record, type(chosen), limits)
-        return add_maelstrom_remarks(result) if is_from_maelstrom else result
-
-    if not isinstance(history, str | PathLike | HistoryReader):
-        if isinstance(history, PairedOperations):
-            has_transactions, _ = look_for_transactions(history.operations or history.failed)
-        else:
-            has_transactions, history = look_for_transactions(_iterable(history))
-        if level := _isolation_level(model, consistency, lambda: has_transactions):
-            return check_list(history, level, limits, initial)
-        record = history if isinstance(history, PairedOperations) else record_from(history)
-        result = check_record(record, "the history", _locate_event)
-        return result if record.has_times else name_positions(result)
-    progress_of_reading = _ReadingProgress(limits)
-    try:
-        if isinstance(history, HistoryReader):
-            reader, history = history, history.path
-        else:
-            reader = open_history(Path(history), format, progress_of_reading.report_bytes)
-        if level := _isolation_level(model, consistency, lambda: reader.has_transactions):
-            required = read_run_settings(reader.path).consistency_models if model == AUTO else ()
-            if len(required) == 1 and required[0] in ISOLATION_LEVELS:
-                level = required[0]
-            check_transactions = partial(
-                check_file, reader, level, limits, progress_of_reading.report_operations, initial
-            )
-            result = (
-                check_truncated_file(reader, check_transactions)
-                if reader.may_be_truncated
-                else check_transactions(True)
-            )
-            if is_history_of_maelstrom(reader.path):
-                return add_maelstrom_remarks(result)
-            if is_history_of_run(reader.path):
-                from rashomon.harness.checkers.isolation.of_runs import with_lost_writes_of_run  # slow to import
-
-                return with_stored_conditions(with_lost_writes_of_run(result, reader.path), reader.path.parent)
-            return result
-        if nil_is_unknown and reader.format not in JEPSEN_FORMATS:
-            raise BadInput(
-                f"{history}: --nil-is-unknown applies only to Jepsen's formats, but this file is {reader.format}"
-            )
-
-        def check_opened_file(whole: bool) -> Result:
-            record = reader.read(progress_of_reading.report_operations, whole)
-            nil_reads = sum(map(is_read_of_nil, record.operations)) if reader.format in JEPSEN_FORMATS else 0
-            if nil_reads and nil_is_unknown:
-                record.operations = list(filterfalse(is_read_of_nil, record.operations))
-            result = check_record(record, str(reader.path), reader.locate, reader)
-            if not record.has_times:
-                result = name_positions(result, record.lines)
-            return _explain_nil(result, nil_reads, nil_is_unknown) if nil_reads else result
-
-        result = check_truncated_file(reader, check_opened_file) if reader.may_be_truncated else check_opened_file(True)
-        return with_stored_conditions(result, reader.path.parent) if is_history_of_run(reader.path) else result
-    except _Canceled:
-        return Result(Linearizable.name, "unknown", f"the check was canceled while {history} was being read")
+        return chosen
 
 
 def _isolation_level(
