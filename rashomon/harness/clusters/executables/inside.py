@@ -257,82 +257,111 @@ def run_programs(config: dict[str, Any], lifeline: int) -> NoReturn:
     # Some containers do not allow this mount, but most programs work without it.
     if _libc.mount(b"proc", b"/proc", b"proc", 0, None) and config["record"]:
         sys.exit("strace needs a private /proc, which cannot be mounted here: remove `power: true` and `sync-fails`")
-    user: Callable[[], None] = _user_switch(config["user"])
-    directory = "/mnt" if config["user"] else config["folder"]
-    environment = suitable_environment(os.environ, config)
-    if config["user"] and config["temporary"]:
-        for name in {"HERE", "SHARED"} & {*config["variables"]}:
-            environment[name] = _accessible_path(environment[name], _ACCESSIBLE_DIRECTORY.format(name.lower()), user)
-    if config["temporary"]:
-        environment |= _shell_safe_paths(environment)
+    programs = _MemberPrograms(config)
+    programs.prepare()
+    programs.start()
+    programs.handle_signals(lifeline)
 
-    started = []  # keep the Popen objects, since garbage collection would reap their processes and lose the exit codes
 
-    def start(command: list[str], files: Sequence[int] = ()) -> int:
+class _MemberPrograms:
+    """The programs of one network member, as the children of PID 1."""
+
+    def __init__(self, config: dict[str, Any]) -> None:
+        self._config = config
+        self._switch_user = _user_switch(config["user"])
+        self._directory = "/mnt" if config["user"] else config["folder"]
+        self._environment = suitable_environment(os.environ, config)
+        if config["user"] and config["temporary"]:
+            for name in {"HERE", "SHARED"} & {*config["variables"]}:
+                mount_point = _ACCESSIBLE_DIRECTORY.format(name.lower())
+                self._environment[name] = _accessible_path(self._environment[name], mount_point, self._switch_user)
+        if config["temporary"]:
+            self._environment |= _shell_safe_paths(self._environment)
+        self._processes: list[
+            subprocess.Popen[bytes]
+        ] = []  # garbage collection would reap them and lose the exit codes
+        self._name_by_pid: dict[int, str] = {}
+        self._exit_file_by_pid: dict[int, int] = {}  # see `_END_STRACE`
+        self._stopping_pids: set[int] = set()
+
+    def prepare(self) -> None:
+        """Run the script `prepare`, unless it has already succeeded in the working directory."""
+        unfinished = Path(PREPARING.format(self._config["folder"]))
+        if not self._config["prepare"] or not unfinished.exists():
+            return
+        _empty(Path(self._directory))  # a kill during an earlier `prepare` may have left partial files
+        _, status = os.waitpid(self._spawn(["sh", "-euc", self._config["prepare"]]), 0)
+        if status:
+            print(f"`prepare` ended with exit code {_exit_code(status)}", file=sys.stderr, flush=True)
+            os._exit(PREPARE_FAILED)
+        if not any(Path(self._directory).iterdir()):
+            Path(PREPARED_ELSEWHERE.format(self._config["folder"])).touch()
+        unfinished.unlink()
+
+    def start(self) -> None:
+        if self._config["record"]:
+            _begin_record(Path(self._config["record"]), self._directory)
+        for number, (name, command) in enumerate(self._config["run"].items()):
+            pid = self._spawn_traced(command, number) if self._config["record"] else self._spawn(command)
+            self._name_by_pid[pid] = name
+
+    def _spawn_traced(self, command: list[str], number: int) -> int:
+        calls_file = _open_for_all(Path(self._config["record"], f"{number}.calls"))
+        exit_file = _open_for_all(Path(self._config["record"], f"{number}.exit"))
+        tracing = [*STRACE, "-o", f"/proc/self/fd/{calls_file}", "sh", "-c", _END_STRACE, f"/proc/self/fd/{exit_file}"]
+        if WRITES_INTERCEPTED in os.environ:
+            tracing.remove("--seccomp-bpf")
+        pid = self._spawn([*tracing, *command], (calls_file, exit_file))
+        self._exit_file_by_pid[pid] = exit_file
+        return pid
+
+    def _spawn(self, command: list[str], files: Sequence[int] = ()) -> int:
         try:
             process = subprocess.Popen(
                 command,
-                cwd=directory,
-                env=environment,
-                stdin=None if config["interactive"] else subprocess.DEVNULL,
-                start_new_session=not config["interactive"],
-                preexec_fn=user,
+                cwd=self._directory,
+                env=self._environment,
+                stdin=None if self._config["interactive"] else subprocess.DEVNULL,
+                start_new_session=not self._config["interactive"],
+                preexec_fn=self._switch_user,
                 pass_fds=files,
             )
         except OSError as error:
             print(f"{command[0]} cannot be started: {error.strerror}", file=sys.stderr, flush=True)
             os._exit(CANNOT_START)
-        started.append(process)
+        self._processes.append(process)
         return process.pid
 
-    unfinished = Path(PREPARING.format(config["folder"]))
-    if config["prepare"] and unfinished.exists():
-        _empty(Path(directory))  # a kill during an earlier `prepare` may have left partial files
-        _, status = os.waitpid(start(["sh", "-euc", config["prepare"]]), 0)
-        if status:
-            print(f"`prepare` ended with exit code {_exit_code(status)}", file=sys.stderr, flush=True)
-            os._exit(PREPARE_FAILED)
-        if not any(Path(directory).iterdir()):
-            Path(PREPARED_ELSEWHERE.format(config["folder"])).touch()
-        unfinished.unlink()
-    names: dict[int, str] = {}
-    exit_files: dict[int, int] = {}
-    if config["record"]:
-        _begin_record(Path(config["record"]), directory)
-    for number, (name, command) in enumerate(config["run"].items()):
-        if config["record"]:
-            calls, code = (_open_for_all(Path(config["record"], f"{number}.{suffix}")) for suffix in ("calls", "exit"))
-            tracing = [*STRACE, "-o", f"/proc/self/fd/{calls}", "sh", "-c", _END_STRACE, f"/proc/self/fd/{code}"]
-            if WRITES_INTERCEPTED in os.environ:
-                tracing.remove("--seccomp-bpf")
-            exit_files[pid := start([*tracing, *command], (calls, code))] = code
-        else:
-            pid = start(command)
-        names[pid] = name
-    stopping: set[int] = set()
-    while True:
-        match signal.sigwait(_SIGNALS):
-            case signal.SIGUSR1:
-                stopping = stopping or set(names)
-            case signal.SIGTSTP:
-                _signal_all(signal.SIGSTOP)
-                os.write(lifeline, b".")
-            case signal.SIGCONT:
-                _signal_all(signal.SIGCONT)
-            case signal.SIGCHLD:
-                while True:
-                    try:
-                        pid, status = os.waitpid(-1, os.WNOHANG)
-                    except ChildProcessError:
-                        os._exit(0)
-                    if not pid:
-                        break
-                    if pid in names:
-                        code = int((pid in exit_files and os.pread(exit_files[pid], 9, 0)) or _exit_code(status))
-                        if len(names) > 1:
-                            print(f"{names[pid]} ended: exit code {code}", file=sys.stderr, flush=True)
-                        if not (stopping := stopping - {pid}):
-                            os._exit(code)
+    def handle_signals(self, lifeline: int) -> NoReturn:
+        while True:
+            match signal.sigwait(_SIGNALS):
+                case signal.SIGUSR1:
+                    self._stopping_pids = self._stopping_pids or set(self._name_by_pid)
+                case signal.SIGTSTP:
+                    _signal_all(signal.SIGSTOP)
+                    os.write(lifeline, b".")
+                case signal.SIGCONT:
+                    _signal_all(signal.SIGCONT)
+                case signal.SIGCHLD:
+                    self._reap_children()
+
+    def _reap_children(self) -> None:
+        """Reap the children that have ended. Exit with the first program, or during a shutdown with the last program."""
+        while True:
+            try:
+                pid, status = os.waitpid(-1, os.WNOHANG)
+            except ChildProcessError:
+                os._exit(0)
+            if not pid:
+                return
+            if pid in self._name_by_pid:
+                saved_code = os.pread(self._exit_file_by_pid[pid], 9, 0) if pid in self._exit_file_by_pid else b""
+                code = int(saved_code) if saved_code else _exit_code(status)
+                if len(self._name_by_pid) > 1:
+                    print(f"{self._name_by_pid[pid]} ended: exit code {code}", file=sys.stderr, flush=True)
+                self._stopping_pids.discard(pid)
+                if not self._stopping_pids:
+                    os._exit(code)
 
 
 def _begin_record(record: Path, directory: str) -> None:
