@@ -35,14 +35,13 @@ from rashomon.harness.checkers.run.liveness import PROGRESS, SILENT, STALLED, ob
 from rashomon.harness.checkers.run.unusable_operations import UnusableOperation, find_unusable_operation
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.machine_watch import watch_machine
-from rashomon.harness.engine.monitor import Leaders, LinkPings, RunCluster, role_of
+from rashomon.harness.engine.monitor import LinkPings, role_of
 from rashomon.harness.engine.nemesis import Nemesis
-from rashomon.harness.engine.ordering import StepOrder
+from rashomon.harness.engine.phase_inputs import PhaseControls, PhaseEnvironment
 from rashomon.harness.engine.recovery.evidence import VerifiedFinalReads
 from rashomon.harness.engine.recovery.final_reads import PatientFinalReads
 from rashomon.harness.engine.recovery.replicas import ReplicaRecovery
 from rashomon.harness.engine.recovery.stall_doubts import doubt_about_clients
-from rashomon.harness.engine.runtime import History, TaskRuntime
 from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.engine.script_steps import ScriptSteps
 from rashomon.harness.errors import NOTICES, BadInput, RunFailed
@@ -96,25 +95,14 @@ class Phases:
         self,
         spec: RunSpec,
         workload: Workload,
-        cluster: RunCluster,
-        history: History,
-        runtime: TaskRuntime,
-        monitoring: Task[None],
-        progress: ProgressDisplay | None = None,
-        order: StepOrder | None = None,
-        after_healing: Callable[[], None] = lambda: None,
-        is_enough: Callable[[], bool] = lambda: False,
-        leaders: Leaders | None = None,
-        is_traced: bool = False,
+        environment: PhaseEnvironment,
+        controls: PhaseControls,
+        progress: ProgressDisplay | None,
     ) -> None:
-        """Prepare the run without starting anything. Raises `BadInput` if the configured faults cannot run.
-
-        - `after_healing` is called after the faults are healed, while the clients are still working.
-        - `is_enough` ends the run early by returning True.
-        - `leaders` tells clients where the leader is, if they cannot find it themselves. `monitoring` keeps it up to
-          date.
-        - `is_traced` allows more time for healing and recovery, because the replicas run under `strace`.
-        """
+        """Prepare the run without starting anything. Raises `BadInput` if the configured faults cannot run."""
+        cluster = environment.cluster
+        history = environment.history
+        runtime = environment.runtime
         self.seconds: dict[str, float | None] = {"work": None, "recovery": None}
         """The durations of the working and recovery phases in seconds. A value is None if that phase has not completed."""
         self.stalled_since: int | None = None
@@ -125,15 +113,15 @@ class Phases:
         self._workload = workload
         self._history = history
         self._runtime = runtime
-        self._monitoring = monitoring
+        self._monitoring = environment.monitoring
         self._monitoring_tasks = runtime.tasks()
         self._progress = progress
-        self._order = order
-        self._after_healing = after_healing
-        self._is_enough = is_enough
-        self._leaders = leaders
-        self._is_traced = is_traced
-        self._healing_seconds = HEALING_SECONDS + _POWER_SECONDS * is_traced
+        self._order = controls.order
+        self._after_healing = controls.after_healing
+        self._is_enough = controls.is_enough
+        self._leaders = environment.leaders
+        self._is_traced = environment.is_traced
+        self._healing_seconds = HEALING_SECONDS + _POWER_SECONDS if environment.is_traced else HEALING_SECONDS
         self._cluster = cluster
         self.serving_replicas: Sequence[str] = getattr(cluster, "serving_replicas", cluster.replicas)
         self._operations_check_at = math.inf
@@ -154,9 +142,9 @@ class Phases:
             history.append,
             runtime,
             spec.scenario,
-            order,
+            controls.order,
             cluster.recognizes_repetitions,
-            leaders,
+            environment.leaders,
             (lambda: cluster.known_members) if cluster.changes_members else None,
             has_standbys=cluster.leader_role is not None,
             delays_retries=not spec.require,
@@ -181,7 +169,7 @@ class Phases:
             history,
             planned_injections(spec),
             runtime.tasks(),
-            order,
+            controls.order,
             self.clients.lock_holders,
             spec.avoids_stopped_replicas,
         )

@@ -30,6 +30,7 @@ from rashomon.harness.engine.monitor import (
     simultaneous_leaders,
 )
 from rashomon.harness.engine.ordering import step_order
+from rashomon.harness.engine.phase_inputs import PhaseControls, PhaseEnvironment
 from rashomon.harness.engine.phases import Phases, ProgressDisplay, show_phase
 from rashomon.harness.engine.request_steps import RequestStepPhases
 from rashomon.harness.engine.runtime import ThreadRuntime
@@ -159,15 +160,9 @@ class RealRun:
         phases = (RequestStepPhases if spec.has_request_steps else make_phases)(
             spec,
             workload,
-            cluster,
-            history,
-            runtime,
-            monitoring,
+            PhaseEnvironment(cluster, history, runtime, monitoring, leaders, is_traced=self._is_traced),
+            PhaseControls(order=order, is_enough=is_enough),
             self.progress,
-            order,
-            is_enough=is_enough,
-            leaders=leaders,
-            is_traced=self._is_traced,
         )
         setup = self._record.elapsed()
         observers, callers_observer = runtime.tasks(), runtime.tasks()

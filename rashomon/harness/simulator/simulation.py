@@ -12,6 +12,7 @@ from itertools import pairwise
 from rashomon.faults.schedule import PlannedInjection
 from rashomon.harness.engine.monitor import Leaders, Sample, monitor_replicas
 from rashomon.harness.engine.nemesis import Nemesis
+from rashomon.harness.engine.phase_inputs import PhaseControls, PhaseEnvironment
 from rashomon.harness.engine.phases import Phases, ProgressDisplay
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.history.events import Event
@@ -129,13 +130,9 @@ class Simulation(ABC):
         self.phases = phases_class(
             spec,
             self.workload,
-            cluster,
-            history,
-            self.runtime,
-            monitoring,
+            PhaseEnvironment(cluster, history, self.runtime, monitoring, leaders),
+            PhaseControls(after_healing=self.after_healing),
             controls.progress,
-            after_healing=self.after_healing,
-            leaders=leaders,
         )
         self.triggers = Triggers(
             spec.nemesis.streams if spec.scenario is None else (), spec.duration_seconds, spec.seed

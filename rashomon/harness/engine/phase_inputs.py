@@ -1,0 +1,36 @@
+"""The objects that a real or simulated run passes to its `Phases`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+from rashomon.harness.engine.monitor import Leaders, RunCluster
+from rashomon.harness.engine.ordering import StepOrder
+from rashomon.harness.engine.runtime import History, TaskRuntime
+from rashomon.harness.workloads.client_process import Task
+
+
+class PhaseEnvironment(NamedTuple):
+    """The running cluster, and the means to drive and observe it."""
+
+    cluster: RunCluster
+    history: History
+    runtime: TaskRuntime
+    monitoring: Task[None]
+    """The task that polls the status of the replicas. It has not been started."""
+    leaders: Leaders | None
+    """Tells clients where the leader is, if they cannot find it themselves. `monitoring` keeps it up to date."""
+    is_traced: bool = False
+    """Whether the replicas run under `strace`, and so need more time for healing and recovery."""
+
+
+class PhaseControls(NamedTuple):
+    """The ways in which the caller influences a run while it lasts."""
+
+    order: StepOrder | None = None
+    """Orders the steps of a scenario. The working phase ends when they are complete."""
+    after_healing: Callable[[], None] = lambda: None
+    """Called after the faults are healed, while the clients are still working."""
+    is_enough: Callable[[], bool] = lambda: False
+    """Ends the run early by returning True."""
