@@ -239,7 +239,12 @@ class _Connection(StreamRequestHandler):
         else:
             self.store.send((body["client"], body["sequence"], body["operation"]))
             response = self.store.recv()
-        content = json.dumps({"id": body["id"], **response}).encode()
+        self._deliver(json.dumps({"id": body["id"], **response}).encode(), way)
+        return way not in ("close after", "reset after", "cut", "cut chunk", "answer and close", "garbage")
+
+    def _deliver(self, content: bytes, way: str) -> None:
+        """Send a response, or damage, delay or repeat it as `way` says."""
+        rng = self.server.rng
         if way == "previous first" and self.previous:
             self.wfile.write(self.previous)
         self.previous = _response(b"200 OK", content)
@@ -273,7 +278,6 @@ class _Connection(StreamRequestHandler):
                 self._send(content)
             case "well" | "refuse" | "execute late" | "previous first":
                 self._send(content)
-        return way not in ("close after", "reset after", "cut", "cut chunk", "answer and close", "garbage")
 
     def _send(self, content: bytes, status: bytes = b"200 OK") -> None:
         self.wfile.write(_response(status, content))

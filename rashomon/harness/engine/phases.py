@@ -191,19 +191,7 @@ class Phases:
         self._scripts.start()
         self._work()
         self._heal()
-        if not self._scripts.recover(self._tick):
-            recovered = False
-        elif self._spec.clients.idle:
-            recovered = True  # no operation can show it
-        elif self._spec.scenario is None:
-            recovered = not self._must_end() and self._await_recovery()
-            if recovered and self._spec.require.longest_wait_seconds:
-                self._await_last_failover()
-        elif (first_number := self._spec.scenario.workload_resumes_at) is not None:
-            self.clients.resume_workload(self._spec.scenario, first_number)
-            recovered = not self._must_end() and self._await_recovery() and self._spec.patient_final_reads
-        else:
-            recovered = self._spec.patient_final_reads
+        recovered = self._recover()
         for name in self.clients.stop():
             self._history.note(f"the thread {name} did not end in time")
         self._history.note(WORK_OVER)
@@ -268,6 +256,24 @@ class Phases:
         for problem in [*problems, *self._unhealed]:
             self._history.note(f"not healed: {problem}")
         self.clients.activity.healed(self._history.now())
+
+    def _recover(self) -> bool:
+        """Let the system recover after healing, and return whether the run continues to the final reads."""
+        if not self._scripts.recover(self._tick):
+            return False
+        if self._spec.clients.idle:
+            return True  # no operation can show a recovery
+        scenario = self._spec.scenario
+        if scenario is None:
+            recovered = not self._must_end() and self._await_recovery()
+            if recovered and self._spec.require.longest_wait_seconds:
+                self._await_last_failover()
+            return recovered
+        if scenario.workload_resumes_at is not None:
+            self.clients.resume_workload(scenario, scenario.workload_resumes_at)
+            if self._must_end() or not self._await_recovery():
+                return False
+        return self._spec.patient_final_reads
 
     def _await_recovery(self) -> bool:
         show_phase(self._progress, "recovering")

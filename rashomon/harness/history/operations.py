@@ -134,7 +134,7 @@ class PairedOperations:
     """Whether some operation was invoked with null, and got its value only in its completion."""
 
 
-def pair_events(
+def pair_events(  # noqa: C901 (a hot loop, which avoids function calls for each event)
     events: Iterable[Event],
     wanted: Callable[[HistoryOperation], object] | None = None,
     *,

@@ -400,6 +400,22 @@ class VirtualNetwork:
         loop.call_at(arrival, self._arrive, direction, deliver, arguments, text)
         return _MODE_CLEAR
 
+    def _final_delivery(
+        self, direction: LinkDirection, kind: str, name: str, text: bytes, delivery: Delivery
+    ) -> tuple[Delivery, int | None]:
+        """Apply rare delays and overrides to a message. Return its delivery, and its extra delay in nanoseconds, if any."""
+        late_ns = None
+        link = direction.link
+        if self._rare_delays is not None and delivery == "on time" and link.source != CLIENT and link in self.requests:
+            late_ns = self._rare_delays.delay_ns(link, kind, text, self._loop.now) or None
+            delivery = "late" if late_ns else delivery
+        if self._overrides:
+            delivery, late_ns = self._override(direction, kind, name) or (delivery, late_ns)
+        if late_ns is None and delivery in ("late", "duplicated"):
+            max_late_ns = direction.late_ns or self.baseline_packet_faults.late_ms * MILLISECOND
+            late_ns = round(max_late_ns * random_share_for(self._seed, "late" if delivery == "late" else "twice", name))
+        return delivery, late_ns
+
     def _send_named(
         self,
         direction: LinkDirection,
@@ -414,16 +430,7 @@ class VirtualNetwork:
     ) -> Mode:
         """The slower part of `send`, for messages that are lost, delayed, duplicated or traced."""
         name = f"{direction.name} {kind} {message_type.sent}"
-        late_ns = None
-        link = direction.link
-        if self._rare_delays is not None and delivery == "on time" and link.source != CLIENT and link in self.requests:
-            late_ns = self._rare_delays.delay_ns(link, kind, text, self._loop.now) or None
-            delivery = "late" if late_ns else delivery
-        if self._overrides:
-            delivery, late_ns = self._override(direction, kind, name) or (delivery, late_ns)
-        if late_ns is None and delivery in ("late", "duplicated"):
-            max_late_ns = direction.late_ns or self.baseline_packet_faults.late_ms * MILLISECOND
-            late_ns = round(max_late_ns * random_share_for(self._seed, "late" if delivery == "late" else "twice", name))
+        delivery, late_ns = self._final_delivery(direction, kind, name, text, delivery)
         if delivery != "on time" and direction.link.source != CLIENT:
             self._affected[delivery][kind] += 1
         if self._trace is not None:

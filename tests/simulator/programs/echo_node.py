@@ -23,50 +23,63 @@ def next_node():
     return nodes[(nodes.index(me) + 1) % len(nodes)]
 
 
-def on_echo(request):
+def send_wrong_output(request, mode):
+    """Print the wrong output of this mode. Return False if the mode has none."""
     body = request["body"]
-    if MODE == "print":
+    if mode == "print":
         print("got \x1b[31man echo", flush=True)
-    elif MODE == "python-dict":
+    elif mode == "python-dict":
         print({"src": me}, flush=True)
-    elif MODE == "body-only":
+    elif mode == "body-only":
         print(json.dumps({"type": "echo_ok"}), flush=True)
-    elif MODE == "no-src":
+    elif mode == "no-src":
         print(json.dumps({"src": None, "dest": me, "body": {"type": "hello"}}), flush=True)
-    elif MODE == "empty-dest":
+    elif mode == "empty-dest":
         send("", {"type": "hello"})
-    elif MODE == "no-in-reply-to":
+    elif mode == "no-in-reply-to":
         send(request["src"], {"type": "echo_ok", "echo": body["echo"]})
-    elif MODE == "text-in-reply-to":
+    elif mode == "text-in-reply-to":
         send(request["src"], {"type": "echo_ok", "in_reply_to": str(body["msg_id"])})
-    elif MODE == "constant-in-reply-to":
+    elif mode == "constant-in-reply-to":
         reply(request, in_reply_to=1, echo=body["echo"])
-    elif MODE == "wrong-shape":
+    elif mode == "wrong-shape":
         reply(request)
-    elif MODE == "unknown-destination":
+    elif mode == "unknown-destination":
         send("n7", {"type": "hello"})
-    elif MODE == "not-swapped":
+    elif mode == "not-swapped":
         print("  ")  # a blank line is not a mistake
         send(me, {"type": "echo_ok", "in_reply_to": body["msg_id"]}, request["src"])
-    elif MODE == "wrong-echo":
+    elif mode == "wrong-echo":
         reply(request, echo="wrong")
-    elif MODE == "ignore":
-        pass
-    elif MODE == "crash":
+    else:
+        return False
+    return True
+
+
+def exit_or_loop(mode):
+    """Crash, exit or loop forever, if the mode says so."""
+    if mode == "crash":
         raise KeyError("no such thing")
-    elif MODE == "exit":
+    if mode == "exit":
         sys.exit(0)
-    elif MODE == "flood":
+    elif mode == "flood":
         while True:
             send(next_node(), {"type": "noise"})
-    elif MODE == "deaf":
+    elif mode == "deaf":
         while True:
             send(me, {"type": "noise", "padding": "x" * 1_000_000})
             time.sleep(0.001)  # in virtual time, no message arrives until the node waits
-    elif MODE == "endless-line":
+    elif mode == "endless-line":
         while True:
             os.write(1, b"x" * 1_000_000)
-    elif MODE == "forward" and "hops" not in body:
+
+
+def on_echo(request):
+    exit_or_loop(MODE)
+    if MODE == "ignore" or send_wrong_output(request, MODE):
+        return
+    body = request["body"]
+    if MODE == "forward" and "hops" not in body:
         send(next_node(), {**body, "hops": 1}, src=request["src"])
     elif MODE in ("via-service", "via-self", "via-peer"):
         waiting[len(waiting)] = request

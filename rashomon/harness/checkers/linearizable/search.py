@@ -290,7 +290,7 @@ class _Search:
                 used += 1
         return slots
 
-    def turns(self) -> Turns:
+    def turns(self) -> Turns:  # noqa: C901 (the hot loop of the search, which keeps its state in local variables)
         calls, returns, kinds, slots = self.calls, self.returns, self.kinds, self.slots
         following, previous, next_states = self.next, self.previous, self.next_states
         failed, path, first_pure = self.failed, self.path, self.first_pure

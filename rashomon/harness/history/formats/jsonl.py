@@ -210,7 +210,7 @@ class _EventLine(Struct, gc=False):
     final: Any = field(default=None, name=FINAL)
 
 
-def read_operations(
+def read_operations(  # noqa: C901 (a hot loop, which avoids function calls for each line)
     path: Path,
     report: Callable[[int], None],
     collector: StepCollector | None = None,
