@@ -31,7 +31,8 @@ import requests
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
-from rashomon.harness.campaign.load import Overrides, find_campaign, load_campaign
+from rashomon.harness.campaign.load import Overrides, load_campaign
+from rashomon.harness.campaign.locate import find_campaign
 from rashomon.harness.report.summary import read_listed_run
 from rashomon.harness.runs.run import NoProgress, run
 from tests.support.browser import Browser, find_browser

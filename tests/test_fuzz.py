@@ -22,7 +22,8 @@ import yaml
 from click.testing import CliRunner, Result
 
 from rashomon import check
-from rashomon.harness.campaign.load import BUILTIN_CAMPAIGNS, load_campaign
+from rashomon.harness.campaign.load import load_campaign
+from rashomon.harness.campaign.locate import BUILTIN_CAMPAIGNS
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.cli.main import COMMANDS, main
 from rashomon.harness.errors import BadInput

@@ -29,7 +29,6 @@ SPECIAL_CASES = {
 }
 
 LONG_FILES = {
-    "harness/campaign/load.py",
     "harness/checkers/causal.py",
     "harness/checkers/linearizable/search.py",
     "harness/checkers/models/register/sentences.py",

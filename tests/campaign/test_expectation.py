@@ -13,7 +13,8 @@ import yaml
 from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.expectation import anomalies_of, anomaly_name
-from rashomon.harness.campaign.load import BUILTIN_CAMPAIGNS, load_campaign, parse_campaign
+from rashomon.harness.campaign.load import load_campaign, parse_campaign
+from rashomon.harness.campaign.locate import BUILTIN_CAMPAIGNS
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.cli import case as run_case
 from rashomon.harness.cli import shrink

@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.campaign import load as campaign
 from rashomon.harness.campaign import validate
 from rashomon.harness.campaign.load import Overrides, load_campaign
+from rashomon.harness.campaign.locate import find_campaign
 from rashomon.harness.errors import BadInput
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.spec.run import RunSpec
@@ -430,7 +430,7 @@ def test_a_system_description_is_not_a_campaign() -> None:
     for name in ("etcd", "paxos", "raft"):
         is_campaign_too = (BUILTIN_CAMPAIGNS[0].parent / f"{name}.yaml").exists()
         with nullcontext() if is_campaign_too else pytest.raises(BadInput, match=f"{name} is a system"):
-            assert campaign.find_campaign(Path(name)).stem == name
+            assert find_campaign(Path(name)).stem == name
 
 
 def test_files_that_cannot_be_read(tmp_path: Path) -> None:

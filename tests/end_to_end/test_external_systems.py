@@ -23,7 +23,8 @@ from urllib.request import urlopen
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.campaign.load import find_campaign, load_campaign
+from rashomon.harness.campaign.load import load_campaign
+from rashomon.harness.campaign.locate import find_campaign
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.kinds import running_behind_proxies
 from rashomon.harness.report.log_lines import read_log_lines

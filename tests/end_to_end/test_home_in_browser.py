@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.harness.campaign.load import Overrides, find_campaign, load_campaign
+from rashomon.harness.campaign.load import Overrides, load_campaign
+from rashomon.harness.campaign.locate import find_campaign
 from rashomon.harness.cli.campaign import run_campaign
 from rashomon.harness.files import locked
 from rashomon.harness.home.app import make_home_app

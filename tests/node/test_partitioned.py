@@ -10,7 +10,8 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.checks import check_options
-from rashomon.harness.campaign.load import builtin_campaigns, load_campaign
+from rashomon.harness.campaign.load import load_campaign
+from rashomon.harness.campaign.locate import builtin_campaigns
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec.run import RunSpec

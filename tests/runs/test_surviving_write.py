@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.campaign.load import Overrides, find_campaign, load_campaign
+from rashomon.harness.campaign.load import Overrides, load_campaign
+from rashomon.harness.campaign.locate import find_campaign
 from rashomon.harness.runs.surviving_write import find_surviving_write, without_disks
 from rashomon.harness.simulator.run import simulate
 

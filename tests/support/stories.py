@@ -6,7 +6,8 @@ import json
 from pathlib import Path
 from typing import Any
 
-from rashomon.harness.campaign.load import Overrides, builtin_campaigns, load_campaign
+from rashomon.harness.campaign.load import Overrides, load_campaign
+from rashomon.harness.campaign.locate import builtin_campaigns
 from rashomon.harness.report.narration.story import Story, read_story
 from rashomon.harness.report.run_directory import read_run_directory
 from rashomon.harness.spec.run import RunSpec

@@ -15,13 +15,8 @@ from pydantic import ValidationError
 
 from rashomon.harness.api.machine import public_errors, require_abilities, using_machine
 from rashomon.harness.campaign.case_names import matching_cases, without_seed
-from rashomon.harness.campaign.load import (
-    Overrides,
-    builtin_campaigns,
-    find_campaign,
-    load_campaign,
-    parse_campaign,
-)
+from rashomon.harness.campaign.load import Overrides, load_campaign, parse_campaign
+from rashomon.harness.campaign.locate import builtin_campaigns, find_campaign
 from rashomon.harness.campaign.validate import check_case
 from rashomon.harness.clusters.capabilities import assuming_namespaces
 from rashomon.harness.database_url import hide_passwords

@@ -73,7 +73,8 @@ def _entries(registry: Registry, describe: Callable[[str, Any], str]) -> Iterato
 
 
 def _campaigns() -> Iterator[Entry]:
-    from rashomon.harness.campaign.load import builtin_campaigns, describe_campaign  # slow to import
+    from rashomon.harness.campaign.load import describe_campaign  # slow to import
+    from rashomon.harness.campaign.locate import builtin_campaigns  # slow to import
 
     return ((name, describe_campaign(path), None) for name, path in builtin_campaigns().items())
 

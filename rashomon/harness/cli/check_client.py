@@ -14,7 +14,7 @@ from rich.console import Console
 from rich.markup import escape
 
 from rashomon.harness.campaign.defaults import default_workload
-from rashomon.harness.campaign.load import locate_system
+from rashomon.harness.campaign.locate import locate_system
 from rashomon.harness.checkers.run.liveness import NO_PROGRESS
 from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.cli.case import print_failure, print_title, run_with_progress

@@ -44,7 +44,7 @@ def up_command(cluster: str | None, replicas: int | None, system: str) -> None:
     rashomon status --cluster local
     rashomon down --cluster local
     """
-    from rashomon.harness.campaign.load import locate_system  # slow to import
+    from rashomon.harness.campaign.locate import locate_system  # slow to import
     from rashomon.harness.systems.by_name import make_system
 
     with (

@@ -11,7 +11,8 @@ from rich.table import Table
 from rich.text import Text
 
 from rashomon.harness.campaign.expectation import Expectation
-from rashomon.harness.campaign.load import Overrides, find_campaign, load_campaign
+from rashomon.harness.campaign.load import Overrides, load_campaign
+from rashomon.harness.campaign.locate import find_campaign
 from rashomon.harness.cli.options import interruptible, results_option, systems_option
 from rashomon.harness.cli.output.terminal import VERDICT_STYLE, console, plain_table
 from rashomon.harness.errors import BadInput

@@ -7,7 +7,8 @@ from pathlib import Path
 
 import click
 
-from rashomon.harness.campaign.load import Overrides, find_campaign, load_campaign
+from rashomon.harness.campaign.load import Overrides, load_campaign
+from rashomon.harness.campaign.locate import find_campaign
 from rashomon.harness.cli.campaign import run_campaign
 from rashomon.harness.cli.compare import compare_systems
 from rashomon.harness.cli.options import interruptible, results_option, verbose_option

@@ -87,7 +87,8 @@ def _runner_for_start(command: str, parameters: Mapping[str, Any]) -> Runner | N
 
 
 def _system_names(parameters: Mapping[str, Any]) -> Sequence[str]:
-    from rashomon.harness.campaign.load import locate_system, system_names
+    from rashomon.harness.campaign.load import system_names
+    from rashomon.harness.campaign.locate import locate_system
 
     with suppress(BadInput):  # the command reports it
         if "campaign" in parameters:

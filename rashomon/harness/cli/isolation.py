@@ -15,7 +15,7 @@ from rich.text import Text
 
 from rashomon.faults.cluster import ClusterError, NetworkError
 from rashomon.harness.campaign.expectation import Expectation
-from rashomon.harness.campaign.load import locate_system
+from rashomon.harness.campaign.locate import locate_system
 from rashomon.harness.cli.output.terminal import LiveDisplay, console, plain_table, print_indented
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.outcome import CommandOutcome, ExecutedRun, Tally, conclude

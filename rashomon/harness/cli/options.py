@@ -57,7 +57,7 @@ class _Campaign(click.Path):
         self._or_system = or_system
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Path:
-        from rashomon.harness.campaign.load import find_campaign, locate_system
+        from rashomon.harness.campaign.locate import find_campaign, locate_system
         from rashomon.harness.sources import importable
 
         if mentions_database_url(str(value)) or str(value).startswith("sqlite:/"):

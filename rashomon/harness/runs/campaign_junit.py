@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 from xml.etree.ElementTree import Element
 
-from rashomon.harness.campaign.load import MAX_CASES
+from rashomon.harness.campaign.cases import MAX_CASES
 from rashomon.harness.errors import BadInput, RashomonError
 from rashomon.harness.report.job_summary import SUMMARY_FILE
 from rashomon.harness.report.junit import JUNIT_FILE, case_of_run, case_without_run, update_junit_file, write_junit_file

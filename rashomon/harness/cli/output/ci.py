@@ -11,7 +11,7 @@ import click
 from rich.markup import escape
 from rich.text import Text
 
-from rashomon.harness.campaign.load import builtin_campaigns
+from rashomon.harness.campaign.locate import builtin_campaigns
 from rashomon.harness.cli.output.json_document import JsonFields
 from rashomon.harness.cli.output.terminal import VERDICT_STYLE, verdict_cell
 from rashomon.harness.errors import (
