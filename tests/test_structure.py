@@ -35,7 +35,6 @@ LONG_FILES = {
     "harness/checkers/models/revisions/fast.py",
     "harness/clusters/executables/wire.py",
     "harness/clusters/tracing/replay.py",
-    "harness/history/formats/rows.py",
     "harness/simulator/network.py",
     "harness/simulator/replica.py",
     "harness/systems/executables/clients.py",

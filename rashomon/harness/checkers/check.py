@@ -62,7 +62,7 @@ from rashomon.harness.history.formats.directories import is_history_of_maelstrom
 from rashomon.harness.history.formats.jepsen import JEPSEN_FORMATS, is_read_of_nil
 from rashomon.harness.history.formats.python import record_from
 from rashomon.harness.history.formats.reader import HistoryReader
-from rashomon.harness.history.formats.rows import interpret_results
+from rashomon.harness.history.formats.results import interpret_results
 from rashomon.harness.history.formats.transactions import look_for_transactions
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, describe_missing_processes
 from rashomon.harness.history.values import show

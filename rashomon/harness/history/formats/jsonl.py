@@ -26,15 +26,8 @@ from msgspec.json import Decoder
 from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, Event
 from rashomon.harness.history.formats.jepsen import RETURNING, ResultTracker, has_keys, take_key
 from rashomon.harness.history.formats.never import is_never
-from rashomon.harness.history.formats.rows import (
-    Rows,
-    add_result,
-    find_field,
-    has_results_as_values,
-    is_operation,
-    reject_changed_value,
-    with_documented_names,
-)
+from rashomon.harness.history.formats.results import add_result, has_results_as_values, reject_changed_value
+from rashomon.harness.history.formats.rows import Rows, find_field, is_operation, with_documented_names
 from rashomon.harness.history.formats.text import (
     MAX_LINE_LENGTH,
     MAX_TIME_NS,

@@ -12,15 +12,8 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import NEMESIS, BadHistory, Event
 from rashomon.harness.history.formats.intervals import record_from_intervals
 from rashomon.harness.history.formats.jepsen import ResultTracker, has_keys, take_key
-from rashomon.harness.history.formats.rows import (
-    Rows,
-    add_result,
-    has_results_as_values,
-    is_operation,
-    reject_changed_value,
-    with_documented_names,
-    with_plain_values,
-)
+from rashomon.harness.history.formats.results import add_result, has_results_as_values, reject_changed_value
+from rashomon.harness.history.formats.rows import Rows, is_operation, with_documented_names, with_plain_values
 from rashomon.harness.history.formats.text import BadLine
 from rashomon.harness.history.formats.timestamps import TimeOrder, with_timestamps
 from rashomon.harness.history.formats.transactions import StepCollector, collect_rows, with_defaults, with_results

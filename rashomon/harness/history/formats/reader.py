@@ -34,7 +34,8 @@ from rashomon.harness.history.formats.jepsen import (
 from rashomon.harness.history.formats.jsonl import has_incomplete_last_line, read_jsonl, read_operations
 from rashomon.harness.history.formats.porcupine import is_porcupine_log, read_porcupine
 from rashomon.harness.history.formats.recognize import JEPSEN_MAGIC, recognize
-from rashomon.harness.history.formats.rows import Rows, interpret_results
+from rashomon.harness.history.formats.results import interpret_results
+from rashomon.harness.history.formats.rows import Rows
 from rashomon.harness.history.formats.table import read_csv
 from rashomon.harness.history.formats.text import (
     UTF_16_MARKS,
@@ -276,7 +277,7 @@ class HistoryReader:
     @property
     def has_times(self) -> bool:
         """Whether the events that have been read have their own timestamps, rather than synthetic ones."""
-        return self._rows.has_times if self.has_intervals else self._timestamps.has_times
+        return self._rows.times.has_times if self.has_intervals else self._timestamps.has_times
 
     @property
     def lines(self) -> Sequence[int]:

@@ -10,29 +10,34 @@ outcome is unknown.
 
 from __future__ import annotations
 
-import math
 import re
-from calendar import timegm
-from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
-from datetime import datetime, timedelta
-from decimal import Decimal
+from collections.abc import Container, Iterable, Mapping, Sequence
 from functools import lru_cache
 from typing import Any, Literal, NamedTuple
 
-from rashomon.harness.history.events import HARNESS, NEMESIS, BadHistory, Event
-from rashomon.harness.history.formats.jepsen import RETURNING, ResultTracker
+from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.formats.never import is_never
+from rashomon.harness.history.formats.results import (
+    TAKES_NO_VALUE,
+)
 from rashomon.harness.history.formats.steps import StepParser
 from rashomon.harness.history.formats.text import MAX_TIME_NS, NULL_WORDS, SECOND, BadLine, in_seconds
+from rashomon.harness.history.formats.times import (
+    NUMBER,
+    UNIT_BY_NAME,
+    TimeParser,
+    origin_of_times,
+    plain_time,
+    unit_divisor,
+)
 from rashomon.harness.history.operations import (
     FINAL,
     TXN,
     AnonymousProcess,
     HistoryOperation,
     PairedOperations,
-    fills_in,
 )
-from rashomon.harness.history.values import PLAIN_TYPES, canonical, json_value, show, whole_number
+from rashomon.harness.history.values import PLAIN_TYPES, json_value, show, whole_number
 
 FIELDS = {
     "process": (
@@ -81,13 +86,6 @@ _IGNORED_COLUMNS = _REMARKS | {
     "resent_without_id",
 }
 """The names of columns that are ignored, because they do not affect the meaning of an operation."""
-_UNITS = {
-    10**9: ("s", "sec", "secs", "seconds"),
-    10**6: ("ms", "msec", "millis", "milliseconds"),
-    10**3: ("us", "usec", "micros", "microseconds"),
-    1: ("ns", "nsec", "nanos", "nanoseconds"),
-}
-_UNIT_BY_NAME = {name: unit for unit, names in _UNITS.items() for name in names}
 _OUTCOMES = {
     "ok": ("success", "succeeded", "successful", "commit", "committed"),
     "info": ("unknown", "indeterminate", "error", "timeout", "timed out", "timed_out", "timedout"),
@@ -103,44 +101,7 @@ effect.
 """
 _NO_ERROR = frozenset(("", "ok", "success", "false", "no", "0", *NULL_WORDS))
 
-RETURNS_VALUE = frozenset(("read", "get", "dequeue", "pop"))
-"""The functions that return a previously written value."""
-TAKES_NO_VALUE = RETURNS_VALUE | {"delete", "acquire", "release"}
-RETURNS_NO_TEXT = frozenset(
-    ("write", "put", "append", "cas", "delete", "add", "remove", "contains", "enqueue", "push", "acquire", "release")
-)
-_NEVER_RETURN_FALSE = frozenset(("put", "append", "enqueue", "push"))
-"""The functions that never return false in any built-in model, so that a result of false indicates an error."""
-_ACKNOWLEDGED = frozenset(("ok", "success", "done"))
-_ERROR = re.compile(
-    r"time[sd]?[ _-]?out|error|exception|fail|refused|reset|unavailable|unreachable|abort|cancel|broken pipe|closed|lost",
-    re.IGNORECASE,
-)
-"""Matches an error word anywhere in a result. It is used only for functions that do not return strings."""
-_ERROR_OF_READ = re.compile(
-    r"time[sd]?[ _-]?out|error|failed|\w*(error|exception)\b.*|connection (refused|reset|closed).*",
-    re.IGNORECASE | re.DOTALL,
-)
-"""Matches a read result that consists entirely of an error message.
 
-This pattern is stricter than `_ERROR`, because a read may legitimately return a string.
-"""
-
-NUMBER = "a number"
-"""The value of `Rows.form` when times are written as numbers. It also appears in error messages."""
-_UNTIMED = "missing"
-_DATE = re.compile(r"(\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::\d\d)?)(?:[.,](\d+))? ?(Z|UTC|[+-]\d\d:?\d\d)?")
-_MAX_TIME_SECONDS = 10**10
-"""A timestamp at or above this value (the year 2286) is assumed to be in a smaller unit than seconds."""
-_MAX_SPAN_SECONDS = 10**8
-"""If a history's times span this much (three years in seconds), they are assumed to be in a smaller unit than seconds."""
-_MAX_SPAN_MILLISECONDS = 10**10
-"""If a history's times span this much (four months in milliseconds), they are assumed to be nanoseconds."""
-_MILLISECONDS_SINCE_1970 = range(1_260_000_000_000, 2_050_000_000_000)
-"""The range of Unix timestamps in milliseconds that are considered plausible: the years 2010 to 2034."""
-_MAX_NOTES_LENGTH = 200
-_MIN_CLOCK_SECONDS = 10**5
-"""A history that starts at or after this time is assumed to use clock readings, and is shifted to start at 0."""
 _SHARED_TIMES = (
     "most operations have the same times as others, so they count as concurrent: if a spreadsheet has rounded the times, "
     "format these cells as numbers with all digits, and save the table again"
@@ -183,10 +144,10 @@ def find_field(name: str) -> tuple[str | None, int | None]:
     if plain in _FIELD_BY_NAME:
         return _FIELD_BY_NAME[plain], None
     base, _, unit = plain.rpartition("_")
-    if unit in _UNIT_BY_NAME and _FIELD_BY_NAME.get(base) in _TIMES:
-        return _FIELD_BY_NAME[base], _UNIT_BY_NAME[unit]
+    if unit in UNIT_BY_NAME and _FIELD_BY_NAME.get(base) in _TIMES:
+        return _FIELD_BY_NAME[base], UNIT_BY_NAME[unit]
     return "" if not plain or plain in _IGNORED_COLUMNS or (
-        unit in _UNIT_BY_NAME and base in _IGNORED_COLUMNS
+        unit in UNIT_BY_NAME and base in _IGNORED_COLUMNS
     ) else None, None
 
 
@@ -219,15 +180,12 @@ class Rows:
         """Whether the history is read as transactions: see `rashomon.harness.history.formats.transactions`."""
         self.has_steps_column = False
         self.steps = StepParser()
-        self._untimed_count = 0
-        """The number of rows without times so far. Only transactions may lack them."""
+        self.times = TimeParser()
         self._columns: dict[tuple[str, ...], Columns] = {}
         self._field_by_synonym: dict[str, str] = {}
         """The field that each nonstandard column name was interpreted as."""
         self._ignored: dict[str, None] = {}
         self._has_units = False
-        self.form = ""
-        """How the history writes its times, such as `a number` or `a date with a time zone`. Empty before the first row."""
         self._written_nan: int | None = None
         """The row number of an operation that wrote NaN, or None if there is none."""
         self._has_read_nan = False
@@ -313,11 +271,11 @@ class Rows:
         if never_returned:
             outcome, returned = "fail" if outcome == "fail" else "info", None
         if is_timed:
-            call = self.nanoseconds(row["call"], columns.units["call"], "call", number)
+            call = self.times.nanoseconds(row["call"], columns.units["call"], "call", number)
             if returned is not None:
-                returned = self.nanoseconds(returned, columns.units["return"], "return", number)
+                returned = self.times.nanoseconds(returned, columns.units["return"], "return", number)
         else:
-            call = returned = self.time_of_untimed_row(number)
+            call = returned = self.times.time_of_untimed_row(number)
         has_steps, replica = STEPS in columns.positions, row.get("replica")
         return make_operation(
             line=number,
@@ -335,27 +293,9 @@ class Rows:
             has_result="result" in columns.positions,
         )
 
-    @property
-    def has_times(self) -> bool:
-        """Whether the rows so far have times."""
-        return self.form != _UNTIMED
-
     def is_timed(self, fields: Container[str | None]) -> bool:
         """Return whether rows with these fields must have a call time. Only transactions may omit their times."""
         return not self.are_transactions or any(name in fields for name in _TIMES)
-
-    def time_of_untimed_row(self, line: int) -> int:
-        """Return a synthetic time for a row without times, one second after the last. Raises `BadLine` if other rows
-        have times.
-        """
-        if self.form not in ("", _UNTIMED):
-            raise BadLine(
-                line,
-                "this row has no `call` and `return` times, but earlier rows do: give times in all rows or in none",
-            )
-        self.form = _UNTIMED
-        self._untimed_count += 1
-        return (self._untimed_count - 1) * SECOND
 
     def function(self, f: Any) -> Any:
         """Return the function of a row. In a history of transactions it defaults to `txn`."""
@@ -381,45 +321,6 @@ class Rows:
                     del plain[name]
         return plain
 
-    def nanoseconds(self, time: Any, unit: int, name: str, number: int) -> int:
-        """Convert a time, given as a date or as a multiple of `unit` nanoseconds, to nanoseconds. Raises `BadLine` if
-        invalid.
-        """
-        if type(time) is not int and (type(time) is not float or not math.isfinite(time * unit)):
-            if isinstance(time, str) and _DATE.fullmatch(time):
-                return self.nanoseconds_of_date(time, name, number)
-            raise BadLine(
-                number, f"its {name} is {time!r:.60}, not a number of seconds (for example from time.monotonic())"
-            )
-        if self.form != NUMBER:
-            self.expect_form(NUMBER, number, time)
-        nanoseconds: int = round(time * unit)
-        return nanoseconds
-
-    def nanoseconds_of_date(self, text: str, name: str, line: int) -> int:
-        """Convert a date and time to nanoseconds since 1970. Raises `BadLine` if the string is not a valid date and time."""
-        match = _DATE.fullmatch(text)
-        try:
-            if match is None:
-                raise ValueError
-            minute, decimals, zone = match.groups()
-            parsed = datetime.fromisoformat(minute + ("+00:00" if zone in ("Z", "UTC", None) else zone))
-        except ValueError:
-            raise BadLine(line, f"{name} {text[:40]!r} is not a time{_time_format_hint(text)}") from None
-        self.expect_form("a date with a time zone" if zone else "a date without a time zone", line, text)
-        return timegm(parsed.utctimetuple()) * SECOND + int((decimals or "").ljust(9, "0")[:9])
-
-    def expect_form(self, form: str, line: int, time: object) -> None:
-        """Raise `BadLine` if a time is written in a different form than the first time, because they could not be
-        compared.
-        """
-        if form != self.form:
-            if self.form:
-                raise BadLine(
-                    line, f"the time {str(time)[:40]} is {form}, but the first one is {self.form}: use one form"
-                )
-            self.form = form
-
     def finish(self, record: PairedOperations) -> PairedOperations:
         """Finalize the operations after all rows have been read: normalize their times, and add notes and warnings.
 
@@ -433,11 +334,11 @@ class Rows:
             )
         self.steps.reject_suspicious_keys()
         record.is_from_rows = True
-        record.has_times = record.has_invocations = self.has_times
+        record.has_times = record.has_invocations = self.times.has_times
         operations = [*record.operations, *record.failed]
         calls = {operation.call_ns for operation in operations}
         start, notes = min(calls), self.notes()
-        divisor = unit_divisor(start, max(calls)) if self.form == NUMBER and not self._has_units else 1
+        divisor = unit_divisor(start, max(calls)) if self.times.form == NUMBER and not self._has_units else 1
         if divisor > 1:
             notes += f"{'; ' if notes else ''}times are {'nanoseconds' if divisor == SECOND else 'milliseconds'}"
         if divisor > 1 or origin_of_times(start, divisor):
@@ -475,33 +376,6 @@ def _position_of_steps(names: Sequence[str]) -> int:
     """
     candidates = [number for number, name in enumerate(names) if find_field(name)[0] == STEPS]
     return max(candidates, key=lambda number: ("steps" in names[number].lower(), number), default=-1)
-
-
-def unit_divisor(earliest_ns: int, latest_ns: int) -> int:
-    """Return the divisor that corrects times which were read as seconds but are too large to be seconds.
-
-    The divisor is 1,000 if the times are really milliseconds, 10^9 if they are nanoseconds, and 1 if they need no
-    correction.
-    """
-    first, last = earliest_ns // SECOND, latest_ns // SECOND
-    if last < _MAX_TIME_SECONDS and last - first < _MAX_SPAN_SECONDS:
-        return 1
-    return 1000 if first in _MILLISECONDS_SINCE_1970 and last - first < _MAX_SPAN_MILLISECONDS else SECOND
-
-
-def origin_of_times(earliest_ns: int, divisor: int) -> int:
-    """Return the time that should become 0: the earliest time if the times are clock readings, and otherwise 0."""
-    return earliest_ns if divisor > 1 or earliest_ns >= _MIN_CLOCK_SECONDS * SECOND else 0
-
-
-def _time_format_hint(text: str) -> str:
-    if re.match(r"\d+[./-]\d+[./-]\d+", text):
-        return ": day and month may be swapped, so write dates like 2026-03-02T10:00:00.250Z"
-    if re.match(r"\d+:\d+", text):
-        return ": it lacks its date, as in 2026-03-02T10:00:00.250Z"
-    if re.fullmatch(r"[\d.,'\s]+", text):
-        return ": write numbers without thousands separators, and with a decimal point"
-    return ": write seconds, or dates like 2026-03-02T10:00:00.250Z"
 
 
 def is_no_error(text: str) -> bool:
@@ -550,20 +424,12 @@ def with_plain_values(item: Mapping[str, Any], names: Iterable[str], number: int
     plain = dict(item)
     for name in others:
         try:
-            plain[name] = _plain_time(item[name]) if name in _TIMES else json_value(item[name])
+            plain[name] = plain_time(item[name]) if name in _TIMES else json_value(item[name])
         except TypeError as error:
             raise BadLine(number, f"{error}: use None, bool, int, float, str, list and dict") from error
         except RecursionError as error:
             raise BadLine(number, f"its {name} is nested too deeply") from error
     return plain
-
-
-def _plain_time(time: Any) -> Any:
-    if isinstance(time, datetime):
-        return time.isoformat()
-    if isinstance(time, timedelta):
-        return time.total_seconds()
-    return float(time) if isinstance(time, Decimal) else json_value(time)
 
 
 def make_operation(
@@ -607,113 +473,3 @@ def make_operation(
     return HistoryOperation(
         process, f, key, value, result, type, call, returned, replica, 0, 0, None, error, is_final, has_result
     )
-
-
-def interpret_results(record: PairedOperations, initial: Any = None, write_may_return_false: bool = True) -> None:
-    """Normalize the results of operations that were read from rows, for the functions of the built-in models.
-
-    An operation's outcome becomes unknown if its result is an error such as `timeout`, or is false for a function that
-    cannot return false. A read's result is not treated as an error if it contains a string that was written, or that is
-    part of the `initial` value. If no read has a result, the `value` of each read is used as its result.
-    """
-    reads = [operation for operation in record.operations if operation.f.lower() in RETURNS_VALUE]
-    if any(read.value is not None for read in reads) and all(read.result is None for read in reads):
-        for read in reads:
-            read.value, read.result = None, read.value if read.type == "ok" else None
-            read.has_result = True
-    written: set[str] | None = None
-    for operation in record.operations:
-        result = operation.result
-        if type(result) not in (str, dict, bool):
-            continue
-        f = operation.f.lower()
-        if result is False:
-            is_error = f in _NEVER_RETURN_FALSE or (f == "write" and not write_may_return_false)
-        elif f in RETURNS_NO_TEXT:
-            is_error = is_error_result(result)
-            if f not in ("cas", "contains") and str(result).strip().casefold() in _ACKNOWLEDGED:
-                operation.result = None
-        elif f in RETURNS_VALUE and type(result) is str and _ERROR_OF_READ.fullmatch(result):
-            if written is None:
-                written = {text for other in (*record.operations, *record.failed) for text in _strings_in(other.value)}
-                written.update(_strings_in(initial))
-            is_error = not any(text in result for text in written)
-        else:
-            continue
-        if is_error:
-            operation.type, operation.result, operation.error = "info", None, str(result)
-            operation.return_ns = operation.ended = None
-            note = f"result {show(result)} = unknown outcome"
-            if note not in record.notes and len(record.notes) < _MAX_NOTES_LENGTH:
-                record.notes += f"{'; ' if record.notes else ''}{note}"
-
-
-def is_error_result(result: Any) -> bool:
-    """Return whether a result looks like an error, such as `timeout` or `{"ok": false, "error": "timeout"}`.
-
-    Use this only for functions that do not return strings.
-    """
-    if isinstance(result, dict):
-        return any(
-            is_error_result(value)
-            or (value is False if name.lower() in _ACKNOWLEDGED else bool(value) and is_error_result(name))
-            for name, value in result.items()
-        )
-    return isinstance(result, str) and _ERROR.search(result) is not None
-
-
-def _strings_in(value: Any) -> Iterator[str]:
-    """Yield all nonempty strings in a possibly nested JSON value."""
-    if isinstance(value, str) and value:
-        yield value
-    elif isinstance(value, list | tuple | dict):
-        for part in value.values() if isinstance(value, dict) else value:
-            yield from _strings_in(part)
-
-
-def has_results_as_values(events: Iterable[Event]) -> bool:
-    """Return whether the events follow Jepsen's convention, in which a completion's `value` is the result and `result`
-    is unused.
-    """
-    pending_values: dict[Any, Any] = {}
-    has_result_as_value = False
-    for event in events:
-        process = event.get("process")
-        if process in (NEMESIS, HARNESS) or not isinstance(process, int | str):
-            continue
-        if "result" in event:
-            return False
-        if event.get("type") == "invoke":
-            pending_values[process] = event.get("value")
-        elif process in pending_values:
-            value = pending_values.pop(process)
-            is_cas = event.get("type") == "ok" and event.get("f") == "cas"
-            returns_value = event.get("type") == "ok" and str(event.get("f")) in RETURNING
-            if is_cas or ("value" in event and (returns_value or canonical(event["value"]) != canonical(value))):
-                has_result_as_value = True
-    return has_result_as_value
-
-
-def add_result(event: Event, results: ResultTracker) -> Event:
-    """Convert a Jepsen-style event to Rashomon's form, with separate `value` and `result`. Only client events are changed."""
-    if event.get("process") in (NEMESIS, HARNESS):
-        return event
-    return results.add_result({"process": None, "type": None, "f": None, **event})
-
-
-def reject_changed_value(line: int, event: Event, pending_values: dict[Any, Any]) -> None:
-    """Raise `BadLine` if a completion's `value` differs from its invocation's, since a result there would be misread."""
-    process = event.get("process")
-    if process in (NEMESIS, HARNESS) or not isinstance(process, int | str):
-        return
-    if event.get("type") == "invoke":
-        pending_values[process] = event.get("value")
-    elif process in pending_values:
-        value = pending_values.pop(process)
-        is_changed = "value" in event and canonical(event["value"]) != canonical(value)
-        if is_changed and not fills_in(event.get("f"), value, event["value"]):
-            raise BadLine(
-                line,
-                f"an operation with the value {show(value)} completes with the value {show(event['value'])}: put the "
-                "returned value in `result`",
-            )

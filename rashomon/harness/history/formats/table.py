@@ -40,13 +40,10 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import NEMESIS, Event
 from rashomon.harness.history.formats.jepsen import RETURNING, ResultTracker
 from rashomon.harness.history.formats.never import is_never
+from rashomon.harness.history.formats.results import RETURNS_NO_TEXT, RETURNS_VALUE, TAKES_NO_VALUE
 from rashomon.harness.history.formats.rows import (
     FIELDS,
-    NUMBER,
-    RETURNS_NO_TEXT,
-    RETURNS_VALUE,
     STEPS,
-    TAKES_NO_VALUE,
     Columns,
     Rows,
     describes_operation,
@@ -57,6 +54,7 @@ from rashomon.harness.history.formats.rows import (
     make_operation,
 )
 from rashomon.harness.history.formats.text import MAX_TIME_NS, NULL_WORDS, BadLine, numbered_lines
+from rashomon.harness.history.formats.times import NUMBER
 from rashomon.harness.history.operations import FINAL, AnonymousProcess, HistoryOperation
 from rashomon.harness.history.values import parse_json, visible, whole_number
 
@@ -210,7 +208,7 @@ class _Cells:
             call = self._nanoseconds(call, "call", line)
             returned = self._nanoseconds(returned, "return", line) if returned else None
         else:
-            call = returned = self._rows.time_of_untimed_row(line)
+            call = returned = self._rows.times.time_of_untimed_row(line)
         return make_operation(
             line=line,
             process=AnonymousProcess(f"row {line}") if process is None else process,
@@ -292,12 +290,12 @@ class _Cells:
         try:
             time = Decimal(text)
             if abs(time) <= MAX_TIME_NS:  # `round` would turn 1e999999 into a huge integer
-                if self._rows.form != NUMBER:
-                    self._rows.expect_form(NUMBER, line, text)
+                if self._rows.times.form != NUMBER:
+                    self._rows.times.expect_form(NUMBER, line, text)
                 return round(time * self._units[name])
         except (ArithmeticError, ValueError):
             pass
-        return self._rows.nanoseconds_of_date(text, name, line)
+        return self._rows.times.nanoseconds_of_date(text, name, line)
 
     def _with_point(self, text: str, line: int) -> str:
         """Return a time with its decimal comma replaced by a point. Record whether the table's times use `.` or `,`."""

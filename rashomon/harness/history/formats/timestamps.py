@@ -10,8 +10,8 @@ from typing import Any, Literal
 
 from rashomon.harness.history.events import HARNESS, NEMESIS, BadHistory, Event
 from rashomon.harness.history.formats.never import is_never
-from rashomon.harness.history.formats.rows import NUMBER, Rows, origin_of_times, unit_divisor
 from rashomon.harness.history.formats.text import MAX_TIME_NS, SECOND, BadLine, in_seconds
+from rashomon.harness.history.formats.times import NUMBER, TimeParser, origin_of_times, unit_divisor
 from rashomon.harness.history.operations import describe_decreasing_time
 from rashomon.harness.history.values import show
 
@@ -69,7 +69,7 @@ class Timestamps:
         self.has_times = not clients or ("time" in clients[0] if self._order == "sorted" else bool(times))
         """Whether the events have their own timestamps, rather than synthetic ones."""
         self._has_only_completions = are_transactions and all(event.get("type") != "invoke" for event in clients)
-        self._rows = Rows()
+        self._parser = TimeParser()
         """The parser for times that are written as floats or dates."""
         self._are_nanoseconds = order == "any" or all(type(time) is int for time in times)
         self._divisor = 1
@@ -99,7 +99,7 @@ class Timestamps:
                 parsed.append(self._nanoseconds(time, 0))
         start = min(parsed, default=0)
         if parsed and not self._are_nanoseconds:
-            self._divisor = unit_divisor(start, max(parsed)) if self._rows.form == NUMBER else 1
+            self._divisor = unit_divisor(start, max(parsed)) if self._parser.form == NUMBER else 1
             self._origin = origin_of_times(start, self._divisor) // self._divisor
         if start < 0 and may_be_negative:  # Java's `System.nanoTime()` can be negative
             self._origin = start // self._divisor
@@ -167,9 +167,10 @@ class Timestamps:
         try:
             time = _unquoted(written)
             if self._are_nanoseconds:
-                self._rows.expect_form(NUMBER, position, time)
+                self._parser.expect_form(NUMBER, position, time)
             return (
-                self._rows.nanoseconds(time, 1 if self._are_nanoseconds else SECOND, "time", position) // self._divisor
+                self._parser.nanoseconds(time, 1 if self._are_nanoseconds else SECOND, "time", position)
+                // self._divisor
             )
         except BadLine as error:
             raise BadHistory(f"event {position}: {error}") from error

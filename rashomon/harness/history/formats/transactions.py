@@ -18,7 +18,8 @@ from typing import Any, Protocol, TypeVar
 
 from rashomon.harness.history.events import HARNESS, NEMESIS, BadHistory, Event
 from rashomon.harness.history.formats.jepsen import is_keyed_transaction, is_transaction
-from rashomon.harness.history.formats.rows import find_field, has_steps_column, is_error_result
+from rashomon.harness.history.formats.results import is_error_result
+from rashomon.harness.history.formats.rows import find_field, has_steps_column
 from rashomon.harness.history.formats.steps import READ_FUNCTIONS
 from rashomon.harness.history.operations import TRANSACTION, TXN, AnonymousProcess, HistoryOperation
 from rashomon.harness.history.values import show
