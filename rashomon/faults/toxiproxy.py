@@ -202,15 +202,6 @@ class ToxiproxyNetwork:
         self._can_apply = "apply" in response.get("extensions", ())
         self.server_name = describe_server(response)
 
-    def add(self, proxies: Mapping[Link, ProxyAddress]) -> None:
-        """Create more proxies, with clear links. Raises `NetworkError`."""
-        with self._changing:
-            self._server.json("POST", "/populate", populate_body(proxies))
-            self._wanted |= dict.fromkeys(proxies, CLEAR)
-            # Replace the dict, because the watchdog may be iterating over it.
-            self._proxies = {**self._proxies, **proxies}
-            self._update(proxies)
-
     def clear(self) -> None:
         """Clear all links. Raises `NetworkError`."""
         self.apply(dict.fromkeys(self._proxies, CLEAR))

@@ -252,18 +252,6 @@ class RealCluster:
             self.system.found_again()
             in_parallel(self._replicas.start_empty, self.replicas)
 
-    def add_replica(self) -> str:
-        """Start an additional replica during a run, with links to and from all other replicas. Returns its name.
-
-        This method does not wait for the replica to be ready, and does not make it a member of the cluster.
-        """
-        replica = f"n{len(self.replicas) + 1}"
-        if not self.host.can_grow:
-            raise ClusterError(f"cannot add {replica} to this kind of cluster: start the cluster with more replicas")
-        self.network.add(replica)
-        self._replicas.add(replica, self._place)
-        return replica
-
     # Properties
 
     @property

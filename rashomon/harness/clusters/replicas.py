@@ -109,18 +109,6 @@ class ReplicaSet:
             self.host.start(self.places[name], self.system)
             self._down_on_purpose.discard(name)
 
-    def add(self, replica: str, place_of: Callable[[str], Place]) -> None:
-        """Start one more replica. `place_of` recomputes the `Place` of every replica, because each `Place` lists the
-        replica's peers.
-        """
-        self._locks[replica] = threading.RLock()
-        self.names = (*self.names, replica)
-        self.places |= {name: replace(place_of(name), start=self._starts(name)) for name in self.names}
-        self.host.start(self.places[replica], self.system)
-
-    def _starts(self, replica: str) -> int:
-        return self.places[replica].start if replica in self.places else 1
-
     # Faults
 
     def state(self, replica: str) -> ReplicaState:

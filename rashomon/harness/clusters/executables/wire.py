@@ -30,8 +30,7 @@ namespace of n1. Each input line is then a request, and gets a response line wit
     {"id": 5, "socket": "client"}                             open a TCP socket in the namespace of `client`; instead of a
                                                               response line, the socket and the id (8 bytes) are sent over
                                                               standard input, which must be a Unix socket
-    {"id": 6, "add": ["n4", "10.77.0.6"]}                     add a member, and return the descriptor of its namespace
-    {"id": 7, "watch": {...}}, "exchanges" or "release"       list exchanges, and hold some back (`ExchangeWatch`)
+    {"id": 6, "watch": {...}}, "exchanges" or "release"       list exchanges, and hold some back (`ExchangeWatch`)
 """
 
 from __future__ import annotations
@@ -139,13 +138,6 @@ class PacketForwarder:
         listener = socket.create_server(("0.0.0.0", ECHO_PORT), backlog=256)
         listener.setblocking(False)
         self.watch(listener.fileno(), partial(self.echo, listener))
-
-    def add(self, name: str, address: str) -> int:
-        """Add a member to the running network. Returns the descriptor of its namespace."""
-        packed = socket.inet_aton(address)
-        self.names[packed], self.addresses[name] = name, packed
-        self.create_namespace(name, packed)
-        return self.namespaces[name]
 
     def watch(self, descriptor: int, handler: Callable[[], None], events: int = 0) -> None:
         self.handlers[descriptor] = handler
@@ -469,8 +461,6 @@ class PacketForwarder:
             reply(exchanges=[vars(exchange) for exchange in recorder.exchanges] if recorder else [])
         elif "release" in request:
             reply(bytes=self.tracker.release(*request["release"]))
-        elif "add" in request:
-            reply(namespace=self.add(*request["add"]))
         elif "socket" in request:
             self.send_socket(request["socket"], request["id"])
         else:

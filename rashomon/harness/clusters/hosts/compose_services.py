@@ -72,8 +72,6 @@ PYTHON = [str(Path(sys.executable).resolve()), "-I", "-c", _PROGRAM]
 class Services(Host):
     """Runs the containers of a user's compose file. Its methods accept the name of any container as a `replica`."""
 
-    can_grow = False
-
     def __init__(self, replicas: int, children: Children, system: ComposeSystem) -> None:
         self._replica_count = replicas
         self._children = children

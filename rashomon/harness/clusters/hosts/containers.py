@@ -44,8 +44,6 @@ _STOP_SECONDS = 10.0
 class Containers(Host):
     """Runs up to nine built-in replicas in Docker containers."""
 
-    can_grow = False
-
     def __init__(self, replicas: Sequence[str], repairs: str = "") -> None:
         """Create the host. `repairs` names the compose project of a killed command, whose containers are to be repaired
         and left running.

@@ -43,9 +43,6 @@ class Host(ABC):
     outlives_run: bool = False
     """Whether the replicas were already running before the run, and must be left running and healthy. Valid after `open`."""
 
-    can_grow: bool = True
-    """Whether the host can start additional replicas after the cluster has started."""
-
     shutdown_notes: tuple[str, ...] = ()
     """Notes for the run's results about problems while the cluster was shut down. Valid after `close`."""
 

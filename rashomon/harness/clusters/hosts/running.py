@@ -26,8 +26,6 @@ class Running(Host):
     replicas.
     """
 
-    can_grow = False
-
     def __init__(self, addresses: Mapping[str, str], children: Children) -> None:
         self._addresses = addresses
         self._children = children

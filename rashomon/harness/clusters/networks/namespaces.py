@@ -119,15 +119,6 @@ class Namespaces(ClusterNetwork):
             self._wire.detach()
             self._wire = None
 
-    def add(self, replica: str) -> None:
-        known, replicas = all_links(self.replicas), (*self.replicas, replica)
-        address = _ADDRESS.format(len(self._namespaces) + 1)
-        with (self._children.directory / "hosts").open("a") as hosts:  # all namespaces mount this same file
-            hosts.write(f"{address} {replica}\n")
-        new = [link for link in all_links(replicas) if link not in known]
-        self._namespaces[replica] = self.wire.add(replica, address, new)
-        self.replicas = replicas
-
     def facts(self) -> dict[str, Any]:
         return {"namespaces": self._namespaces}
 

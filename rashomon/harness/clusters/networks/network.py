@@ -69,12 +69,6 @@ class ClusterNetwork(ABC):
         them. Repeated calls have no effect.
         """
 
-    def add(self, replica: str) -> None:
-        """Create the links between a new replica and all other replicas and clients during a run, so that the host can
-        start the replica.
-        """
-        raise ClusterError(f"cannot add {replica} to this network: start the cluster with more replicas")
-
     def facts(self) -> dict[str, Any]:
         """Return the JSON values that later commands, such as `rashomon status`, need from this network in order to use
         a cluster that was left running.

@@ -108,14 +108,6 @@ class Proxies(ProxiedLinks):
         self._wait_for_server()
         self._create(self._ports[PROXY], {link: self._proxy(link) for link in all_links(self.replicas)})
 
-    def add(self, replica: str) -> None:
-        known = all_links(self.replicas)
-        replicas = (*self.replicas, replica)
-        new = [link for link in all_links(replicas) if link not in known]
-        self._ports |= self._children.lease_ports([replica, f"{replica} control", *map(str, new)])
-        self.links.add({link: self._proxy(link) for link in new})
-        self.replicas = replicas
-
     def _proxy(self, link: Link) -> ProxyAddress:
         return ProxyAddress(f"{HOST}:{self._ports[str(link)]}", f"{HOST}:{self._ports[link.target]}")
 

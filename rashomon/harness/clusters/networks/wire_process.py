@@ -118,17 +118,6 @@ class WireNetwork:
         self._detached = False
         threading.Thread(target=self._read_responses, name="network responses", daemon=True).start()
 
-    def add(self, member: str, address: str, links: Iterable[Link]) -> int:
-        """Add an endpoint, such as a new replica, and its links to the network. Returns the file descriptor of its
-        network namespace in `wire.py`, to be passed to `inside_command`.
-        """
-        namespace: int = self._request(add=[member, address])["namespace"]
-        with self._changing:
-            self._addresses[member] = address
-            self._wanted |= dict.fromkeys(links, CLEAR)
-            self._packet_faults |= dict.fromkeys(links, NO_PACKET_FAULTS)
-        return namespace
-
     def apply(self, changes: Mapping[Link, Condition]) -> None:
         with self._changing:
             self._wanted.update(changes)

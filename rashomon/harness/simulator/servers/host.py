@@ -63,8 +63,6 @@ class ServerReplica:
 class ServerHost(Host):
     """Runs each replica on a machine of `site`. `cleanup` closes the logs, which are written to the directory `logs`."""
 
-    can_grow = False
-
     def __init__(
         self, site: Site, names: Sequence[str], logs: Path | None, tracks_syncs: bool, cleanup: ExitStack
     ) -> None:
