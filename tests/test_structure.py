@@ -37,6 +37,7 @@ LONG_FILES = {
     "harness/clusters/tracing/replay.py",
     "harness/simulator/network.py",
     "harness/simulator/replica.py",
+    # Loading a second file would add system calls, and stored runs in virtual time would no longer replay exactly.
     "harness/systems/executables/clients.py",
     "node/protocols/multi_paxos.py",
     "node/protocols/primary_backup.py",
