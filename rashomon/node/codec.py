@@ -1,51 +1,48 @@
 """Encodes messages, records and results as JSON, so that the simulator copies them as a real network would.
 
 The receiver gets a copy that shares no objects with the original. Tuples become lists, and keys become strings.
-`orjson` is about five times as fast as the standard library, with which encoding would take half of a run's time.
+`msgspec` is several times as fast as the standard library, with which encoding would take half of a run's time.
 """
 
 from __future__ import annotations
 
 import json
-import re
+from dataclasses import is_dataclass
+from datetime import date, time
+from enum import Enum
 from typing import Any
+from uuid import UUID
 
-import orjson
+import msgspec
 
-_LONG_NUMBER_OR_SURROGATE = re.compile(rb"\d{19}|\\ud[89a-f]")
-
-
-class _UnusualText(bytes):
-    """Marks JSON that `orjson` cannot decode correctly, because it has an integer above 64 bits or a lone surrogate."""
+_encode = msgspec.json.Encoder().encode
+_decode = msgspec.json.Decoder().decode
 
 
 def decode(text: bytes | str) -> Any:
     """Decode JSON that `encode` produced."""
-    return json.loads(text) if type(text) is _UnusualText else orjson.loads(text)
+    try:
+        return _decode(text)
+    except msgspec.DecodeError:  # a lone surrogate
+        return json.loads(text)
 
 
 def encode(value: Any) -> bytes:
     """Return the value as JSON text. Raises `TypeError` or `ValueError` if it isn't a JSON value."""
     try:
-        return orjson.dumps(value, default=_as_list)
-    except TypeError:  # orjson rejects numeric keys and very large integers, but real replicas accept them
-        text = json.dumps(value, separators=(",", ":"), allow_nan=False).encode()
-        return _UnusualText(text) if _LONG_NUMBER_OR_SURROGATE.search(text) else text
+        # msgspec would silently convert sets and bytes, which real replicas reject.
+        if msgspec.to_builtins(value) == value:
+            return _encode(value)
+    except (TypeError, UnicodeEncodeError, RecursionError):
+        pass  # the encoder of real replicas decides: it accepts None as a key, and lone surrogates
+    return json.dumps(value, separators=(",", ":"), allow_nan=False, default=_as_builtin).encode()
 
 
-def encode_to_keep(value: Any) -> bytes:
-    """Encode a value like `encode`, for bytes that will stay in memory for long. It returns a compact copy, because
-    `orjson` allocates at least 4 kB for each encoded value.
-    """
-    text = encode(value)
-    return type(text)(memoryview(text))
-
-
-def _as_list(value: Any) -> list[Any]:
-    """Convert a named tuple to a list. Raises `TypeError` for any other type that `orjson` does not support."""
-    if isinstance(value, tuple):
-        return list(value)
-    raise TypeError
+def _as_builtin(value: Any) -> Any:
+    """Convert a dataclass, an enum member, a date, a time or a UUID. Raises `TypeError` for any other value."""
+    if is_dataclass(value) or isinstance(value, Enum | date | time | UUID):
+        return msgspec.to_builtins(value)
+    raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
 
 
 def copy(value: Any) -> Any:

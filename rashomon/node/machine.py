@@ -19,14 +19,19 @@ import json
 from abc import ABC, abstractmethod
 from typing import Any, ClassVar, NamedTuple, TypedDict
 
-import orjson
+import msgspec
+
+_encode_sorted = msgspec.json.Encoder(order="sorted").encode
 
 
 def _canonical_json(state: Any) -> bytes:
     """Encode a state as canonical JSON. Equal states give equal bytes, and tuples are treated as lists."""
     try:
-        return orjson.dumps(state, default=list, option=orjson.OPT_SORT_KEYS | orjson.OPT_NON_STR_KEYS)
-    except TypeError:  # an integer above 64 bits, or a lone surrogate
+        try:
+            return _encode_sorted(state)
+        except TypeError:  # msgspec sorts only keys that are strings
+            return _encode_sorted(json.loads(json.dumps(state, default=list)))
+    except UnicodeEncodeError:  # a lone surrogate
         return json.dumps(state, sort_keys=True).encode()
 
 

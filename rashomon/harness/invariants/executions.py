@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Any
 
-from rashomon.node.codec import encode, encode_to_keep
+from rashomon.node.codec import encode
 from rashomon.node.describe import describe_value
 from rashomon.node.machine import Executed, Machine, Operation
 from rashomon.node.protocol import Request
@@ -39,10 +39,10 @@ class Executions:
 
     def on_request(self, request: Request) -> None:
         """Record that a request has reached a replica."""
-        self._requests.setdefault(encode_to_keep(request.operation), set()).add((request.client, request.sequence))
+        self._requests.setdefault(encode(request.operation), set()).add((request.client, request.sequence))
 
     def add_effect(self, effect: Any, operation: bytes) -> None:
-        encoded_effect = encode_to_keep(effect)
+        encoded_effect = encode(effect)
         if self._operations.setdefault(encoded_effect, operation) != operation:
             self._operations[encoded_effect] = None
 
@@ -78,7 +78,7 @@ class _MachineWatcher:
         """The number of times that each encoded operation was executed."""
 
     def on_execute(self, operation: Operation, effect: Any) -> None:
-        encoded = encode_to_keep(operation)
+        encoded = encode(operation)
         self._executions.add_effect(effect, encoded)
         self._pending_effects[id(effect)] = (effect, operation, encoded)
         if len(self._pending_effects) > _MAX_PENDING_EFFECTS:

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import Literal
 
 from rashomon.faults.cluster import HEALTHY_DISK, DiskState
-from rashomon.node.codec import decode, encode_to_keep
+from rashomon.node.codec import decode, encode
 from rashomon.node.protocol import Record
 
 
@@ -46,14 +46,14 @@ class VirtualDisk:
 
     def append(self, record: Record) -> bytes:
         """Add a record to be written at the next sync, and return its JSON encoding."""
-        text = encode_to_keep(record)
+        text = encode(record)
         self._pending.append(text)
         self.dirty = True
         return text
 
     def compact(self, records: Sequence[Record]) -> list[bytes]:
         """Replace all earlier records with `records` at the next sync. Returns their JSON encodings."""
-        texts = [encode_to_keep(record) for record in records]
+        texts = [encode(record) for record in records]
         self._pending = list(texts)
         self._replaces = self.dirty = True
         return texts
