@@ -31,7 +31,6 @@ FLOWS = ("top-ups", "grants", "caches")
 def describe_three_races(directory: Path) -> Path:
     description = yaml.safe_load((PROGRAMS / "postgresql.yaml").read_text())
     description["http"]["flows"] = {name: description["http"]["flows"][name] for name in FLOWS}
-    directory.chmod(0o755)  # the application runs as the user postgres
     (directory / "application.py").write_text((PROGRAMS / "application.py").read_text())
     (path := directory / "three-races.yaml").write_text(yaml.safe_dump(description))
     return path

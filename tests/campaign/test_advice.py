@@ -67,4 +67,5 @@ def test_a_python_that_the_user_can_not_reach(tmp_path: Path) -> None:
     system, place = make_system(case.system.name), Place("n1", "127.0.0.1", 80, 81)
     hint = system.hint_for_death(place, 126, "sh: 1: exec: /closed/bin/python: Permission denied")
     assert snapshot("the user nobody is not allowed to run $PYTHON (/closed/bin/python)") in wording(hint)
+    assert snapshot("move `user: nobody` into the database's own entry of `kinds`") in wording(hint)
     assert system.hint_for_death(place, 1, "data/log: Permission denied") == ""

@@ -9,6 +9,9 @@ import pytest
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.errors import BadInput, MissingAbility
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.system import Place
+from tests.support.wired import require_networks
 
 COMMON = """
 options: {version: "1"}
@@ -59,7 +62,18 @@ def test_a_restart_needs_a_local_cluster(tmp_path, cluster):
         load(tmp_path, RUN, f"cluster: {cluster}\nfaults: restart", "raft")
 
 
+@pytest.mark.parametrize("default", ["", "daemon"])
+def test_the_user_of_a_kind_applies_only_to_that_kind(tmp_path, default):
+    load(tmp_path, f"user: '{default}'\nkinds: {{api: {{run: a}}, db: {{run: b, user: nobody}}}}", "")
+    system = make_system(str(tmp_path / "mine.yaml"))
+    system.parts = {"n1": "api", "n2": "db"}
+    places = [Place(name, name, 0, 0, tmp_path / name) for name in system.parts]
+    assert [system.programs_at(place).user for place in places] == [default, "nobody"]
+    assert system.facts_for_commands(places)["users"] == {"n1": default, "n2": "nobody"}
+
+
 def test_a_version_that_is_not_installed_is_rejected(tmp_path):
+    require_networks()
     (tmp_path / "store-1.py").touch()
     cases = load(tmp_path, RUN, UPGRADE)
     with pytest.raises(MissingAbility, match=r"upgrade: not installed: .*/store-2\.py"):

@@ -95,9 +95,9 @@ class Description(BaseModel):
     )
     setup: str = Field(
         default="",
-        description="A shell script that runs once before all replicas, as `user`, in the empty directory `$SHARED`. Use it to "
-        "create certificates or a data template. With `compose`, it runs on this machine, and the file can mount "
-        "`${SHARED}`. Not allowed with `addresses`.",
+        description="A shell script that runs once before all replicas, as the `user` of `n1`, in the empty directory "
+        "`$SHARED`. Use it to create certificates or a data template. With `compose`, it runs on this machine, and the "
+        "file can mount `${SHARED}`. Not allowed with `addresses`.",
     )
     prepare: str = Field(
         default="",
@@ -140,7 +140,8 @@ class Description(BaseModel):
         default="",
         description="The user account that runs the programs, for servers that do not run as root, such as `postgres`. This "
         "does not need root privileges. The programs see their directory as `/mnt`, which is also their `$HOME`. It "
-        "applies to all `kinds`, and must be able to read their programs. Not allowed with `compose` or `addresses`.",
+        "applies to all `kinds` that have no `user` of their own, and must be able to read their programs. Not allowed with "
+        "`compose` or `addresses`.",
     )
     python: str = Field(
         default="",
@@ -224,6 +225,11 @@ class Description(BaseModel):
             if is_taken or name.startswith("_") or name == "Config":
                 raise validation_error(f"the name {name!r} is reserved: rename this option", name)
         return options
+
+    @property
+    def users(self) -> list[str]:
+        """The accounts that the description and its kinds name with the key `user`."""
+        return sorted({self.user, *(kind.user for kind in self.kinds.values())} - {""})
 
     @field_validator("levels")
     @classmethod

@@ -196,7 +196,9 @@ class ExternalSystem(System):
         """Return the scripts and settings of a replica. In a description without `kinds`, all replicas are alike."""
         description = self.description
         kind = description.kinds[self.parts[replica]] if description.kinds else ReplicaKind(run=description.run)
-        return kind.model_copy(update={"prepare": kind.prepare or description.prepare})
+        return kind.model_copy(
+            update={"prepare": kind.prepare or description.prepare, "user": kind.user or description.user}
+        )
 
     def serves_clients(self, replica: str) -> bool:
         return self._kind_of(replica).clients
@@ -295,14 +297,14 @@ class ExternalSystem(System):
         self._members_at_start.clear()
 
     def programs_at(self, place: Place) -> Programs:
-        description, is_idle = self.description, self._is_idle(place.replica)
+        is_idle = self._is_idle(place.replica)
         kind = self._kind_of(place.replica)
         scripts = dict.fromkeys(kind.programs, _IDLE) if is_idle else kind.programs
         return Programs(
             {name: ["sh", "-euc", script] for name, script in scripts.items()},
             self.environment(place),
             place.folder,
-            description.user,
+            kind.user,
             "" if is_idle else kind.prepare,
             place.temporary,
             place.folder.with_name(f"{place.replica}.record") if self._is_traced else None,
@@ -353,12 +355,14 @@ class ExternalSystem(System):
             self.key_prefix = f"rashomon-{run}-"
 
     def hint_for_death(self, place: Place, exit_code: int | None, reason: str) -> str:
-        if (user := self.description.user) and "Permission denied" in reason and Path(self._python).name in reason:
+        kind = self._kind_of(place.replica)
+        if kind.user and "Permission denied" in reason and Path(self._python).name in reason:
             return (
-                f"; the user {user} is not allowed to run $PYTHON ({Path(self._python).resolve()}). Use an interpreter that "
-                "every user can run, such as /usr/bin/python3, either in the script or with the `python:` key"
+                f"; the user {kind.user} is not allowed to run $PYTHON ({Path(self._python).resolve()}). If only a database "
+                f"needs that user, move `user: {kind.user}` into the database's own entry of `kinds`. Otherwise use an "
+                "interpreter that every user can run, such as /usr/bin/python3, either in the script or with the `python:` key"
             )
-        for script in self._kind_of(place.replica).programs.values():
+        for script in kind.programs.values():
             for name in files_without_here(script, self.path.parent):
                 if Path(name).name in reason and not (place.folder / name).exists():
                     return f"; did you mean $HERE/{name}?"
@@ -373,7 +377,7 @@ class ExternalSystem(System):
     def facts_for_commands(self, places: Sequence[Place]) -> dict[str, Any]:
         return {
             "system": str(self.path),
-            "user": self.description.user,
+            "users": {place.replica: self._kind_of(place.replica).user for place in places},
             "environments": {place.replica: dict(self.environment(place)) for place in places},
         }
 

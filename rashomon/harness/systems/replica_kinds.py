@@ -49,6 +49,11 @@ class ReplicaKind(BaseModel):
 
     run: Scripts = Field(description="The script or scripts that run a replica of this kind, like the top-level `run`.")
     prepare: str = Field(default="", description="Replaces the top-level `prepare` for replicas of this kind.")
+    user: str = Field(
+        default="",
+        description="Replaces the top-level `user` for replicas of this kind. Set it here if only a database needs its own "
+        "account, such as `postgres`, which may not be allowed to run your other programs.",
+    )
     replicas: int = Field(
         default=1,
         ge=1,

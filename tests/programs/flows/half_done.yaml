@@ -1,4 +1,3 @@
-user: postgres
 options: {fixed: false}
 kinds:
   api:
@@ -7,6 +6,7 @@ kinds:
     clients: false
     run: exec $PYTHON $HERE/half_done.py worker
   db:
+    user: postgres
     clients: false
     prepare: $(ls -d /usr/lib/postgresql/*/bin | tail -n 1)/initdb --no-sync data; echo 'host all all all trust' >> data/pg_hba.conf
     run:

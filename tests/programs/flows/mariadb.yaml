@@ -1,4 +1,3 @@
-user: mysql
 options: {fixed: false, driver: pymysql}
 ready_seconds: 90
 kinds:
@@ -6,6 +5,7 @@ kinds:
     replicas: 2
     run: exec $PYTHON $HERE/application.py
   db:
+    user: mysql
     clients: false
     prepare: mariadb-install-db --no-defaults --datadir=$PWD/data --tmpdir=/tmp > /dev/null
     run: exec mariadbd --no-defaults --datadir=$PWD/data --tmpdir=/tmp --socket=/tmp/socket --skip-grant-tables --skip-name-resolve

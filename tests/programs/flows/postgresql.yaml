@@ -1,10 +1,10 @@
-user: postgres
 options: {fixed: false, worker: false, threads: 0}
 kinds:
   api:
     replicas: 2
     run: exec $PYTHON $HERE/application.py
   db:
+    user: postgres
     clients: false
     prepare: $(ls -d /usr/lib/postgresql/*/bin | tail -n 1)/initdb --no-sync data; echo 'host all all all trust' >> data/pg_hba.conf
     run:

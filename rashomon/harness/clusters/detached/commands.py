@@ -228,7 +228,10 @@ def run_inside(replica: str, command: Sequence[str], say: Say = _say_nothing, on
         return run_in_container(record, replica, command)
     run = {"command": list(command)}
     network, namespace = record.children[NETWORK].pid, record.facts["namespaces"][replica]
-    hosts, directory, user = record.data / "hosts", record.data / replica, record.facts["user"]
+    hosts = record.data / "hosts"
+    directory = record.data / replica
+    # A cluster that version 0.1 started has one user for all replicas.
+    user = record.facts["users"][replica] if "users" in record.facts else record.facts["user"]
     temporary = Place(replica, replica, 0, 0, directory).temporary
     variables = record.facts["environments"][replica]
     inside = inside_command(

@@ -34,7 +34,7 @@ def inherited_variables(system: ExternalSystem) -> dict[str, str]:
     text = "".join(path.read_text("utf-8", "replace") for path in files_of_system(system.path))
     named = set(re.findall(r"\w+", text)) | ({"HOME"} if "~/" in text else set())
     inherited = {name: value for name, value in os.environ.items() if name in named or _RUNTIME_SETTING.fullmatch(name)}
-    for name in ("TMPDIR", "TMP", "TEMP", "HOSTNAME", *(("HOME",) if system.description.user else ())):
+    for name in ("TMPDIR", "TMP", "TEMP", "HOSTNAME", *(("HOME",) if system.description.users else ())):
         inherited.pop(name, None)
     if site.ENABLE_USER_SITE and Path(site.getusersitepackages()).is_dir():
         inherited["PYTHONUSERBASE"] = site.getuserbase()
@@ -67,14 +67,14 @@ def shell_safe_mounts(system: ExternalSystem) -> dict[str, Path]:
     return {name: path for name, path in directories.items() if _SHELL_SPECIAL.search(str(path))}
 
 
-def password_file(user: str, home: str) -> str:
-    """Return the text of /etc/passwd, in which root and `user` have the home directory `home`.
+def password_file(users: Iterable[str], home: str) -> str:
+    """Return the text of /etc/passwd, in which root and `users` have the home directory `home`.
 
     The JVM and other runtimes ignore `$HOME`, and look for settings in the directory that this file names. In the real
     directory, the result would depend on the permissions of the user who started the run.
     """
     lines = Path("/etc/passwd").read_text("utf-8", "replace").splitlines()
-    for name in filter(None, (user, "root")):
+    for name in (*users, "root"):
         with suppress(KeyError):
             user_id = pwd.getpwnam(name).pw_uid
             others = (line for line in lines if not line.startswith(f"{name}:"))

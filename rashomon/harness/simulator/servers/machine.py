@@ -54,7 +54,7 @@ class Site:
         self.variables = environment.inherited_variables(system)
         if world.settings.cpus == 1:
             self.variables.setdefault("GOGC", "400")  # such a run favors speed, so Go collects garbage less often
-        self.accounts = environment.password_file(system.description.user, self.variables["HOME"])
+        self.accounts = environment.password_file(system.description.users, self.variables["HOME"])
         self.inodes = InodeTable(root)
         self.overlay = FileOverlay(root, self.inodes.add_copy)
         self.names_by_address = {f"10.0.0.{number}": name for number, name in enumerate(names, 1)}
