@@ -98,6 +98,22 @@ def is_locked(directory: Path) -> bool:
     return False
 
 
+def exists_or_raise(path: Path) -> bool:
+    """Return whether a path exists. Raises `OSError` if that is unknown, as in a directory that this user cannot enter.
+
+    From Python 3.14, `Path.exists`, `is_dir` and `is_file` return False after any error.
+    """
+    try:
+        path.stat()
+    except OSError as error:
+        if error.errno not in (errno.ENOENT, errno.ENOTDIR, errno.ELOOP):
+            raise
+        return False
+    except ValueError:  # the name contains NUL
+        return False
+    return True
+
+
 def reject_links(directory: Path) -> None:
     """Raise `BadInput` if a run directory contains a symbolic link, a device or a pipe. A run never creates such files.
 
@@ -106,7 +122,7 @@ def reject_links(directory: Path) -> None:
     """
     for parent, subdirectories, files in os.walk(directory):
         for path in (Path(parent, name) for name in (*subdirectories, *files)):
-            if path.is_symlink() or not (path.is_file() or path.is_dir()):
+            if path.is_symlink() or (exists_or_raise(path) and not (path.is_file() or path.is_dir())):
                 raise BadInput(f"{path}: is a link, a device or a pipe, which a run never creates: remove it first")
 
 

@@ -18,7 +18,7 @@ from rashomon.harness.checkers.checker import CheckProgress, Limits
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.cli.output.terminal import LiveDisplay
 from rashomon.harness.errors import BadInput
-from rashomon.harness.files import reject_links, write_atomically
+from rashomon.harness.files import exists_or_raise, reject_links, write_atomically
 from rashomon.harness.history.formats.directories import is_history_of_run
 from rashomon.harness.history.formats.reader import STANDARD_INPUT, HistoryReader, open_history
 from rashomon.harness.history.values import visible
@@ -47,11 +47,12 @@ def validate_report_path(out: Path, history: Path) -> None:
 def _problem(out: Path, history: Path) -> str:
     if out == Path("-") or _is_same_file(out, _STANDARD_OUTPUT):
         return "the verdict is printed to standard output: name a file for the report, such as report.html"
+    exists = exists_or_raise(out)
     if out.is_dir():
         return f"this is a directory: name a file, such as {out / 'check.html'}"
     if not out.parent.is_dir():
         return f"there is no directory {out.parent}: create it first"
-    if not out.exists():
+    if not exists:
         return ""
     if _is_same_file(out, history):
         return "this is the history itself: name another file, such as report.html"

@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 from pydantic import BaseModel, ValidationError
 
 from rashomon.harness.errors import RunFailed
-from rashomon.harness.files import write_atomically
+from rashomon.harness.files import exists_or_raise, write_atomically
 from rashomon.harness.sources import source_of
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.text import join_names
@@ -46,7 +46,7 @@ def read_searches(campaign: Path, name: str, model: type[_State]) -> tuple[list[
     problems = []
     for path in sorted(campaign.glob(f"*/{name}"), key=lambda path: _age_order(path.parent.name), reverse=True):
         try:
-            if not path.is_file():  # reading a pipe would block
+            if exists_or_raise(path) and not path.is_file():  # reading a pipe would block
                 raise OSError(0, "it is not a regular file")
             searches.append((path.parent, model.model_validate_json(path.read_bytes())))
         except (OSError, ValidationError) as error:

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from rashomon.harness.errors import BadInput
-from rashomon.harness.files import reject_links
+from rashomon.harness.files import exists_or_raise, reject_links
 from rashomon.harness.history.formats.text import open_text
 
 RUN_HISTORY = "history.jsonl"
@@ -49,9 +49,9 @@ def find_history(path: Path) -> Path:
     If a directory has several Jepsen runs, the latest is chosen. Raises `BadInput` if the directory has no history.
     """
     try:
-        if not path.is_dir():
+        if not exists_or_raise(path) or not path.is_dir():
             return path
-        if (path / RUN_HISTORY).exists():
+        if exists_or_raise(path / RUN_HISTORY):
             reject_links(path)
             return path / RUN_HISTORY
         run = _latest_run(path)

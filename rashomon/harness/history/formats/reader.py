@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import os
 import select
+import weakref
 from array import array
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from functools import cached_property, partial
 from itertools import chain, count, islice
 from operator import lt
@@ -384,22 +385,28 @@ def open_history(path: Path, format: str = "auto", report: Callable[[int], None]
     if format != "auto" and format not in _PARSERS:
         raise BadInput(str(unknown_name("format", format, [*FORMATS, "auto"])))
     path = find_history(path)
-    try:
-        copy = _copy_pipe(path, report) if _is_pipe(path) else None
-        if format != "auto":
-            return HistoryReader(path, format, copy)
-        file_path = path if copy is None else Path(copy.name)
-        with file_path.open("rb") as file:
-            beginning = file.read(_HEAD_CHARACTERS)
-        if hint := next(
-            (message for magic, message in _HINT_BY_MAGIC_BYTES.items() if beginning.startswith(magic)), None
-        ):
-            raise BadInput(f"{path}: {hint}")
-        is_binary = b"\0" in beginning and not beginning.startswith(UTF_16_MARKS)
-        with open_text(file_path) as text:
-            head = text.read(_HEAD_CHARACTERS)
-    except OSError as error:
-        raise BadInput(f"{path}: can't be read ({error.strerror})") from error
+    with ExitStack() as cleanup:
+        try:
+            copy = cleanup.enter_context(_copy_pipe(path, report)) if _is_pipe(path) else None
+            if format == "auto":
+                format = _detect_format(path, path if copy is None else Path(copy.name))
+        except OSError as error:
+            raise BadInput(f"{path}: can't be read ({error.strerror})") from error
+        reader = HistoryReader(path, format, copy)
+        if copy is not None:
+            weakref.finalize(reader, cleanup.pop_all().close)
+        return reader
+
+
+def _detect_format(path: Path, file_path: Path) -> str:
+    """Return the format of the history `path`, whose contents are in `file_path`. Raises `BadInput` or `OSError`."""
+    with file_path.open("rb") as file:
+        beginning = file.read(_HEAD_CHARACTERS)
+    if hint := next((message for magic, message in _HINT_BY_MAGIC_BYTES.items() if beginning.startswith(magic)), None):
+        raise BadInput(f"{path}: {hint}")
+    is_binary = b"\0" in beginning and not beginning.startswith(UTF_16_MARKS)
+    with open_text(file_path) as text:
+        head = text.read(_HEAD_CHARACTERS)
     detected = None if is_binary and not head.startswith(JEPSEN_MAGIC) else recognize(path, head, file_path)
     if detected is None:
         first = next((line for line in head.splitlines() if line.strip()), "")
@@ -407,7 +414,7 @@ def open_history(path: Path, format: str = "auto", report: Callable[[int], None]
             f"{path}: not a history in any known format (it begins with {first[:40]!r}): the formats are "
             f"{', '.join(FORMATS)}; if the file has one of them, name it with --format"
         )
-    return HistoryReader(path, detected, copy)
+    return detected
 
 
 def _is_pipe(path: Path) -> bool:

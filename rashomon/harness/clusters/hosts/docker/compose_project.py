@@ -20,6 +20,7 @@ from pathlib import Path, PurePosixPath
 from typing import Any, NamedTuple
 
 from rashomon.faults.cluster import ClusterError
+from rashomon.harness.files import exists_or_raise
 from rashomon.harness.in_runner import engine_path
 from rashomon.harness.systems.compose.file import ComposeFile, Instance, Service
 
@@ -216,7 +217,7 @@ def _with_copies(volume: Any, service: str, file: ComposeFile, volumes: dict[str
 def exists(path: Path) -> bool:
     """Return whether a path exists, or may exist in a directory that this user cannot enter."""
     try:
-        return path.exists()
+        return exists_or_raise(path)
     except PermissionError:
         return True
 
