@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import os
+import re
 import signal
 import sys
 from collections.abc import Generator
@@ -22,6 +23,21 @@ settings.load_profile("rashomon")
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--containers", choices=["only", "none"], help="run only the tests with containers, or all others")
     parser.addoption("--sample", metavar="COMMIT", help="run only the long tests that CI runs for this commit hash")
+    parser.addoption("--missing-requirements", metavar="FILE", type=Path, help="append what the skipped tests need")
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
+    """Record the requirement of each test that skipped with the reason `needs REQUIREMENT` or `needs REQUIREMENT: DETAILS`.
+
+    `scripts/test` runs pytest twice, and prints the requirements of both runs in its last line.
+    """
+    if config.option.missing_requirements is None:
+        return
+    with config.option.missing_requirements.open("a", encoding="utf-8") as file:
+        for report in terminalreporter.stats.get("skipped", []):
+            _path, _line, reason = report.longrepr
+            if match := re.match(r"Skipped: needs ([^:\n]+)", reason):
+                print(match[1], file=file)
 
 
 def pytest_report_header(config: pytest.Config) -> list[str]:

@@ -31,6 +31,7 @@ def start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Start]:
     """Return a function that changes to the named directory and starts a fake cluster there: an idle process with a log."""
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     monkeypatch.setattr(detached_kinds, "_directories_of_containers", list)
+    monkeypatch.setattr(detached_kinds.DetachedContainers, "proxy_server", lambda self, record: None)
     processes = []
 
     def start_in(directory: str) -> ClusterRecord:

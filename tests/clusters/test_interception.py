@@ -18,13 +18,13 @@ from rashomon.harness.clusters.hosts.docker.compose_project import name_volumes
 from rashomon.harness.clusters.interception import project
 from rashomon.harness.clusters.interception.attaching import earlier_calls
 from rashomon.harness.clusters.interception.volumes import MountedVolume
-from rashomon.harness.clusters.power import why_no_tracing
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import PACKAGE_DIRECTORY
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.interception import BY_HAND, Interception, interceptions_of
 from tests.support.waiting import wait_for
+from tests.support.wired import require_strace
 
 CLOCKS, DISK_CALLS, SYNCS, FILES = Interception.CLOCKS, Interception.DISK_CALLS, Interception.SYNCS, Interception.FILES
 IMAGE = {"Entrypoint": ["start", "$1"], "Cmd": ["serve"]}
@@ -138,8 +138,9 @@ for descriptor in (plain, durable, mapped):
 
 @pytest.mark.slow
 def test_a_power_loss_knows_the_files_that_were_open_before_strace_attached(tmp_path: Path) -> None:
-    if reason := why_no_tracing() or ("attaching needs root" if os.geteuid() else None):
-        pytest.skip(reason)
+    require_strace()
+    if os.geteuid() != 0:
+        pytest.skip("needs root: only root can attach to a process")
     data, record, pipe = tmp_path / "data", tmp_path / "record", subprocess.PIPE
     data.mkdir()
     with subprocess.Popen([sys.executable, "-ISc", ALREADY_RUNNING], cwd=data, stdin=pipe, stdout=pipe) as program:

@@ -12,13 +12,12 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.harness.clusters.networks.wire_process import why_no_namespaces
-from rashomon.harness.clusters.power import why_no_tracing
 from tests.support.clock_shifts import require_clock_shifts
 from tests.support.ordinary_user import as_ordinary_user
 from tests.support.programs import program
 from tests.support.trial import LIMIT_SECONDS, Trial, ended
 from tests.support.waiting import wait_for
+from tests.support.wired import require_networks, require_strace
 
 pytestmark = pytest.mark.long
 
@@ -43,8 +42,7 @@ JUMP_BACK = {"clock": {"target": "leader", "offset_seconds": -60, "at_seconds": 
 @pytest.fixture
 def store(tmp_path: Path) -> Trial:
     require_clock_shifts()
-    if reason := why_no_namespaces():
-        pytest.skip(reason)
+    require_networks()
     shutil.copy(program("go/lease-store")[0], tmp_path)
     (tmp_path / "store.yaml").write_text(DESCRIPTION)
     trial = Trial(tmp_path)
@@ -89,8 +87,7 @@ def test_a_lease_on_the_wall_clock_causes_stale_reads(
 
 
 def test_the_skew_survives_a_power_loss_and_ctrl_c_heals_it(store: Trial) -> None:
-    if reason := why_no_tracing():
-        pytest.skip(reason)
+    require_strace()
     jump = {"clock": {"target": "n2", "offset_seconds": 3600, "at_seconds": [0], "for_seconds": 500}}
     kill = {"kill": {"target": "n2", "power": True, "at_seconds": [1], "for_seconds": 0.5}}
     with ended(store.start(campaign("monotonic", [jump, kill], 600))) as process:

@@ -57,7 +57,7 @@ def trial(tmp_path: Path) -> Iterator[Trial]:
     """A project with a directory that only a database's user can read. Root's commands lose their right to read it."""
     require_networks()
     if os.getuid() != 0:
-        pytest.skip("only root can create a directory of another user")
+        pytest.skip("needs root: only root can create a directory of another user")
     for name in ("image", "settings", "pgdata"):
         (tmp_path / name).mkdir()
     files = {"image/Dockerfile": DOCKERFILE, "app.yaml": DESCRIPTION}
@@ -80,7 +80,7 @@ def image_of(trial: Trial) -> str:
 
 def start(trial: Trial, more: str = "services: {app: {}}") -> tuple[int, str]:
     if "_start" in more and compose_command() == ("docker-compose",):
-        pytest.skip("Compose 1 rejects these keys itself")
+        pytest.skip("needs the current Compose: Compose 1 rejects these keys itself")
     file, added = yaml.safe_load(FILE), yaml.safe_load(more)
     added["services"]["app"] |= file["services"]["app"] | {"image": image_of(trial)}
     (trial.folder / "compose.yml").write_text(yaml.safe_dump(added))

@@ -55,7 +55,7 @@ def image() -> Iterator[None]:
     if program is None:
         if os.environ.get("CI") == "true":
             pytest.fail("etcd is required here, and isn't installed", pytrace=False)
-        pytest.skip("etcd IS NOT INSTALLED, SO IT IS NOT TESTED")
+        pytest.skip("needs etcd")
     programs = program, "/bin/sh", "/usr/bin/getent"
     libraries = subprocess.run(["ldd", *programs], capture_output=True, text=True, check=False).stdout
     files = {*programs, *re.findall(r"^\s.*?(/\S+)", libraries, re.MULTILINE)}

@@ -49,7 +49,7 @@ OPERATIONS = {
 def images(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     require_networks()
     if reason := why_no_call_server():
-        pytest.skip(reason)
+        pytest.skip(f"needs interception of system calls: {reason}")
     context = tmp_path_factory.mktemp("image")
     for name in ("journal-store", "lease-store"):
         shutil.copy(program(f"go/{name}")[0], context / name)

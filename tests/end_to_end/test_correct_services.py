@@ -21,6 +21,7 @@ from rashomon.harness.explore.simulate_and_check import check_run
 from rashomon.harness.runs.client_check import ClientCheck
 from rashomon.harness.simulator.run import simulate
 from tests.support.correct_services import HABITS, Service, generate_service, run_service, write_campaign
+from tests.support.wired import require_networks
 
 pytestmark = pytest.mark.slow
 
@@ -34,6 +35,7 @@ NEEDS_LOGIN = Service({"login": True}, is_described_well=False)
     "seed", [seed if seed in QUICK_SEEDS else pytest.param(seed, marks=pytest.mark.long) for seed in SEEDS]
 )
 def test_a_correct_service_is_not_accused(tmp_path, seed):
+    require_networks()
     service = generate_service(seed)
     result = run_service(service, tmp_path)
     print("seed", seed, service, result.reason, sep="\n")
@@ -53,6 +55,7 @@ def test_a_page_that_fills_during_the_final_lists_is_not_a_loss(tmp_path):
 
 @pytest.mark.long
 def test_an_overloaded_service_has_not_stalled(tmp_path):
+    require_networks()
     kill = {"kill": {"at_seconds": [0], "for_seconds": 0.1}}
     service = Service({"slow": 0.3}, is_described_well=True, faults=kill, concurrency=10)
     result = run_service(service, tmp_path, duration_seconds=5, minimum_operations=1)
@@ -75,6 +78,7 @@ def test_a_search_in_virtual_time_names_the_wrong_request(tmp_path):
 
 
 def test_a_wrong_request_is_printed_at_once_and_ends_the_client_check(tmp_path, monkeypatch):
+    require_networks()
     monkeypatch.setattr(phases, "_OPERATIONS_CHECK_SECONDS", 0.7)
     campaign = write_campaign(NEEDS_LOGIN, tmp_path)
     done = CliRunner().invoke(main, ["run", str(campaign), "--results", str(tmp_path / "results")])
@@ -102,6 +106,7 @@ def test_the_client_check_has_no_more_load_than_any_case(tmp_path):
 
 @pytest.mark.parametrize("script", ["assemble", "ready", "run"])
 def test_a_start_that_keeps_failing_prints_its_last_error(tmp_path, monkeypatch, script):
+    require_networks()
     monkeypatch.setattr(waiting, "_NOTICE_SECONDS", 0.2)
     campaign = write_campaign(NEEDS_LOGIN, tmp_path)
     description = tmp_path / "tickets.yaml"

@@ -37,7 +37,7 @@ def postgresql():
     require_program("psql")
     programs = max(Path("/usr/lib/postgresql").glob("*/bin"), default=None)
     if programs is None:
-        pytest.skip("the PostgreSQL server IS NOT INSTALLED, SO IT IS NOT TESTED")
+        pytest.skip("needs PostgreSQL")
     port, user = free_port(), "postgres" if os.getuid() == 0 else None
     with tempfile.TemporaryDirectory(dir="/tmp") as directory:  # the user `postgres` cannot enter pytest's directories
         Path(directory).chmod(0o777)

@@ -29,7 +29,7 @@ pytestmark = [
     pytest.mark.long,
     pytest.mark.docker,
     pytest.mark.timeout(900),
-    pytest.mark.skipif(os.getuid() != 0, reason="only root can imitate all machines"),
+    pytest.mark.skipif(os.getuid() != 0, reason="needs root: only root can imitate all machines"),
 ]
 
 SERVER = """

@@ -749,7 +749,7 @@ def run_builtin_system(trial: Trial, campaign: str, *options: str) -> str:
     with ended(trial.start(campaign, *options)) as process:
         output, _ = process.communicate(timeout=280)
     if "not installed: " in output and os.environ.get("CI") != "true" and not ALL_SYSTEMS:
-        pytest.skip(f"IT IS NOT INSTALLED, SO IT IS NOT TESTED: {output}")
+        pytest.skip(f"needs the servers of scripts/install-systems: {output}")
     assert process.returncode == 0, output
     trial.assert_nothing_left({})
     return output
@@ -893,7 +893,7 @@ def require_program(name: str) -> None:
     if shutil.which(name) is None:
         if os.environ.get("CI") == "true" and name != PATRONI:
             pytest.fail(f"{name} is required here, and isn't installed", pytrace=False)
-        pytest.skip(f"{name} IS NOT INSTALLED, SO IT IS NOT TESTED")
+        pytest.skip(f"needs {name}")
 
 
 BREAKING = """

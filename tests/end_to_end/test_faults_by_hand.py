@@ -141,7 +141,7 @@ def test_the_walk_on_a_local_cluster_and_further_faults(local: None, tmp_path: P
     assert rashomon("heal", 4).startswith("the controller process of this cluster has exited")
 
 
-@pytest.mark.skipif(why_no_namespaces() is not None, reason="needs network namespaces")
+@pytest.mark.skipif(why_no_namespaces() is not None, reason="needs network namespaces with /dev/net/tun")
 def test_an_external_system_and_a_fault_class_of_the_user(local: None, tmp_path: Path) -> None:
     for title in ("store.py", "store.yaml"):
         (tmp_path / title).write_text(example("tutorial/test-your-service.md", title))

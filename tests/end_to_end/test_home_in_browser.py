@@ -22,7 +22,7 @@ SEEDS = "[...document.querySelectorAll('td.seed')].map((cell) => cell.textConten
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.one_setup,
-    pytest.mark.skipif(EXECUTABLE is None, reason=f"no browser: none of {', '.join(BROWSERS)} is installed"),
+    pytest.mark.skipif(EXECUTABLE is None, reason=f"needs Chromium: none of {', '.join(BROWSERS)} is installed"),
 ]
 
 

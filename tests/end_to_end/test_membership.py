@@ -54,7 +54,7 @@ def test_members_of_containers(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.skipif(not shutil.which("etcd"), reason="etcd is not installed: `sudo scripts/install-systems etcd`")
+@pytest.mark.skipif(not shutil.which("etcd"), reason="needs etcd: `sudo scripts/install-systems etcd`")
 @pytest.mark.parametrize("replicas", ["{server: 3, spare: 1}"])
 def test_members_of_etcd(tmp_path: Path, replicas: str) -> None:
     check(tmp_path, "etcd", replicas)

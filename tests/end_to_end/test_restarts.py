@@ -9,10 +9,9 @@ from pathlib import Path
 import pytest
 
 import rashomon
-from rashomon.harness.clusters.power import why_no_tracing
 from rashomon.harness.errors import RunFailed
 from tests.support.file_store_runs import completed, run_until, verdict_of_checkers
-from tests.support.wired import require_networks
+from tests.support.wired import require_networks, require_strace
 
 pytestmark = pytest.mark.slow
 
@@ -55,8 +54,7 @@ def test_only_a_mix_of_incompatible_versions_loses_writes(tmp_path, old, new, is
 
 
 def test_the_signal_reaches_programs_below_shells_and_strace_and_all_of_them_may_finish(tmp_path):
-    if problem := why_no_tracing():
-        pytest.skip(problem)
+    require_strace()
     system = describe(tmp_path, run={"store": f"{STORE}; sleep 0.2; echo saved", "quick": "exec sleep 600"})
     faults = [{"restart": {"at_seconds": [0.5], "for_seconds": 0.1}}, {"kill": {"power": True, "at_seconds": [110]}}]
     results, history = run_until(tmp_path, has_worked_after_healing, systems=system, faults={"traced": faults})

@@ -32,7 +32,7 @@ from tests.support.waiting import wait_for
 pytestmark = [
     pytest.mark.docker(images=False),
     pytest.mark.timeout(900),
-    pytest.mark.skipif(os.getuid() != 0, reason="only root can start an engine"),
+    pytest.mark.skipif(os.getuid() != 0, reason="needs root: only root can start an engine"),
 ]
 
 NOTICE = "rashomon: using a runner container, which gets the Docker engine's socket, because "

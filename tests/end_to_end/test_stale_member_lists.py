@@ -29,7 +29,7 @@ def etcd_client(port: int, timeout: float) -> Any:
     return closing(client)
 
 
-@pytest.mark.skipif(not shutil.which("etcd"), reason="etcd is not installed: `sudo scripts/install-systems etcd`")
+@pytest.mark.skipif(not shutil.which("etcd"), reason="needs etcd: `sudo scripts/install-systems etcd`")
 def test_etcd_confirms_a_change_only_with_a_majority(tmp_path: Path) -> None:
     with ExitStack() as stack:
         ports = [free_port() for _ in range(4)]

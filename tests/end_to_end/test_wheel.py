@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.harness.clusters.networks.wire_process import why_no_namespaces
 from rashomon.harness.runs import checked_clients
 from tests.support import ROOT
 from tests.support.manual import example
+from tests.support.wired import require_networks
 
 pytestmark = [pytest.mark.long, pytest.mark.one_setup]
 
@@ -123,8 +123,7 @@ faults: {partition: {shape: isolate, target: n2, at_seconds: [1], for_seconds: 2
 def test_the_plugin_and_the_api_fail_on_a_broken_service_and_pass_on_the_fixed_one(
     site: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    if reason := why_no_namespaces():
-        pytest.skip(reason)
+    require_networks()
     program, description = (example("tutorial/test-your-service.md", title) for title in ("store.py", "store.yaml"))
     program = program.replace("backlog.put(key)", "pass")  # without replication, n2's local reads are always stale
     (tmp_path / "store.py").write_text(program)

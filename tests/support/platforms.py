@@ -58,7 +58,7 @@ def like_macos(directory: Path) -> list[str]:
     private = ["unshare", "--mount", *["--map-root-user"] * (os.getuid() != 0), "sh", "-c", _WITHOUT_PROC, "sh"]
     if sys.platform != "linux" or subprocess.run([*private, "true"], capture_output=True, check=False).returncode:
         assert not os.environ.get("CI"), "CI has to allow mount namespaces"
-        pytest.skip("hiding /proc needs a mount namespace")
+        pytest.skip("needs mount namespaces: the test hides /proc")
     variable = _customize_python(directory := directory / "like-macos", _MACOS)
     (directory / "ps").write_text(_PS.format(python=sys.executable, ps=shutil.which("ps")))
     (directory / "ps").chmod(0o755)

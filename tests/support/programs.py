@@ -111,7 +111,7 @@ def _find_tool(toolchain: _Toolchain) -> str:
         pytest.skip(f"CI does not build programs with {toolchain.tool}")
     tool = shutil.which(toolchain.tool)
     if tool is None:
-        (pytest.fail if in_ci else pytest.skip)(f"{toolchain.tool} is not installed")
+        (pytest.fail if in_ci else pytest.skip)(f"needs {toolchain.tool}")
     return tool
 
 

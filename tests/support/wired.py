@@ -26,20 +26,20 @@ def require_networks(*prefix: str) -> None:
             f"tests of replicas with networks of their own are required here and can't run: {reason}", pytrace=False
         )
     if reason:
-        pytest.skip(f"NETWORKS OF REPLICAS NOT TESTED: {reason}")
+        pytest.skip(f"needs network namespaces with /dev/net/tun: {reason}")
 
 
 def require_disk_errors() -> None:
     """Skip the test where writes can't be intercepted; fail in CI, unless the CPU or the kernel is the reason."""
     if reason := why_no_disk_errors():
         is_required = os.environ.get("CI") == "true" and not why_no_call_server()
-        (pytest.fail if is_required else pytest.skip)(f"DISK FAULTS NOT TESTED: {reason}")
+        (pytest.fail if is_required else pytest.skip)(f"needs interception of system calls: {reason}")
 
 
 def require_strace() -> None:
     """Skip the test where programs can't be traced; fail in CI."""
     if reason := why_no_tracing():
-        (pytest.fail if os.environ.get("CI") == "true" else pytest.skip)(f"LOSS OF POWER NOT TESTED: {reason}")
+        (pytest.fail if os.environ.get("CI") == "true" else pytest.skip)(f"needs strace: {reason}")
 
 
 @cache

@@ -138,10 +138,10 @@ def compose():
     try:
         command = compose_command()
     except ClusterError as error:
-        pytest.skip(str(error))
+        pytest.skip(f"needs the current Compose: {error}")
     version = subprocess.run([*command, "version", "--short"], capture_output=True, text=True, check=True).stdout
     if version.lstrip("v").startswith(("1.", "2.")):
-        pytest.skip("needs the current Compose, since older versions merge files differently")
+        pytest.skip("needs the current Compose: older versions merge files differently")
     return command
 
 

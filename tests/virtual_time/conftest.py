@@ -14,7 +14,7 @@ from tests.virtual_time.support import DrivenProgram, Start
 @pytest.fixture(autouse=True)
 def _needs_virtual_time() -> None:
     if reason := unavailable_reason():
-        pytest.skip(reason)
+        pytest.skip(f"needs a machine with virtual time: {reason}")
 
 
 @pytest.fixture

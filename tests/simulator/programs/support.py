@@ -21,7 +21,7 @@ SOURCE = Path(__file__).with_name("echo_node.py").read_text()
 PYTHON = os.path.realpath(sys.executable)
 REAL_TIME = {"clock": "real"}
 
-needs_tracer = pytest.mark.skipif(why_no_virtual_time() is not None, reason="this machine has no virtual time")
+needs_tracer = pytest.mark.skipif(why_no_virtual_time() is not None, reason="needs a machine with virtual time")
 both_clocks = pytest.mark.parametrize("clock", ["real", pytest.param("virtual", marks=needs_tracer)])
 
 

@@ -13,7 +13,7 @@ from tests.simulator.servers.support import Machines
 @pytest.fixture(autouse=True)
 def _needs_virtual_time() -> None:
     if reason := unavailable_reason():
-        pytest.skip(reason)
+        pytest.skip(f"needs a machine with virtual time: {reason}")
 
 
 @pytest.fixture

@@ -276,7 +276,7 @@ def test_no_traced_process_survives_the_harness(tmp_path: Path, number: signal.S
 
 
 @pytest.mark.long
-@pytest.mark.skipif(shutil.which("etcd") is None, reason="etcd is not installed")
+@pytest.mark.skipif(shutil.which("etcd") is None, reason="needs etcd")
 def test_a_spare_joins_and_leaves(tmp_path: Path) -> None:
     faults = {"join": [{"join": {"at_seconds": [6], "for_seconds": 6}}]}  # etcd accepts no change in its first 5 s
     result = execute(tmp_path, systems="etcd", replicas={"server": 3, "spare": 1}, faults=faults, duration_seconds=14)
@@ -290,7 +290,7 @@ def test_a_built_in_system_repeats_down_to_registers_and_memory(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, system: str, program: str
 ) -> None:
     if shutil.which(program) is None:
-        pytest.skip(f"{program} is not installed")
+        pytest.skip(f"needs {program}")
     monkeypatch.setenv(AUDIT_VARIABLE, "1")
     faults = (
         {"partition": {"shape": "isolate", "target": "follower"}},
