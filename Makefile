@@ -13,11 +13,11 @@ help:  ## list the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 18
 
 # Two stamps: the base install is enough to run campaigns; the development install adds tests, linters and database drivers.
-$(VENV)/.base: pyproject.toml scripts/setup
+$(VENV)/.base: pyproject.toml constraints.txt scripts/setup
 	@PYTHON="$(PYTHON)" scripts/setup $(VENV) .
 	@touch $@
 
-$(VENV)/.dev: pyproject.toml scripts/setup
+$(VENV)/.dev: pyproject.toml constraints.txt scripts/setup
 	@PYTHON="$(PYTHON)" scripts/setup $(VENV) '.[dev]'
 	@touch $@ $(VENV)/.base
 
