@@ -328,7 +328,8 @@ def test_processes_end_with_their_parent(tmp_path: Path, number: signal.Signals)
 
 
 @pytest.mark.slow
-def test_model_output_is_not_interleaved_with_the_result(tmp_path: Path) -> None:
+def test_model_output_is_not_interleaved_with_the_result(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("PYTHONUNBUFFERED", raising=False)
     (tmp_path / "bids.csv").write_text("f,value,result,call,return\nbid,3,true,0,1\n")
     done = subprocess.run(
         [*CHECK, "bids.csv", "--model", "tests.support.models:Talks", "--json"],

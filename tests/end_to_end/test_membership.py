@@ -13,6 +13,7 @@ from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.history.events import read_history
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.runs.run import NoProgress, run
+from tests.support.wired import require_networks
 
 pytestmark = pytest.mark.slow
 
@@ -57,4 +58,5 @@ def test_members_of_containers(tmp_path: Path) -> None:
 @pytest.mark.skipif(not shutil.which("etcd"), reason="needs etcd: `sudo scripts/install-systems etcd`")
 @pytest.mark.parametrize("replicas", ["{server: 3, spare: 1}"])
 def test_members_of_etcd(tmp_path: Path, replicas: str) -> None:
+    require_networks()
     check(tmp_path, "etcd", replicas)

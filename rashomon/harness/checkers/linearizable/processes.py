@@ -232,6 +232,7 @@ def main(handle: int) -> None:
     """Execute the job calls that arrive on the file descriptor `handle`, until the pool closes the connection."""
     connection: Connection[Any, Any] = Connection(handle)
     os.dup2(2, 1)  # redirect stdout to stderr, so that a model's prints stay out of the command's output
+    sys.stdout = sys.stderr  # stdout has a buffer, which would be lost when this process is killed
     inbox: SimpleQueue[Any] = SimpleQueue()
     threading.Thread(target=_listen, args=(connection, inbox), daemon=True).start()
     with suppress(OSError):  # the pool has closed the connection

@@ -109,6 +109,7 @@ class Namespaces(ClusterNetwork):
         first = process.stdout.readline()
         if not first:
             requests.close()
+            process.stdout.close()
             reason = last_line(self._children.end_of_log(NETWORK))
             raise ClusterError(f"cannot create network namespaces for the replicas ({reason}): see `rashomon doctor`")
         self._namespaces = json.loads(first)["namespaces"]
