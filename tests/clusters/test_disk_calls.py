@@ -15,6 +15,7 @@ from rashomon.harness.clusters.disks import local
 from rashomon.harness.clusters.disks.local import LocalDisks
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.death import Death
+from tests.support.traced_replica import CALLS_WITH_FLAGS
 from tests.support.wired import require_disk_errors
 
 pytestmark = pytest.mark.slow
@@ -47,11 +48,11 @@ WRITES = [
     "pwrite(f, b'x', 1)",
     "posix_fallocate(f, 0, 9999)",
     "sendfile(new('copy'), f, 0, 1)",
-    "copy_file_range(f, new('copy'), 1)",
+    "syscall(326, f, None, new('copy'), None, 1, None)",  # copy_file_range
     "aio(1, f)",
 ]
 SYNCS = ["fsync(f)", "aio(2, f)", "fdatasync(f)", "fsync(open('.', 0))", "mmap.mmap(f, 4096).flush()"]
-BOTH = ["write(new('file', O_DSYNC), b'x')", "pwritev(f, [b'x'], 0, RWF_SYNC)", "aio(1, f, RWF_DSYNC)"]
+BOTH = ["write(new('file', O_DSYNC), b'x')", "pwritev2(f, b'x', 0, RWF_SYNC)", "aio(1, f, RWF_DSYNC)"]
 NEITHER = [
     "aio(0, f)",
     "aio(1, new('../n1.log'))",
@@ -76,7 +77,7 @@ def disks(tmp_path: Path) -> Iterator[LocalDisks]:
 
 def errors_of(disks: LocalDisks, tmp_path: Path, calls: list[str]) -> dict[str, str]:
     assert disks.server
-    done = disks.server.run("n1", [sys.executable, "-ISc", PROGRAM, str(tmp_path / "n1"), *calls])
+    done = disks.server.run("n1", [sys.executable, "-ISc", CALLS_WITH_FLAGS + PROGRAM, str(tmp_path / "n1"), *calls])
     return {call: result for call, result in zip(calls, done.stdout.split(), strict=True) if result != "ok"}
 
 

@@ -28,10 +28,10 @@ PROGRAMS = {
         b"xSx3456789",
     ),
     "RWF_DSYNC syncs only itself": (
-        "f = new('old'); write(f, b'x'); pwritev(f, [b'S'], 5, RWF_DSYNC); write(f, b'y')",
+        "f = new('old'); write(f, b'x'); pwritev2(f, b'S', 5, RWF_DSYNC); write(f, b'y')",
         b"01234S6789",
     ),
-    "RWF_APPEND": ("f = new('old'); pwritev(f, [b'S'], 0, RWF_APPEND | RWF_SYNC); write(f, b'x')", OLD + b"S"),
+    "RWF_APPEND": ("f = new('old'); pwritev2(f, b'S', 0, RWF_APPEND | RWF_SYNC); write(f, b'x')", OLD + b"S"),
     "dup of a synchronous descriptor": (
         "f = new('old', O_SYNC); g = new('old'); write(dup(f), b'S'); write(g, b'xx')",
         b"S123456789",
@@ -67,7 +67,7 @@ PROGRAMS = {
         b"S123456789",
     ),
     "reads move the offset": (
-        "f = new('old'); read(f, 1); readv(f, [bytearray(1)]); preadv(f, [bytearray(1)], -1, RWF_HIPRI); pread(f, 3, 0)\n"
+        "f = new('old'); read(f, 1); readv(f, [bytearray(1)]); preadv2(f, 1, -1, RWF_HIPRI); pread(f, 3, 0)\n"
         "sendfile(open('/dev/null', O_WRONLY), f, None, 1); write(f, b'S'); fsync(f); pwrite(f, b'x' * 10, 0)",
         b"0123S56789",
     ),

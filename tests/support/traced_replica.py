@@ -10,7 +10,19 @@ from rashomon.harness.clusters.executables.inside import STRACE, _begin_record
 from rashomon.harness.clusters.power import Loss, lose_unsynced
 from tests.support.wired import require_strace
 
-PRELUDE = """
+# A Python that was built for an old glibc, such as conda-forge's, has no flags for `os.pwritev` and `os.preadv`.
+CALLS_WITH_FLAGS = """
+import ctypes, struct
+RWF_HIPRI, RWF_DSYNC, RWF_SYNC, RWF_APPEND = 1, 2, 4, 16
+def call_with_vector(name, file, data, offset, flags):
+    buffer = ctypes.create_string_buffer(data)
+    vector = struct.pack("PN", ctypes.addressof(buffer), len(data))
+    if ctypes.CDLL(None, use_errno=True)[name](file, vector, 1, ctypes.c_long(offset), flags) < 0:
+        raise OSError(ctypes.get_errno(), name)
+def pwritev2(file, data, offset, flags): call_with_vector("pwritev2", file, data, offset, flags)
+def preadv2(file, size, offset, flags): call_with_vector("preadv2", file, bytes(size), offset, flags)
+"""
+PRELUDE = f"""{CALLS_WITH_FLAGS}
 import ctypes, fcntl, mmap, os
 from os import *
 libc = ctypes.CDLL(None, use_errno=True)

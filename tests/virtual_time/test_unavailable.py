@@ -100,14 +100,17 @@ def test_stopping_a_process(start: Start) -> None:
     assert reason_for(start, shell("kill -STOP $$")) == snapshot("the program stops one of its processes with a signal")
 
 
+PIDFD_OPEN = "ctypes.CDLL(None).syscall(434, os.getpid(), 0)"  # some builds of Python lack `os.pidfd_open`
+
+
 def test_a_crash_for_lack_of_a_system_call(start: Start) -> None:
-    assert reason_for(start, python("os.pidfd_open(os.getpid())")) == snapshot(
+    assert reason_for(start, python(f"import ctypes\nif {PIDFD_OPEN} < 0: sys.exit(1)")) == snapshot(
         "the program uses the system call pidfd_open, which virtual time does not support"
     )
 
 
 def test_a_crash_after_a_successful_fallback_is_the_programs_own(start: Start) -> None:
-    node = start(python("try: os.pidfd_open(os.getpid())\nexcept OSError: time.sleep(1)\nsys.exit(3)"))
+    node = start(python(f"import ctypes\nif {PIDFD_OPEN} < 0: time.sleep(1)\nsys.exit(3)"))
     node.run()
     assert node.process.exit_code == 3
 
