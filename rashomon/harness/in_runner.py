@@ -7,20 +7,28 @@ import os
 import shlex
 from collections.abc import Mapping
 from pathlib import PurePath
-from typing import Any
+from typing import TypedDict
 
 FACTS = "RASHOMON_IN_RUNNER"
-"""The variable with a JSON object that has the runner's `image` and `platform`, and the `sources` of `engine_path`."""
+"""The variable that holds the `RunnerFacts` as JSON."""
 INSTALL = "RASHOMON_RUNNER_INSTALL"
 """The variable with the user's shell command that adds software to the runner's image."""
+
+
+class RunnerFacts(TypedDict):
+    image: str
+    platform: str
+    sources: dict[str, str]
+    """The argument of `engine_path` for processes in the runner."""
 
 
 def is_in_runner() -> bool:
     return FACTS in os.environ
 
 
-def runner_facts() -> dict[str, Any]:
-    return dict(json.loads(os.environ[FACTS]))
+def runner_facts() -> RunnerFacts:
+    facts: RunnerFacts = json.loads(os.environ[FACTS])
+    return facts
 
 
 def engine_path(path: str, sources: Mapping[str, str]) -> str:
@@ -33,5 +41,6 @@ def engine_path(path: str, sources: Mapping[str, str]) -> str:
 
 def install_advice(command: str = "apt-get update && apt-get install -y PACKAGE") -> str:
     """Return a clause that says how to add software to the runner. `command` installs the software."""
-    commands = " && ".join(filter(None, [os.environ.get(INSTALL), command]))
-    return f"add it to the runner by setting {INSTALL}={shlex.quote(commands)}"
+    if earlier := os.environ.get(INSTALL):
+        command = f"{earlier} && {command}"
+    return f"add it to the runner by setting {INSTALL}={shlex.quote(command)}"

@@ -30,7 +30,8 @@ if TYPE_CHECKING:
 
 _STARTING = ("run", "explore", "replay", "check-client", "isolation", "up")
 _BY_HAND = ("status", "fault", "heal", "exec", "logs", "down")
-_CLUSTER, _FAILURE = "runner", "failed-runner"
+_CLUSTER = "runner"
+_FAILURE = "failed-runner"
 
 
 def runner_for(command: str, parameters: Mapping[str, Any]) -> Runner | None:
@@ -39,7 +40,7 @@ def runner_for(command: str, parameters: Mapping[str, Any]) -> Runner | None:
     if is_in_runner() or parameters.get("dry_run") or (kind and not kind.runs_on_this_machine):
         return None
     if command in _BY_HAND:
-        return _runner_of_cluster(command == "logs", parameters.get("last", False))
+        return _runner_of_cluster(wants_logs=command == "logs", prefers_failure=parameters.get("last", False))
     return _runner_for_start(command, parameters) if command in _STARTING else None
 
 
@@ -50,15 +51,15 @@ def hand_over(runner: Runner, arguments: list[str]) -> None:
     command = arguments[0]
     if command == "up":
         runner.start()
-        _note_file().write_text(json.dumps(asdict(runner)), "utf-8")
+        _write_note(_note_file(_CLUSTER), runner)
     sys.stdout.flush()
     try:
         call(runner, partial(_repeat, arguments), reads_input=command == "exec")
     except SystemExit as ending:
         if command == "down" and not ending.code:
-            _note_file().unlink(missing_ok=True)
+            _note_file(_CLUSTER).unlink(missing_ok=True)
         elif command in _STARTING and ending.code == EXIT_RUN_FAILED:
-            _note_file(_FAILURE).write_text(json.dumps(asdict(runner)), "utf-8")
+            _write_note(_note_file(_FAILURE), runner)
         raise
 
 
@@ -71,16 +72,17 @@ def _runner_for_start(command: str, parameters: Mapping[str, Any]) -> Runner | N
     from rashomon.harness.runner.choice import runner_for_systems
 
     _note_file(_FAILURE).unlink(missing_ok=True)
-    if command == "up" and _note_file().exists():
-        if _has_cluster(earlier := _read_note(_note_file())):
+    if command == "up" and _note_file(_CLUSTER).exists():
+        earlier = _read_note(_note_file(_CLUSTER))
+        if _has_cluster(earlier):
             return earlier  # which says that a cluster is already up
-        _note_file().unlink()
+        _note_file(_CLUSTER).unlink()
     files = [parameters.get("campaign"), os.environ.get("GITHUB_STEP_SUMMARY")]
     directories = [parameters.get("results"), parameters.get("run_directory")]
     directories += [Path(file).parent for file in files if file]
     try:
         # A stored run may come from someone else, so its images are not pulled before `replay` has checked it.
-        return runner_for_systems(_system_names(parameters), filter(None, directories), _say, command != "replay")
+        return runner_for_systems(_system_names(parameters), filter(None, directories), _say, pulls=command != "replay")
     except BaseException:
         with json_output(command, bool(parameters.get("print_json"))):
             raise
@@ -102,16 +104,23 @@ def _system_names(parameters: Mapping[str, Any]) -> Sequence[str]:
 
 
 def _say(sentence: str) -> None:
-    click.echo(visible(sentence if sentence.startswith(" ") else f"rashomon: {sentence}"), err=True)
+    is_build_output = sentence.startswith(" ")
+    line = sentence if is_build_output else f"rashomon: {sentence}"
+    click.echo(visible(line), err=True)
 
 
 # Notes for each directory say which runner has its cluster of `rashomon up`, and which has the logs of its failed start.
 
 
-def _note_file(kind: str = _CLUSTER) -> Path:
+def _note_file(kind: str) -> Path:
     from rashomon.harness.clusters.records import current_directory, state_directory
 
-    return state_directory() / f"{kind}-{hashlib.sha256(os.fsencode(current_directory())).hexdigest()[:16]}.json"
+    digest = hashlib.sha256(os.fsencode(current_directory())).hexdigest()
+    return state_directory() / f"{kind}-{digest[:16]}.json"
+
+
+def _write_note(file: Path, runner: Runner) -> None:
+    file.write_text(json.dumps(asdict(runner)), "utf-8")
 
 
 def _read_note(file: Path) -> Runner:
@@ -126,26 +135,41 @@ def _runner_of_cluster(wants_logs: bool, prefers_failure: bool) -> Runner | None
     """
     from rashomon.harness.clusters.records import current_directory, records
 
-    own, folders = _note_file(), [record.folder for record in records() if record.owner is None]
-    is_here = current_directory() in folders
-    if wants_logs and _note_file(_FAILURE).exists() and (prefers_failure or not (is_here or own.exists())):
-        own = _note_file(_FAILURE)
-    elif is_here:
+    host_cluster_directories = [record.folder for record in records() if record.owner is None]
+    is_on_host = current_directory() in host_cluster_directories
+    note = _note_file(_CLUSTER)
+    has_cluster = is_on_host or note.exists()
+    wants_failure = wants_logs and (prefers_failure or not has_cluster)
+    if wants_failure and _note_file(_FAILURE).exists():
+        note = _note_file(_FAILURE)
+    elif is_on_host:
         return None
-    if own.exists():
-        from rashomon.harness.clusters.placement import open_engine
+    if note.exists():
+        runner = _read_note(note)
+        if _has_image(runner):  # the user may have removed it
+            return runner
+    if host_cluster_directories:
+        return None
+    return _only_runner_with_cluster(note.parent)
 
-        with open_engine() as engine:
-            if engine.image_config((runner := _read_note(own)).image) is not None:  # the user may have removed it
-                return runner
-    notes = [] if folders else [_read_note(file) for file in own.parent.glob(f"{_CLUSTER}-*.json")]
-    runners = list({runner.name: runner for runner in notes if _has_cluster(runner)}.values())
+
+def _only_runner_with_cluster(notes_directory: Path) -> Runner | None:
+    noted = [_read_note(file) for file in notes_directory.glob(f"{_CLUSTER}-*.json")]
+    runner_by_name = {runner.name: runner for runner in noted}
+    runners = [runner for runner in runner_by_name.values() if _has_cluster(runner)]
     if len(runners) > 1:
         raise BadInput(
             "no cluster was started in this directory, and there are several elsewhere: run the command in the "
             "directory of the cluster that you mean"
         )
     return runners[0] if runners else None
+
+
+def _has_image(runner: Runner) -> bool:
+    from rashomon.harness.clusters.placement import open_engine
+
+    with open_engine() as engine:
+        return engine.image_config(runner.image) is not None
 
 
 def _has_cluster(runner: Runner) -> bool:

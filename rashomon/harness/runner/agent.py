@@ -23,8 +23,9 @@ import threading
 import time
 import tty
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
-from typing import IO, Any, NoReturn, TypedDict
+from typing import IO, Any, NamedTuple, NoReturn
 
 from rashomon.harness.in_runner import FACTS
 
@@ -33,26 +34,48 @@ STATE = "/var/lib/rashomon"
 SOCKET = "/var/run/docker.sock"
 CAPABILITIES = ("SYS_ADMIN", "NET_ADMIN", "NET_BIND_SERVICE")
 IDLE_SECONDS = 15.0
+STDIN = 0
+STDOUT = 1
+STDERR = 2
 _POLL_SECONDS = 0.05
 
 
-class CallRequest(TypedDict):
+@dataclass(frozen=True)
+class User:
+    uid: int
+    gid: int
+    groups: list[int]
+
+
+@dataclass(frozen=True)
+class CallRequest:
     call: bytes
     """A pickled function with its arguments."""
     runner: str
     environment: dict[str, str]
     directory: str
     umask: int
-    user: tuple[int, int, list[int]]
-    """The IDs of the user, the user's group, and further groups."""
+    user: User
     owners: dict[str, int]
     """The owner of each mounted path, as the user's machine sees it."""
     time_zone: bytes
     terminals: list[int]
     """The standard descriptors that are terminals."""
     size: tuple[int, int]
+    """The terminal's size, as `termios` gives it."""
     has_one_output: bool
     """Whether standard output and standard error are the same file, in which case their order matters."""
+
+    @property
+    def is_interactive(self) -> bool:
+        return STDIN in self.terminals and STDOUT in self.terminals
+
+
+class _Channel(NamedTuple):
+    """The two descriptors of a pipe or a pseudo-terminal."""
+
+    relay_end: int
+    process_end: int
 
 
 def send(stream: IO[bytes], kind: str | int, content: Any = None) -> None:
@@ -74,86 +97,134 @@ def wait_until_idle() -> None:
 
 
 def relay() -> NoReturn:
+    """Execute one call in a process with the user's IDs, and relay its input, output and outcome."""
     request: CallRequest = pickle.load(sys.stdin.buffer)[1]
     send(sys.stdout.buffer, "started")
-    ours, theirs = dict[int, int](), dict[int, int]()
-    for number in (1, 2, 0):
-        if (number == 2 and request["has_one_output"]) or (number == 0 and {0, 1} <= {*request["terminals"]}):
-            ours[number], theirs[number] = ours[1], theirs[1]
-        elif number and number in request["terminals"]:
-            ours[number], theirs[number] = os.openpty()
-            tty.setraw(theirs[number])  # the user's terminal converts the line endings
-            termios.tcsetwinsize(ours[number], request["size"])
-        else:
-            ours[number], theirs[number] = os.pipe()[:: 1 if number else -1]
+    channels = _open_channels(request)
+    user = _user_in_runner(request)
+    environment = _environment(request)
+    _prepare_container(request, user, environment)
     with tempfile.TemporaryFile(buffering=0) as file:
-        file.write(request["call"])
-        prefix, environment = _prepare_user(request)
+        file.write(request.call)
         process = subprocess.Popen(
-            [*prefix, sys.executable, "-P", "-m", __spec__.name, "call", str(file.fileno())],
-            stdin=theirs[0],
-            stdout=theirs[1],
-            stderr=theirs[2],
+            [*_switch_to(user), sys.executable, "-P", "-m", __spec__.name, "call", str(file.fileno())],
+            stdin=channels[STDIN].process_end,
+            stdout=channels[STDOUT].process_end,
+            stderr=channels[STDERR].process_end,
             env=environment,
-            cwd=request["directory"],
-            umask=request["umask"],
+            cwd=request.directory,
+            umask=request.umask,
             pass_fds=[file.fileno()],
             start_new_session=True,
         )
-        threading.Thread(target=_obey, args=(process, ours), daemon=True).start()
-        numbers = {ours[2]: 2, ours[1]: 1}
-        with suppress(BrokenPipeError):  # the user's command was killed, and `_obey` kills the process
-            while True:
-                has_ended = process.poll() is not None
-                ready = select.select(list(numbers), [], [], 0 if has_ended else _POLL_SECONDS)[0]
-                for descriptor in ready:
-                    send(sys.stdout.buffer, numbers[descriptor], os.read(descriptor, 65536))
-                if has_ended and not ready:
-                    break
-            file.seek(len(request["call"]))
+        threading.Thread(target=_handle_messages, args=(process, channels), daemon=True).start()
+        with suppress(BrokenPipeError):  # the user's command was killed
+            _forward_output(process, channels)
+            file.seek(len(request.call))
             send(sys.stdout.buffer, "ended", (process.returncode, file.read()))
     process.kill()
     os._exit(0)  # an orderly exit would wait for the thread that reads standard input
 
 
-def _prepare_user(request: CallRequest) -> tuple[list[str], dict[str, str]]:
-    """Return a command prefix that switches to the user's IDs and keeps the capabilities, and the user's environment.
+def _open_channels(request: CallRequest) -> dict[int, _Channel]:
+    """Return a channel for each standard descriptor. It is a terminal if the user's descriptor is a terminal."""
+    stdout = _open_output(request, STDOUT)
+    stderr = stdout if request.has_one_output else _open_output(request, STDERR)
+    if request.is_interactive:
+        stdin = stdout
+    else:
+        read_end, write_end = os.pipe()
+        stdin = _Channel(relay_end=write_end, process_end=read_end)
+    return {STDIN: stdin, STDOUT: stdout, STDERR: stderr}
+
+
+def _open_output(request: CallRequest, descriptor: int) -> _Channel:
+    if descriptor not in request.terminals:
+        read_end, write_end = os.pipe()
+        return _Channel(relay_end=read_end, process_end=write_end)
+    controller, terminal = os.openpty()
+    tty.setraw(terminal)  # the user's terminal converts the line endings
+    termios.tcsetwinsize(controller, request.size)
+    return _Channel(relay_end=controller, process_end=terminal)
+
+
+def _forward_output(process: subprocess.Popen[bytes], channels: dict[int, _Channel]) -> None:
+    """Send the output of the process until it has ended. A shared channel counts as standard output."""
+    kind_by_descriptor = {channels[STDERR].relay_end: STDERR, channels[STDOUT].relay_end: STDOUT}
+    while True:
+        has_ended = process.poll() is not None
+        ready, _, _ = select.select(list(kind_by_descriptor), [], [], 0 if has_ended else _POLL_SECONDS)
+        for descriptor in ready:
+            send(sys.stdout.buffer, kind_by_descriptor[descriptor], os.read(descriptor, 65536))
+        if has_ended and not ready:
+            return
+
+
+def _user_in_runner(request: CallRequest) -> User:
+    """Return the IDs with which new files belong to the user.
 
     An engine that shows other owners than the user's machine, as rootless engines and Docker Desktop do, maps root to the user.
     """
-    is_mapped = any(Path(path).stat().st_uid != owner for path, owner in request["owners"].items())
-    user, group, groups = (0, 0, []) if is_mapped else request["user"]
-    state = Path(STATE, request["runner"].rpartition("-")[2])
-    # The image's other variables, such as PYTHON_VERSION, would override those of the project's `.env`.
-    own = {name: os.environ[name] for name in ("PATH", FACTS)}
-    own |= {"TMPDIR": str(state), "DOCKER_CONFIG": str(state / "docker")}
-    environment = {"HOME": str(state), **own, **request["environment"]}
-    for directory in (state, Path(request["directory"])):
+    is_mapped = any(Path(path).stat().st_uid != owner for path, owner in request.owners.items())
+    return User(uid=0, gid=0, groups=[]) if is_mapped else request.user
+
+
+def _environment(request: CallRequest) -> dict[str, str]:
+    """Return the call's variables. Most of the image's, such as PYTHON_VERSION, would override the project's `.env`."""
+    state = Path(STATE, request.runner.rpartition("-")[2])
+    return {
+        "HOME": str(state),
+        "TMPDIR": str(state),
+        "DOCKER_CONFIG": str(state / "docker"),
+        "PATH": os.environ["PATH"],
+        FACTS: os.environ[FACTS],
+        **request.environment,
+    }
+
+
+def _prepare_container(request: CallRequest, user: User, environment: dict[str, str]) -> None:
+    """Give the user directories, an account, the host's time zone, and access to the TUN device."""
+    for directory in (Path(environment["TMPDIR"]), Path(request.directory)):
         if not directory.exists():
             directory.mkdir(parents=True, exist_ok=True)
-            os.chown(directory, user, group)
+            os.chown(directory, user.uid, user.gid)
     home = Path(environment["HOME"])
-    if not any(map(home.is_relative_to, request["owners"])):  # then it is a directory of the container
+    is_home_mounted = any(home.is_relative_to(path) for path in request.owners)
+    if not is_home_mounted:
         home.mkdir(parents=True, exist_ok=True)
-        os.chown(home, user, group)
-    if all(entry.pw_uid != user for entry in pwd.getpwall()):
-        with Path("/etc/passwd").open("a", encoding="utf-8") as users:
-            users.write(f"{environment.get('USER', 'user')}:x:{user}:{group}::{environment['HOME']}:/bin/sh\n")
-    if request["time_zone"]:
-        (zone := Path(f"/etc/localtime.{os.getpid()}")).write_bytes(request["time_zone"])
-        zone.replace("/etc/localtime")
-    if user == 0:
-        return [], environment
-    with suppress(OSError):
-        Path("/dev/net/tun").chmod(0o666)  # the container's own node, which has the mode of the engine's
-    kept = ",".join(f"+{name.lower()}" for name in CAPABILITIES)
-    others = ",".join(map(str, {Path(SOCKET).stat().st_gid, *groups}))
-    ids = f"--reuid={user}", f"--regid={group}", f"--groups={others}"
-    return ["setpriv", *ids, f"--inh-caps={kept}", f"--ambient-caps={kept}"], environment
+        os.chown(home, user.uid, user.gid)
+    if all(entry.pw_uid != user.uid for entry in pwd.getpwall()):
+        with Path("/etc/passwd").open("a", encoding="utf-8") as accounts:
+            accounts.write(f"{environment.get('USER', 'user')}:x:{user.uid}:{user.gid}::{home}:/bin/sh\n")
+    if request.time_zone:
+        draft = Path(f"/etc/localtime.{os.getpid()}")
+        draft.write_bytes(request.time_zone)
+        draft.replace("/etc/localtime")
+    if user.uid != 0:
+        with suppress(OSError):
+            Path("/dev/net/tun").chmod(0o666)  # the container's own node, which has the mode of the engine's
 
 
-def _obey(process: subprocess.Popen[bytes], ours: dict[int, int]) -> None:
+def _switch_to(user: User) -> list[str]:
+    """Return a command prefix that switches to the user's IDs, and keeps the capabilities and access to the engine."""
+    if user.uid == 0:
+        return []
+    capabilities = ",".join(f"+{name.lower()}" for name in CAPABILITIES)
+    groups = {Path(SOCKET).stat().st_gid, *user.groups}
+    return [
+        "setpriv",
+        f"--reuid={user.uid}",
+        f"--regid={user.gid}",
+        f"--groups={','.join(map(str, groups))}",
+        f"--inh-caps={capabilities}",
+        f"--ambient-caps={capabilities}",
+    ]
+
+
+def _handle_messages(process: subprocess.Popen[bytes], channels: dict[int, _Channel]) -> None:
     """Handle the messages of the user's command. If that is killed, kill the process too, whose guard then cleans up."""
+    stdin = channels[STDIN].relay_end
+    terminals = [channel.relay_end for channel in channels.values() if os.isatty(channel.relay_end)]
     with suppress(EOFError, pickle.UnpicklingError):
         while True:
             kind, content = pickle.load(sys.stdin.buffer)
@@ -161,13 +232,13 @@ def _obey(process: subprocess.Popen[bytes], ours: dict[int, int]) -> None:
                 if kind == "interrupt":
                     os.killpg(process.pid, signal.SIGINT)
                 elif kind == "size":
-                    for terminal in filter(os.isatty, ours.values()):
+                    for terminal in terminals:
                         termios.tcsetwinsize(terminal, content)
                     os.killpg(process.pid, signal.SIGWINCH)
                 elif content:
-                    os.write(ours[0], content)
-                elif not os.isatty(ours[0]):
-                    os.close(ours[0])
+                    os.write(stdin, content)
+                elif not os.isatty(stdin):
+                    os.close(stdin)
     process.kill()
 
 

@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import IO, Any, TypeVar, cast
 
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.runner.agent import CallRequest, send
+from rashomon.harness.runner.agent import STDERR, STDIN, STDOUT, CallRequest, User, send
 from rashomon.harness.runner.container import AGENT, Runner
 from rashomon.harness.systems.death import last_line
 
@@ -58,7 +58,9 @@ def call(runner: Runner, function: Callable[[], _Value], reads_input: bool = Fal
 
 
 def _request(runner: Runner, function: Callable[[], object], reads_input: bool) -> CallRequest:
-    os.umask(umask := os.umask(0o077))
+    umask = os.umask(0o077)  # the mask can only be read by setting it
+    os.umask(umask)
+    descriptors = [STDIN, STDOUT, STDERR] if reads_input else [STDOUT, STDERR]
     zone = Path("/etc/localtime")
     return CallRequest(
         call=pickle.dumps(function),
@@ -66,17 +68,20 @@ def _request(runner: Runner, function: Callable[[], object], reads_input: bool) 
         environment={name: value for name, value in os.environ.items() if not _OF_THIS_MACHINE.fullmatch(name)},
         directory=str(Path.cwd()),
         umask=umask,
-        user=(os.getuid(), os.getgid(), os.getgroups()),
+        user=User(os.getuid(), os.getgid(), os.getgroups()),
         owners={path: Path(path).stat().st_uid for path in runner.mounts if Path(path).exists()},
         time_zone=zone.read_bytes() if zone.is_file() else b"",
-        terminals=list(filter(os.isatty, (0, 1, 2) if reads_input else (1, 2))),
+        terminals=[descriptor for descriptor in descriptors if os.isatty(descriptor)],
         size=_terminal_size(),
-        has_one_output=os.path.sameopenfile(1, 2),
+        has_one_output=os.path.sameopenfile(STDOUT, STDERR),
     )
 
 
 def _terminal_size() -> tuple[int, int]:
-    return next((termios.tcgetwinsize(number) for number in (1, 2) if os.isatty(number)), (0, 0))
+    for descriptor in (STDOUT, STDERR):
+        if os.isatty(descriptor):
+            return termios.tcgetwinsize(descriptor)
+    return (0, 0)
 
 
 def _exchange(runner: Runner, request: CallRequest, errors: IO[bytes], reads_input: bool) -> dict[str, Any]:
@@ -89,30 +94,35 @@ def _exchange(runner: Runner, request: CallRequest, errors: IO[bytes], reads_inp
         start_new_session=True,  # Ctrl-C must not end this process
     )
     assert process.stdin and process.stdout
-    messages, size = process.stdin, request["size"]
+    messages = process.stdin
+    size = request.size
 
     def tell(kind: str, content: Any = None) -> None:
         with suppress(OSError, ValueError):  # the call has ended
             send(messages, kind, content)
 
     def forward_input() -> None:
-        while data := os.read(0, 4096):
+        while data := os.read(STDIN, 4096):
             tell("input", data)
         tell("input", b"")
 
     with ExitStack() as stack:
         stack.enter_context(suppress(BrokenPipeError))
         stack.enter_context(process)
-        received = stack.enter_context(ThreadPoolExecutor(1)).submit(_receive, process.stdout)
+        executor = stack.enter_context(ThreadPoolExecutor(1))
+        received = executor.submit(_receive, process.stdout)
         stack.callback(messages.close)
         tell("request", request)
+        if request.is_interactive:
+            stack.enter_context(_raw_terminal())
         if reads_input:
-            stack.enter_context(_raw_terminal({0, 1} <= {*request["terminals"]}))
             threading.Thread(target=forward_input, daemon=True).start()
         while not received.done():
             try:
                 wait([received], _POLL_SECONDS)
-                if size != (size := _terminal_size()):
+                new_size = _terminal_size()
+                if new_size != size:
+                    size = new_size
                     tell("size", size)
             except KeyboardInterrupt:
                 tell("interrupt")
@@ -133,12 +143,14 @@ def _receive(stream: IO[bytes]) -> dict[str, Any]:
 
 
 @contextmanager
-def _raw_terminal(is_needed: bool) -> Iterator[None]:
-    """Within the block, pass on each key at once, including Ctrl-C."""
-    with ExitStack() as stack:
-        if is_needed:
-            stack.callback(termios.tcsetattr, 0, termios.TCSADRAIN, before := termios.tcgetattr(0))
-            tty.setraw(0)
-            input_flags, _, *others = termios.tcgetattr(0)
-            termios.tcsetattr(0, termios.TCSADRAIN, [input_flags, before[tty.OFLAG], *others])
+def _raw_terminal() -> Iterator[None]:
+    """Within the block, pass on each key at once, including Ctrl-C. Output is processed as usual."""
+    original = termios.tcgetattr(STDIN)
+    try:
+        tty.setraw(STDIN)
+        attributes = termios.tcgetattr(STDIN)
+        attributes[tty.OFLAG] = original[tty.OFLAG]
+        termios.tcsetattr(STDIN, termios.TCSADRAIN, attributes)
         yield
+    finally:
+        termios.tcsetattr(STDIN, termios.TCSADRAIN, original)

@@ -15,6 +15,7 @@ import time
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from docker.types import Mount
 
@@ -22,7 +23,7 @@ from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.hosts.docker.context import engine_address
 from rashomon.harness.clusters.hosts.docker.engine import Engine
 from rashomon.harness.clusters.placement import describe_unshared, open_engine
-from rashomon.harness.in_runner import FACTS, engine_path
+from rashomon.harness.in_runner import FACTS, RunnerFacts, engine_path
 from rashomon.harness.runner import agent
 from rashomon.harness.runner.image import PYTHON, Say, ensure_image, run_docker
 from rashomon.harness.runner.needs import Needs
@@ -46,25 +47,7 @@ class Runner:
         with open_engine() as engine:
             if engine.is_running(self.name):
                 return
-            volume = f"rashomon-runner-{os.getuid()}"
-            facts = {
-                "image": self.image,
-                "platform": engine.platform,
-                "sources": {**engine.own_mounts, agent.STATE: engine.create_volume(volume)},
-            }
-            binds = {**self.mounts, agent.SOCKET: _socket_for_containers(engine)}
-            settings = {
-                "image": self.image,
-                "entrypoint": [*AGENT, "wait"],
-                "user": "0",
-                "environment": {FACTS: json.dumps(facts)},
-                "mounts": [Mount(agent.STATE, volume), *(Mount(*paths, type="bind") for paths in binds.items())],
-                # Network namespaces for the clients need these capabilities, and AppArmor's profile forbids their mounts.
-                "cap_add": list(agent.CAPABILITIES),
-                "devices": ["/dev/net/tun"],
-                "security_opt": ["apparmor=unconfined", "label=disable"],
-                "userns_mode": "host",
-            }
+            settings = self._settings(engine)
             deadline = time.monotonic() + _START_SECONDS
             try:
                 while not engine.start_named(self.name, **settings):
@@ -74,9 +57,33 @@ class Runner:
                         )
                     time.sleep(0.1)
             except ClusterError:
-                if unshared := next((path for path, source in self.mounts.items() if not engine.sees(source)), None):
-                    raise ClusterError(describe_unshared(Path(unshared))) from None
+                for path, source in self.mounts.items():
+                    if not engine.sees(source):
+                        raise ClusterError(describe_unshared(Path(path))) from None
                 raise
+
+    def _settings(self, engine: Engine) -> dict[str, Any]:
+        """Create the runner's volume, and return the container's settings for the Docker SDK."""
+        volume = f"rashomon-runner-{os.getuid()}"
+        facts = RunnerFacts(
+            image=self.image,
+            platform=engine.platform,
+            sources={**engine.own_mounts, agent.STATE: engine.create_volume(volume)},
+        )
+        sources = {**self.mounts, agent.SOCKET: _socket_for_containers(engine)}
+        binds = [Mount(target, source, type="bind") for target, source in sources.items()]
+        return {
+            "image": self.image,
+            "entrypoint": [*AGENT, "wait"],
+            "user": "0",
+            "environment": {FACTS: json.dumps(facts)},
+            "mounts": [Mount(agent.STATE, volume), *binds],
+            # Network namespaces for the clients need these capabilities, and AppArmor's profile forbids their mounts.
+            "cap_add": list(agent.CAPABILITIES),
+            "devices": ["/dev/net/tun"],
+            "security_opt": ["apparmor=unconfined", "label=disable"],
+            "userns_mode": "host",
+        }
 
 
 def prepare_runner(
@@ -87,19 +94,30 @@ def prepare_runner(
         raise ClusterError("the runner container needs the command `docker`: install Docker's client")
     say(f"using a runner container, which gets the Docker engine's socket, because {reason}")
     needs = Needs(systems)
-    paths = {Path.cwd(), *needs.paths, *directories}
-    paths = {form for path in paths for form in (Path(os.path.normpath(path.absolute())), path.resolve())} - {Path("/")}
-    for path in (outermost := sorted(path for path in paths if paths.isdisjoint(path.parents))):
+    outermost = _mount_points([Path.cwd(), *needs.paths, *directories])
+    for path in outermost:
         if not path.exists():  # the directory for the results
             path.mkdir(parents=True, exist_ok=True)
     with open_engine() as engine:
         image = ensure_image(engine, needs.packages, say)
-        for missing in sorted(name for name in needs.images if pulls and engine.image_config(name) is None):
-            run_docker(["pull", missing], say)  # the test reports a failure
+        for name in sorted(needs.images):
+            if pulls and engine.image_config(name) is None:
+                run_docker(["pull", name], say)  # the test reports a failure
         mounts = {str(path): engine_path(str(path.resolve()), engine.own_mounts) for path in outermost}
     # A directory that was replaced has another inode, and an old runner would still have the old directory.
     identity = [os.getuid(), image, mounts, [path.stat().st_ino for path in outermost]]
-    return Runner(f"rashomon-runner-{hashlib.sha256(repr(identity).encode()).hexdigest()[:12]}", image, mounts)
+    digest = hashlib.sha256(repr(identity).encode()).hexdigest()
+    return Runner(f"rashomon-runner-{digest[:12]}", image, mounts)
+
+
+def _mount_points(paths: Iterable[Path]) -> list[Path]:
+    """Return the outermost of these paths, both as they are written and with symbolic links resolved."""
+    candidates: set[Path] = set()
+    for path in paths:
+        candidates.add(Path(os.path.normpath(path.absolute())))
+        candidates.add(path.resolve())
+    candidates.discard(Path("/"))
+    return sorted(path for path in candidates if candidates.isdisjoint(path.parents))
 
 
 def _socket_for_containers(engine: Engine) -> str:

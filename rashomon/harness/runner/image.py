@@ -72,7 +72,8 @@ def ensure_image(engine: Engine, packages: Sequence[str], say: Say) -> str:
 
 
 def _ensure(engine: Engine, repository: str, dockerfile: str, files: Mapping[str, bytes], say: Say) -> str:
-    files, digest = {"Dockerfile": dockerfile.encode(), **files}, hashlib.sha256()
+    files = {"Dockerfile": dockerfile.encode(), **files}
+    digest = hashlib.sha256()
     for name, content in files.items():
         digest.update(name.encode() + content)
     image = f"{repository}:{digest.hexdigest()[:12]}"

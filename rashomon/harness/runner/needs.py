@@ -32,7 +32,8 @@ class Needs:
                 project = Project(system.compose_path, system.description.replicas, system.option_variables)
                 self.paths.update(path for path in _named_paths(project) if is_users_path(path) and path.exists())
                 for service in project.services.values():
-                    self.images.update(_pulled_images(service) if service.is_active else ())
+                    if service.is_active:
+                        self.images.update(_pulled_images(service))
         self.packages = sorted(_requirements(modules - sys.stdlib_module_names - {"rashomon"}))
         """The requirements, for pip, of the clients' libraries that are installed on this machine."""
 
@@ -40,35 +41,49 @@ class Needs:
 def _named_paths(project: Project) -> set[Path]:
     named: list[str | Path] = [path.parent for path in project.documents]
     named += [directory / str(secret.get("file", "")) for directory, _, secret in project.secrets.values()]
-    for keys in (service.keys for service in project.services.values()):
-        named += [mount["source"] for mount in keys["volumes"]]
-        named += [*as_list(keys.get("env_file")), as_mapping(keys.get("build")).get("context", "")]
+    for service in project.services.values():
+        named += [mount["source"] for mount in service.keys["volumes"]]
+        named += as_list(service.keys.get("env_file"))
+        named.append(as_mapping(service.keys.get("build")).get("context", ""))
     return {Path(name).expanduser() for name in map(str, named) if name.startswith(("/", "~/"))}
 
 
 def _pulled_images(service: ComposeService) -> set[str]:
     """Return the images that a service runs, or that its Dockerfile extends."""
-    bases = {base for base, _ in service.stages} - {name for _, name in service.stages}
-    return (bases if "build" in service.keys else {service.base_image}) - {"", "scratch"}
+    if "build" in service.keys:
+        stage_names = {name for _, name in service.stages}
+        images = {base for base, _ in service.stages} - stage_names
+    else:
+        images = {service.base_image}
+    return images - {"", "scratch"}
 
 
 def _imported_packages(file: Path, directory: Path, seen: set[Path]) -> Iterator[str]:
     """Yield the packages that a file imports, also through the user's own modules in `directory`."""
     seen.add(file)
     with suppress(OSError, SyntaxError, ValueError):
-        for node in ast.walk(ast.parse(file.read_bytes())):
-            names = [alias.name for alias in node.names] if isinstance(node, ast.Import) else []
-            names += [node.module or ""] if isinstance(node, ast.ImportFrom) and not node.level else []
-            for package in (name.partition(".")[0] for name in names):
-                own_files = {*directory.glob(f"{package}.py"), *directory.glob(f"{package}/**/*.py")}
-                yield from [package] * (not own_files)
-                for own_file in own_files - seen:
-                    yield from _imported_packages(own_file, directory, seen)
+        for module in _absolute_imports(file):
+            package = module.partition(".")[0]
+            own_files = {*directory.glob(f"{package}.py"), *directory.glob(f"{package}/**/*.py")}
+            if not own_files:
+                yield package
+            for own_file in own_files - seen:
+                yield from _imported_packages(own_file, directory, seen)
+
+
+def _absolute_imports(file: Path) -> Iterator[str]:
+    for node in ast.walk(ast.parse(file.read_bytes())):
+        if isinstance(node, ast.Import):
+            yield from (alias.name for alias in node.names)
+        elif isinstance(node, ast.ImportFrom) and node.module and node.level == 0:
+            yield node.module
 
 
 def _requirements(modules: set[str]) -> Iterator[str]:
     distributions = metadata.packages_distributions() if modules else {}  # slow
     for module in modules:
         for name in distributions.get(module, ()):
-            if metadata.distribution(name).read_text("direct_url.json") is None:  # otherwise it is not from an index
-                yield f"{DRIVERS[module].argument if module in DRIVERS else name}=={metadata.version(name)}"
+            distribution = metadata.distribution(name)
+            if distribution.read_text("direct_url.json") is None:  # otherwise it is not from an index
+                name_with_extras = DRIVERS[module].argument if module in DRIVERS else name
+                yield f"{name_with_extras}=={distribution.version}"
