@@ -237,17 +237,22 @@ def test_only_a_terminal_gets_colors(machine, store):
 
 @pytest.mark.long
 def test_pytest_runs_a_campaign_and_skips_a_driven_cluster(machine, store):
+    (store / "broken.yaml").write_text((store / "store.yaml").read_text().replace("printf hello", "greet"))
     (store / "test_store.py").write_text(
-        "import pytest\n"
+        "import pytest, rashomon\n"
         "@pytest.mark.campaign('pause.yaml')\n"
         "def test_campaign(rashomon_case):\n"
         "    (run,) = rashomon_case.run().runs\n"
         "    assert run.verdict == 'valid' and run.report.is_file()\n"
+        "    assert run.injections[0].fault == 'pause'\n"
+        "def test_failure():\n"
+        "    with pytest.raises(rashomon.RunFailed, match='greet: not found'):\n"
+        "        rashomon.run({'systems': 'broken.yaml', 'workloads': 'register'})\n"
         "def test_driven(rashomon_cluster):\n"
         "    rashomon_cluster('store.yaml')\n"
     )
     output, _ = machine.run(store, "-rs", module="pytest")
-    assert "1 passed, 1 skipped" in output and NOTICE in output
+    assert "2 passed, 1 skipped" in output and NOTICE in output
     assert "a Python program cannot drive this Compose project, because the Docker engine does not share" in output
 
 

@@ -6,7 +6,6 @@ import logging
 import re
 import threading
 from collections.abc import Mapping, Sequence
-from functools import partial
 from os import PathLike, fspath
 from pathlib import Path
 from typing import Any, Literal, get_args
@@ -207,7 +206,7 @@ def run_cases(cases: Sequence[RunSpec], directory: Path, results: Path) -> Campa
         if runner := runner_for_systems(names, [directory, results], runner_notices.append):
             from rashomon.harness.runner.calls import call
 
-            return call(runner, partial(_run_in_runner, cases, directory, results))
+            return call(runner, _run_in_runner, cases, directory, results)
     return _run_here(cases, directory, results)
 
 

@@ -12,7 +12,6 @@ import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict
-from functools import partial
 from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -30,8 +29,9 @@ if TYPE_CHECKING:
 
 _STARTING = ("run", "explore", "replay", "check-client", "isolation", "up")
 _BY_HAND = ("status", "fault", "heal", "exec", "logs", "down")
-_CLUSTER = "runner"
-_FAILURE = "failed-runner"
+# The kinds of notes. A note can outlive an upgrade, so raise the number if older runners cannot understand a call.
+_CLUSTER = "runner2"
+_FAILURE = "failed-runner2"
 
 
 def runner_for(command: str, parameters: Mapping[str, Any]) -> Runner | None:
@@ -54,7 +54,7 @@ def hand_over(runner: Runner, arguments: list[str]) -> None:
         _write_note(_note_file(_CLUSTER), runner)
     sys.stdout.flush()
     try:
-        call(runner, partial(_repeat, arguments), reads_input=command == "exec")
+        call(runner, _repeat, arguments, reads_input=command == "exec")
     except SystemExit as ending:
         if command == "down" and not ending.code:
             _note_file(_CLUSTER).unlink(missing_ok=True)

@@ -3,14 +3,17 @@
     this machine                         the engine
     rashomon ---- docker exec ----> [runner: agent.py -> rashomon] ---- the engine's socket ----> the project's containers
 
-| module    | responsibility |
-|-----------|----------------|
-| choice    | returns the runner for some systems, if they need one |
-| needs     | finds the files, images and Python packages that a project needs |
-| image     | builds the runner's image from the installed package |
-| container | defines and starts the runner |
-| calls     | calls a function in the runner, and relays its input, output and Ctrl-C |
-| agent     | the other end of a call, and the runner's main process |
+| module     | responsibility |
+|------------|----------------|
+| choice     | returns the runner for some systems, if they need one |
+| needs      | finds the files, images and Python packages that a project needs |
+| image      | builds the runner's image from the installed package |
+| container  | defines and starts the runner |
+| calls      | calls a function in the runner, and relays its input, output and Ctrl-C |
+| agent      | the other end of a call, and the runner's main process |
+| messages   | the messages between these two ends |
+| invocation | encodes a call, and its result or exception |
+| codec      | converts values to JSON and back, without executing code that the data names |
 
 `clusters/placement.py` decides whether the runner is needed, and `in_runner.py` has what differs inside it.
 """

@@ -1,17 +1,14 @@
 """The programs that run inside the runner container. They import little, to start quickly.
 
-    python -m rashomon.harness.runner.agent wait       the container's main process, which exits when the runner is idle
-    python -m rashomon.harness.runner.agent relay      one call of `calls.py`, whose messages are on standard input and output
-    python -m rashomon.harness.runner.agent call FD    executes the call in the file FD, and stores its outcome there
-
-A message is a pickled pair. The relay receives `request`, followed by `interrupt`, `size` and `input`. It
-sends `started`, output for the descriptors 1 and 2, and finally `ended`.
+python -m rashomon.harness.runner.agent wait       the container's main process, which exits when the runner is idle
+python -m rashomon.harness.runner.agent relay      one call of `calls.py`, whose messages are on standard input and output
+python -m rashomon.harness.runner.agent call FD    executes the call in the file FD, and stores its outcome there
 """
 
 from __future__ import annotations
 
+import json
 import os
-import pickle
 import pwd
 import select
 import signal
@@ -23,52 +20,19 @@ import threading
 import time
 import tty
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
-from typing import IO, Any, NamedTuple, NoReturn
+from typing import NamedTuple, NoReturn
 
 from rashomon.harness.in_runner import FACTS
+from rashomon.harness.runner.codec import Codec
+from rashomon.harness.runner.messages import STDERR, STDIN, STDOUT, CallRequest, MessageKind, User, read_messages, send
 
 STATE = "/var/lib/rashomon"
 """The mount point of a volume that serves as TMPDIR. A directory that is shared with a Mac cannot hold Unix sockets."""
 SOCKET = "/var/run/docker.sock"
 CAPABILITIES = ("SYS_ADMIN", "NET_ADMIN", "NET_BIND_SERVICE")
 IDLE_SECONDS = 15.0
-STDIN = 0
-STDOUT = 1
-STDERR = 2
 _POLL_SECONDS = 0.05
-
-
-@dataclass(frozen=True)
-class User:
-    uid: int
-    gid: int
-    groups: list[int]
-
-
-@dataclass(frozen=True)
-class CallRequest:
-    call: bytes
-    """A pickled function with its arguments."""
-    runner: str
-    environment: dict[str, str]
-    directory: str
-    umask: int
-    user: User
-    owners: dict[str, int]
-    """The owner of each mounted path, as the user's machine sees it."""
-    time_zone: bytes
-    terminals: list[int]
-    """The standard descriptors that are terminals."""
-    size: tuple[int, int]
-    """The terminal's size, as `termios` gives it."""
-    has_one_output: bool
-    """Whether standard output and standard error are the same file, in which case their order matters."""
-
-    @property
-    def is_interactive(self) -> bool:
-        return STDIN in self.terminals and STDOUT in self.terminals
 
 
 class _Channel(NamedTuple):
@@ -76,11 +40,6 @@ class _Channel(NamedTuple):
 
     relay_end: int
     process_end: int
-
-
-def send(stream: IO[bytes], kind: str | int, content: Any = None) -> None:
-    stream.write(pickle.dumps((kind, content)))
-    stream.flush()
 
 
 def wait_until_idle() -> None:
@@ -98,8 +57,9 @@ def wait_until_idle() -> None:
 
 def relay() -> NoReturn:
     """Execute one call in a process with the user's IDs, and relay its input, output and outcome."""
-    request: CallRequest = pickle.load(sys.stdin.buffer)[1]
-    send(sys.stdout.buffer, "started")
+    first_message = next(read_messages(sys.stdin.buffer))
+    request: CallRequest = Codec(CallRequest).decode(first_message.content)
+    send(sys.stdout.buffer, MessageKind.STARTED)
     channels = _open_channels(request)
     user = _user_in_runner(request)
     environment = _environment(request)
@@ -121,7 +81,8 @@ def relay() -> NoReturn:
         with suppress(BrokenPipeError):  # the user's command was killed
             _forward_output(process, channels)
             file.seek(len(request.call))
-            send(sys.stdout.buffer, "ended", (process.returncode, file.read()))
+            send(sys.stdout.buffer, MessageKind.OUTCOME, file.read())
+            send(sys.stdout.buffer, MessageKind.ENDED, str(process.returncode).encode())
     process.kill()
     os._exit(0)  # an orderly exit would wait for the thread that reads standard input
 
@@ -150,7 +111,10 @@ def _open_output(request: CallRequest, descriptor: int) -> _Channel:
 
 def _forward_output(process: subprocess.Popen[bytes], channels: dict[int, _Channel]) -> None:
     """Send the output of the process until it has ended. A shared channel counts as standard output."""
-    kind_by_descriptor = {channels[STDERR].relay_end: STDERR, channels[STDOUT].relay_end: STDOUT}
+    kind_by_descriptor = {
+        channels[STDERR].relay_end: MessageKind.STDERR,
+        channels[STDOUT].relay_end: MessageKind.STDOUT,
+    }
     while True:
         has_ended = process.poll() is not None
         ready, _, _ = select.select(list(kind_by_descriptor), [], [], 0 if has_ended else _POLL_SECONDS)
@@ -225,34 +189,30 @@ def _handle_messages(process: subprocess.Popen[bytes], channels: dict[int, _Chan
     """Handle the messages of the user's command. If that is killed, kill the process too, whose guard then cleans up."""
     stdin = channels[STDIN].relay_end
     terminals = [channel.relay_end for channel in channels.values() if os.isatty(channel.relay_end)]
-    with suppress(EOFError, pickle.UnpicklingError):
-        while True:
-            kind, content = pickle.load(sys.stdin.buffer)
-            with suppress(OSError):  # the process may have ended
-                if kind == "interrupt":
-                    os.killpg(process.pid, signal.SIGINT)
-                elif kind == "size":
-                    for terminal in terminals:
-                        termios.tcsetwinsize(terminal, content)
-                    os.killpg(process.pid, signal.SIGWINCH)
-                elif content:
-                    os.write(stdin, content)
-                elif not os.isatty(stdin):
-                    os.close(stdin)
+    for kind, content in read_messages(sys.stdin.buffer):
+        with suppress(OSError):  # the process may have ended
+            if kind is MessageKind.INTERRUPT:
+                os.killpg(process.pid, signal.SIGINT)
+            elif kind is MessageKind.RESIZE:
+                for terminal in terminals:
+                    termios.tcsetwinsize(terminal, json.loads(content))
+                os.killpg(process.pid, signal.SIGWINCH)
+            elif kind is MessageKind.INPUT and content:
+                os.write(stdin, content)
+            elif kind is MessageKind.INPUT and stdin not in terminals:
+                os.close(stdin)
     process.kill()
 
 
 def call(descriptor: int) -> None:
-    """Execute the call in a file, and append its result or its exception."""
+    """Execute the call in a file, and append its outcome."""
+    from rashomon.harness.runner.invocation import execute_call
+
     os.set_inheritable(descriptor, False)
     with os.fdopen(descriptor, "r+b") as file:
         file.seek(0)
-        outcome: tuple[Any, BaseException | None]
-        try:
-            outcome = pickle.loads(file.read())(), None
-        except BaseException as error:
-            outcome = None, error
-        pickle.dump(outcome, file)
+        outcome = execute_call(file.read())
+        file.write(outcome)
 
 
 if __name__ == "__main__":

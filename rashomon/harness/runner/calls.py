@@ -6,8 +6,8 @@ Arguments and variables travel through the standard input of `docker exec`, so n
 
 from __future__ import annotations
 
+import json
 import os
-import pickle
 import re
 import subprocess
 import tempfile
@@ -17,12 +17,15 @@ import tty
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass
 from pathlib import Path
-from typing import IO, Any, TypeVar, cast
+from typing import IO, TypeVar, TypeVarTuple
 
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.runner.agent import STDERR, STDIN, STDOUT, CallRequest, User, send
+from rashomon.harness.runner.codec import Codec, MalformedData
 from rashomon.harness.runner.container import AGENT, Runner
+from rashomon.harness.runner.invocation import decode_outcome, encode_call
+from rashomon.harness.runner.messages import STDERR, STDIN, STDOUT, CallRequest, MessageKind, User, read_messages, send
 from rashomon.harness.systems.death import last_line
 
 _OF_THIS_MACHINE = re.compile(
@@ -34,36 +37,54 @@ _ATTEMPTS = 3
 """A call does not start if the idle runner stops at the same time."""
 _POLL_SECONDS = 0.05
 _Value = TypeVar("_Value")
+_Arguments = TypeVarTuple("_Arguments")
 
 
-def call(runner: Runner, function: Callable[[], _Value], reads_input: bool = False) -> _Value:
-    """Call a picklable function in the runner. Returns its result, or raises its exception or `ClusterError`."""
-    request = _request(runner, function, reads_input)
+@dataclass
+class _RelayReport:
+    """The content of the relay's messages, other than output."""
+
+    has_started: bool = False
+    outcome: bytes = b""
+    exit_code: int | None = None
+
+
+def call(
+    runner: Runner, function: Callable[[*_Arguments], _Value], *arguments: *_Arguments, reads_input: bool = False
+) -> _Value:
+    """Call a function in the runner. Returns its result, or raises its exception or `ClusterError`.
+
+    The function must be at the top level of its module. Its annotations determine what can be sent (see `codec.py`), and
+    its return type must be a class.
+    """
+    request = _request(runner, encode_call(function, arguments), reads_input)
     for _ in range(_ATTEMPTS):
         runner.start()
         with tempfile.TemporaryFile() as errors:
-            received = _exchange(runner, request, errors, reads_input)
+            report = _exchange(runner, request, errors, reads_input)
             errors.seek(0)
             problem = last_line(errors.read().decode("utf-8", "replace"))
-        if "started" in received:
+        if report.has_started:
             break
-    exit_code, outcome = received.get("ended", (None, b""))
-    if not outcome:
-        cause = problem or ("it was stopped" if exit_code is None else f"exit code {exit_code}")
+    if not report.outcome:
+        cause = problem or ("it was stopped" if report.exit_code is None else f"exit code {report.exit_code}")
         raise ClusterError(f"the command ended unexpectedly in the runner container {runner.name} ({cause}): repeat it")
-    result, error = pickle.loads(outcome)
-    if error is not None:
-        raise error
-    return cast(_Value, result)
+    try:
+        return decode_outcome(function, report.outcome)
+    except MalformedData as error:
+        raise ClusterError(
+            f"the runner container {runner.name} sent a malformed reply ({error}): remove it with `docker rm --force`, "
+            "and repeat the command"
+        ) from None
 
 
-def _request(runner: Runner, function: Callable[[], object], reads_input: bool) -> CallRequest:
+def _request(runner: Runner, encoded_call: bytes, reads_input: bool) -> CallRequest:
     umask = os.umask(0o077)  # the mask can only be read by setting it
     os.umask(umask)
     descriptors = [STDIN, STDOUT, STDERR] if reads_input else [STDOUT, STDERR]
     zone = Path("/etc/localtime")
     return CallRequest(
-        call=pickle.dumps(function),
+        call=encoded_call,
         runner=runner.name,
         environment={name: value for name, value in os.environ.items() if not _OF_THIS_MACHINE.fullmatch(name)},
         directory=str(Path.cwd()),
@@ -84,8 +105,8 @@ def _terminal_size() -> tuple[int, int]:
     return (0, 0)
 
 
-def _exchange(runner: Runner, request: CallRequest, errors: IO[bytes], reads_input: bool) -> dict[str, Any]:
-    """Run the relay in the runner until it ends. Returns its messages, other than output."""
+def _exchange(runner: Runner, request: CallRequest, errors: IO[bytes], reads_input: bool) -> _RelayReport:
+    """Run the relay in the runner until it ends."""
     process = subprocess.Popen(
         ["docker", "exec", "--interactive", runner.name, *AGENT, "relay"],
         stdin=subprocess.PIPE,
@@ -97,14 +118,14 @@ def _exchange(runner: Runner, request: CallRequest, errors: IO[bytes], reads_inp
     messages = process.stdin
     size = request.size
 
-    def tell(kind: str, content: Any = None) -> None:
+    def tell(kind: MessageKind, content: bytes = b"") -> None:
         with suppress(OSError, ValueError):  # the call has ended
             send(messages, kind, content)
 
     def forward_input() -> None:
         while data := os.read(STDIN, 4096):
-            tell("input", data)
-        tell("input", b"")
+            tell(MessageKind.INPUT, data)
+        tell(MessageKind.INPUT, b"")
 
     with ExitStack() as stack:
         stack.enter_context(suppress(BrokenPipeError))
@@ -112,7 +133,7 @@ def _exchange(runner: Runner, request: CallRequest, errors: IO[bytes], reads_inp
         executor = stack.enter_context(ThreadPoolExecutor(1))
         received = executor.submit(_receive, process.stdout)
         stack.callback(messages.close)
-        tell("request", request)
+        tell(MessageKind.REQUEST, Codec(CallRequest).encode(request))
         if request.is_interactive:
             stack.enter_context(_raw_terminal())
         if reads_input:
@@ -123,23 +144,33 @@ def _exchange(runner: Runner, request: CallRequest, errors: IO[bytes], reads_inp
                 new_size = _terminal_size()
                 if new_size != size:
                     size = new_size
-                    tell("size", size)
+                    tell(MessageKind.RESIZE, json.dumps(size).encode())
             except KeyboardInterrupt:
-                tell("interrupt")
+                tell(MessageKind.INTERRUPT)
     return received.result()
 
 
-def _receive(stream: IO[bytes]) -> dict[str, Any]:
-    received: dict[str, Any] = {}
-    with suppress(EOFError, pickle.UnpicklingError, ValueError):  # `docker exec` may print its errors here
-        while "ended" not in received:
-            kind, content = pickle.load(stream)
-            if isinstance(kind, str):
-                received[kind] = content
-            else:
-                with suppress(OSError), open(kind, "wb", closefd=False) as output:  # a closed pipe does not stop a test
-                    output.write(content)
-    return received
+def _receive(stream: IO[bytes]) -> _RelayReport:
+    report = _RelayReport()
+    for kind, content in read_messages(stream):
+        if kind is MessageKind.STARTED:
+            report.has_started = True
+        elif kind is MessageKind.STDOUT:
+            _write_output(STDOUT, content)
+        elif kind is MessageKind.STDERR:
+            _write_output(STDERR, content)
+        elif kind is MessageKind.OUTCOME:
+            report.outcome = content
+        elif kind is MessageKind.ENDED:
+            with suppress(ValueError):
+                report.exit_code = int(content)
+            break
+    return report
+
+
+def _write_output(descriptor: int, content: bytes) -> None:
+    with suppress(OSError), open(descriptor, "wb", closefd=False) as output:  # a closed pipe does not stop a test
+        output.write(content)
 
 
 @contextmanager
