@@ -96,3 +96,17 @@ def test_there_is_no_import_cycle() -> None:
 )
 def test_each_kind_of_special_case_is_recognized(kind: str, source: str) -> None:
     assert [case.kind for case in structure.special_cases_in("harness/checkers/new.py", source)] == [kind]
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        "import a.b",
+        "from a import b",
+        "from a.b import c",
+        "import_module('a.b').c()",
+        "importlib.import_module('a.b')",
+    ],
+)
+def test_each_kind_of_import_is_recognized(source: str) -> None:
+    assert structure.imports_in(source, {"a", "a.b"}) == {"a.b"}

@@ -158,19 +158,30 @@ def shared_class_names() -> dict[str, list[str]]:
     return {name: paths for name, paths in sorted(paths_by_name.items()) if len(paths) > 1}
 
 
+def imports_in(source: str, modules: set[str]) -> set[str]:
+    """The `modules` that a source file imports, by a statement or by `import_module` with a literal name."""
+    imported: set[str] = set()
+    for node in ast.walk(_parse(source)):
+        match node:
+            case ast.ImportFrom(module=str(package)):
+                names = (f"{package}.{alias.name}" for alias in node.names)
+                imported |= {name if name in modules else package for name in names}
+            case ast.Import():
+                imported |= {alias.name for alias in node.names}
+            case ast.Call(
+                func=ast.Name(id="import_module") | ast.Attribute(attr="import_module"),
+                args=[ast.Constant(value=str(name)), *_],
+            ):
+                imported.add(name)
+    return imported & modules
+
+
 def import_graph() -> dict[str, set[str]]:
     """The modules that each module imports, including imports inside functions and those for type checking."""
     paths = {
         f"rashomon/{path}".removesuffix(".py").removesuffix("/__init__").replace("/", "."): path for path in sources()
     }
-    graph: dict[str, set[str]] = {module: set() for module in paths}
-    for module, path in paths.items():
-        for node in ast.walk(_parse(sources()[path])):
-            if isinstance(node, ast.ImportFrom) and node.module in paths:
-                names = (f"{node.module}.{alias.name}" for alias in node.names)
-                graph[module] |= {name if name in paths else node.module for name in names}
-            elif isinstance(node, ast.Import):
-                graph[module] |= {alias.name for alias in node.names if alias.name in paths}
+    graph = {module: imports_in(sources()[path], set(paths)) for module, path in paths.items()}
     graph["rashomon"] = set()  # the package exports its names lazily, and modules import it only to find its directory
     return graph
 

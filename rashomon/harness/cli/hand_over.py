@@ -9,10 +9,9 @@ import hashlib
 import json
 import os
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict
-from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -44,8 +43,8 @@ def runner_for(command: str, parameters: Mapping[str, Any]) -> Runner | None:
     return _runner_for_start(command, parameters) if command in _STARTING else None
 
 
-def hand_over(runner: Runner, arguments: list[str]) -> None:
-    """Repeat a command line in the runner, and raise its `SystemExit`."""
+def hand_over(runner: Runner, run_command_line: Callable[[list[str]], None], arguments: list[str]) -> None:
+    """Call `run_command_line(arguments)` in the runner, and raise its `SystemExit`."""
     from rashomon.harness.runner.calls import call
 
     command = arguments[0]
@@ -54,17 +53,13 @@ def hand_over(runner: Runner, arguments: list[str]) -> None:
         _write_note(_note_file(_CLUSTER), runner)
     sys.stdout.flush()
     try:
-        call(runner, _repeat, arguments, reads_input=command == "exec")
+        call(runner, run_command_line, arguments, reads_input=command == "exec")
     except SystemExit as ending:
         if command == "down" and not ending.code:
             _note_file(_CLUSTER).unlink(missing_ok=True)
         elif command in _STARTING and ending.code == EXIT_RUN_FAILED:
             _write_note(_note_file(_FAILURE), runner)
         raise
-
-
-def _repeat(arguments: list[str]) -> None:
-    import_module("rashomon.harness.cli.main").main(arguments, prog_name="rashomon")
 
 
 def _runner_for_start(command: str, parameters: Mapping[str, Any]) -> Runner | None:

@@ -135,8 +135,12 @@ def _execute(name: str, callback: Callable[..., Any], arguments: list[str], /, *
     from rashomon.harness.cli.hand_over import hand_over, runner_for
 
     if runner := runner_for(name, parameters):
-        hand_over(runner, arguments)
+        hand_over(runner, _run_command_line, arguments)
     return callback(**parameters)
+
+
+def _run_command_line(arguments: list[str]) -> None:
+    main(arguments, prog_name="rashomon")
 
 
 class _NoticePrinter(logging.Handler):
