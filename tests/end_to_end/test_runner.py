@@ -14,6 +14,7 @@ import sys
 import tempfile
 from contextlib import suppress
 from functools import partial
+from importlib import metadata
 from pathlib import Path
 
 import pytest
@@ -179,6 +180,17 @@ def test_the_shop_is_valid_in_the_runner(machine):
     assert {path.lstat().st_uid for path in shop.rglob("*")} == {NOBODY}
     assert not [path for path in machine.share.rglob("*") if path.is_socket()]
     assert not machine.remains_of_tests()
+
+
+def test_the_image_has_the_hosts_versions(machine):
+    (image,) = machine.docker("images", "--quiet", "rashomon-runner-packages").split()
+    python = partial(machine.docker, "run", "--rm", "--network", "none", image, "python")
+    listed = json.loads(python("-m", "pip", "list", "--format", "json", "--exclude", "pip", "--exclude", "setuptools"))
+    versions = {package["name"]: package["version"] for package in listed}
+    assert "pydantic" in versions
+    # The offline base has Debian's Python, for which the versions of another Python may not exist.
+    if python("--version").startswith(f"Python 3.{sys.version_info.minor}."):
+        assert versions == {name: metadata.version(name) for name in versions}
 
 
 @pytest.mark.long

@@ -84,6 +84,14 @@ def _requirements(modules: set[str]) -> Iterator[str]:
     for module in modules:
         for name in distributions.get(module, ()):
             distribution = metadata.distribution(name)
-            if distribution.read_text("direct_url.json") is None:  # otherwise it is not from an index
+            if _is_published(distribution):
                 name_with_extras = DRIVERS[module].argument if module in DRIVERS else name
                 yield f"{name_with_extras}=={distribution.version}"
+
+
+def _is_published(distribution: metadata.Distribution) -> bool:
+    """Whether a package came from an index, rather than from a directory or a URL."""
+    installer = distribution.read_text("INSTALLER") or ""
+    if installer.strip() == "conda":  # its `direct_url.json` names the directory in which the package was built
+        return True
+    return distribution.read_text("direct_url.json") is None
