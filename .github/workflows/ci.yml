@@ -4,7 +4,8 @@ on:
   push:
     branches: [main]
   pull_request:
-  # The nightly run and a manual run include the whole long tier.
+  # The nightly run and a manual run include the whole long tier. The nightly run also ignores constraints.txt, so
+  # that it notices when a new version of a dependency breaks something.
   schedule:
     - cron: "17 3 * * *"
   workflow_dispatch:
@@ -16,17 +17,38 @@ concurrency:
   group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
+env:
+  RASHOMON_UNPINNED: ${{ github.event_name == 'schedule' && '1' || '0' }}
+
 jobs:
+  fast:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    strategy:
+      fail-fast: false
+      matrix:
+        python: ["3.11", "3.15"] # the oldest and the newest supported version
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: ${{ matrix.python }}
+      - name: Allow unprivileged user namespaces
+        run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+      - run: make test-fast
+
   test:
     # The image comes with Python 3.12, Docker, Compose and Chromium.
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 240 || 90 }}
     env:
       # With an explicit image, scripts/build-images fails instead of substituting the embedded proxy.
       TOXIPROXY_IMAGE: ghcr.io/shopify/toxiproxy:2.12.0
       TOXIPROXY_URL: http://127.0.0.1:8474
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
 
@@ -45,4 +67,4 @@ jobs:
       - name: Lint and test
         env:
           OPTION: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '--all' || '' }}
-        run: sudo --set-home --preserve-env=TOXIPROXY_IMAGE,TOXIPROXY_URL .ci/run ${OPTION:+"$OPTION"}
+        run: sudo --set-home --preserve-env=RASHOMON_UNPINNED,TOXIPROXY_IMAGE,TOXIPROXY_URL .ci/run ${OPTION:+"$OPTION"}
