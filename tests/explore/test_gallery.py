@@ -1,4 +1,4 @@
-"""Operations cost what the lectures say, and the runs of the last self-test have the same findings again."""
+"""Operations cost what theory predicts, and the runs of the last self-test have the same findings again."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ COSTS: list[tuple[str, dict[str, Any], str, str, int]] = [
 
 @pytest.mark.long
 @pytest.mark.parametrize(("protocol", "options", "function", "messages", "delays"), COSTS, ids=str)
-def test_an_operation_costs_what_the_lectures_say(
+def test_an_operation_costs_what_theory_predicts(
     protocol: str, options: dict[str, Any], function: str, messages: str, delays: int
 ) -> None:
     (variant,) = [variant for variant in variants_of([protocol]) if variant.options == options]

@@ -1,4 +1,4 @@
-"""Multi-Paxos: the scenarios from the lectures, thousands of random faults, and seeded bugs that the faults must find."""
+"""Multi-Paxos: the textbook scenarios, thousands of random faults, and seeded bugs that the faults must find."""
 
 from __future__ import annotations
 
@@ -124,7 +124,7 @@ def test_several_slots_are_in_flight() -> None:
     )
 
 
-# ---- the lectures' scenarios
+# ---- textbook scenarios
 
 
 def test_the_proposer_dies_after_prepare() -> None:

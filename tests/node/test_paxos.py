@@ -1,4 +1,4 @@
-"""Single-decree Paxos: the scenarios from the lectures, random faults, and seeded bugs that the faults must find."""
+"""Single-decree Paxos: the textbook scenarios, random faults, and seeded bugs that the faults must find."""
 
 from __future__ import annotations
 
@@ -113,7 +113,7 @@ def test_a_decision_takes_three_messages_and_two_responses_for_each_peer() -> No
     assert dict(net.sent) == {"prepare": 4, "prepare-ok": 4, "accept": 4, "accept-ok": 4, "decide": 4}
 
 
-def test_the_example_of_the_lectures() -> None:
+def test_the_textbook_example() -> None:
     """N1 proposes val1 to three replicas. Checks the state of each replica after prepare and after accept."""
     net = network(3)
     known: list[tuple[Any, ...]] = []
@@ -135,7 +135,7 @@ def _known(net: FakeNetwork, replica: str, key: str = "x") -> tuple[Any, ...]:
     return agreement.n_h, agreement.n_a, agreement.v_a and agreement.v_a[2]["value"]
 
 
-# ---- the lectures' scenarios
+# ---- textbook scenarios
 
 
 def test_the_proposer_dies_after_prepare() -> None:

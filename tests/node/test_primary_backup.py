@@ -1,4 +1,4 @@
-"""Primary-backup: the cases from the lectures, its guarantees under crashes, and its violations under partitions."""
+"""Primary-backup: the textbook cases, its guarantees under crashes, and its violations under partitions."""
 
 from __future__ import annotations
 
@@ -175,7 +175,7 @@ def test_lost_duplicated_and_delayed_messages_are_tolerated() -> None:
     assert len(digests(net)) == 1
 
 
-# ---- the lectures' cases
+# ---- textbook cases
 
 
 def test_an_effect_that_never_left_the_primary_did_not_happen() -> None:

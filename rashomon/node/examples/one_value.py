@@ -15,7 +15,7 @@ The messages are:
 
 `rashomon run one-value` runs the scenario that breaks each approach, and the same scenarios on Paxos.
 
-Source: the lectures on basic Paxos ("bad approaches").
+The course covers this topic in docs/course/paxos.md.
 """
 
 from __future__ import annotations

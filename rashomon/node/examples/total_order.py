@@ -15,8 +15,8 @@ A request is never chosen twice, because its proposer knows all earlier slots. A
 it when it proposes for that slot. Every request, including a read, costs both phases of Paxos. `multi-paxos` avoids the
 first phase by electing a leader.
 
-Sources: the lectures on Paxos ("consensus vs. total order multicast"); Chandra and Toueg, "Unreliable failure detectors
-for reliable distributed systems", 1996.
+Source: Chandra and Toueg, "Unreliable failure detectors for reliable distributed systems", 1996. The course covers this
+topic in docs/course/paxos.md.
 """
 
 from __future__ import annotations

@@ -56,9 +56,9 @@ protocol is not linearizable. Reads can be stale, and one of two concurrent writ
 acknowledged. Only reads and blind writes are supported, because compare-and-set requires consensus. The protocol does
 not tolerate the loss of a disk, after which a replica would reuse its update numbers.
 
-Sources: the lectures on causal consistency; Lamport, "Time, clocks, and the ordering of events", 1978; Ahamad, Neiger,
-Burns, Kohli and Hutto, "Causal memory: definitions, implementation, and programming", 1995; Lloyd et al., "Don't settle
-for eventual", 2011, for convergence.
+Sources: Lamport, "Time, clocks, and the ordering of events", 1978; Ahamad, Neiger, Burns, Kohli and Hutto, "Causal
+memory: definitions, implementation, and programming", 1995; Lloyd et al., "Don't settle for eventual", 2011, for
+convergence. The course covers this topic in docs/course/consistency-models.md.
 """
 
 from __future__ import annotations

@@ -59,8 +59,8 @@ that have been overwritten. Writes remain safe even then.
 The protocol makes progress while a majority is running and connected. Leases make failover slower, because no new
 primary can be elected until the lease of a crashed primary has expired.
 
-Sources: the lectures on using Paxos to elect a primary with a lease; Gray and Cheriton, "Leases", 1989; Burrows, "The
-Chubby lock service", 2006; Ongaro's thesis, 2014, section 6.4.1, on leases in Raft.
+Sources: Gray and Cheriton, "Leases", 1989; Burrows, "The Chubby lock service", 2006; Ongaro's thesis, 2014, section
+6.4.1, on leases in Raft. The course covers this topic in docs/course/leases.md.
 """
 
 from __future__ import annotations

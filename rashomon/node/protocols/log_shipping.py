@@ -37,8 +37,8 @@ An implementation of log shipping can have one bug that primary-backup cannot: a
 it has replayed its log. The acknowledged writes are then on its disk but not in its state, and it sends that incomplete
 state to the other replicas.
 
-Sources: the lectures on primary-backup ("stream the log to the backup: they don't have to actually apply the changes
-before replying, just make the log durable"); Gray and Reuter, "Transaction processing", 1993, on hot and cold standby.
+Source: Gray and Reuter, "Transaction processing", 1993, on hot and cold standby. The course covers this topic in
+docs/course/log-shipping.md.
 """
 
 from __future__ import annotations

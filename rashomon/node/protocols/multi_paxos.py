@@ -91,8 +91,9 @@ algorithm can guarantee more in a network with unbounded delays (Fischer, Lynch 
 Byzantine replicas, or a replica that loses its disk and continues as the same member.
 
 Sources: Lamport, "The Part-Time Parliament", 1998, and "Paxos Made Simple", 2001; Chandra, Griesemer and Redstone,
-"Paxos Made Live", 2007. tests/node/test_multi_paxos.py runs the scenarios from the lectures: a proposer crashes after
-prepare or after accept, an acceptor crashes, and two proposers compete.
+"Paxos Made Live", 2007. tests/node/test_multi_paxos.py runs these scenarios: a proposer crashes after prepare or after
+accept, an acceptor crashes, and two proposers compete. The course covers this topic in
+docs/course/multi-paxos-and-raft.md.
 """
 
 from __future__ import annotations

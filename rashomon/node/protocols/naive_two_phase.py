@@ -46,8 +46,7 @@ asks a majority what they have accepted, and replicas that reject an outdated co
 The protocol is linearizable as long as no replica fails, no message is delayed, and there is only one coordinator.
 After a single failure the replicas may differ forever, because slots are never compared again.
 
-Source: "basic two-phase" in the lectures, where the question "what if there's more than one coordinator?" leads to
-Paxos.
+The problem of competing coordinators leads to Paxos. The course covers this topic in docs/course/two-phase-commit.md.
 """
 
 from __future__ import annotations

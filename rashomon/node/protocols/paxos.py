@@ -13,7 +13,7 @@ to change more than once, but with this protocol a second change fails.
 
 ## State for each key
 
-The variable names follow the lectures:
+Each replica keeps these variables:
 
 - `n_a`, `v_a`: the number and the value of the highest proposal that this replica has accepted.
 - `n_h`: the highest proposal number that this replica has seen.
@@ -61,9 +61,10 @@ Paxos never chooses two values, under any crashes, restarts, pauses, partitions,
 delayed messages. With 2f + 1 replicas, it can decide while f of them are unavailable. It does not tolerate the loss of
 a disk.
 
-Sources: Lamport, "The Part-Time Parliament", 1998, and "Paxos Made Simple", 2001. tests/node/test_paxos.py runs the
-scenarios from the lectures: a proposer crashes after prepare or after accept, an acceptor crashes after accept, two
-proposers compete, only one replica accepts a value, and that replica crashes together with the proposer.
+Sources: Lamport, "The Part-Time Parliament", 1998, and "Paxos Made Simple", 2001. tests/node/test_paxos.py runs these
+scenarios: a proposer crashes after prepare or after accept, an acceptor crashes after accept, two proposers compete,
+only one replica accepts a value, and that replica crashes together with the proposer. The course covers this topic in
+docs/course/paxos.md.
 """
 
 from __future__ import annotations

@@ -102,9 +102,9 @@ the partition are lost.
 With `replication: async`, the primary replies immediately and sends updates every `replication_interval_seconds`. If it
 crashes, the acknowledged updates that it had not sent yet are lost.
 
-Sources: the classic lectures on replication (remote-write primary-backup, asynchronous replication); Budhiraja,
-Marzullo, Schneider and Toueg, "The primary-backup approach", 1993; Skeen, "Determining the last process to fail", 1985,
-for recovery after all replicas have crashed.
+Sources: Budhiraja, Marzullo, Schneider and Toueg, "The primary-backup approach", 1993; Skeen, "Determining the last
+process to fail", 1985, for recovery after all replicas have crashed. The course covers this topic in
+docs/course/primary-backup.md.
 """
 
 from __future__ import annotations

@@ -51,7 +51,7 @@ can miss completed writes, which is faster but not linearizable. The protocol do
 
 Sources: Gifford, "Weighted voting for replicated data", 1979; Attiya, Bar-Noy and Dolev, "Sharing memory robustly in
 message-passing systems", 1995, for reads that write back; Lynch and Shvartsman, 1997, for multiple writers; Herlihy,
-"Wait-free synchronization", 1991; the lectures on quorums (2f + 1 replicas for f failures).
+"Wait-free synchronization", 1991. The course covers this topic in docs/course/quorums.md.
 """
 
 from __future__ import annotations

@@ -52,9 +52,9 @@ Writes are linearizable, because a single origin executes them in one order and 
 linearizable. They can be stale, and can go back in time when a client switches copies. The checker `staleness` measures
 by how many milliseconds. There is no failover, so no writes are possible while the origin is down.
 
-Sources: the lectures on replication ("read-only content": replicated web sites, load balancing by DNS and by hardware,
-push and pull); Mockapetris, RFC 1034, for names with a time to live; Terry et al., "Session guarantees for weakly
-consistent replicated data", 1994, for what a client may see when it switches replicas.
+Sources: Mockapetris, RFC 1034, for names with a time to live; Terry et al., "Session guarantees for weakly consistent
+replicated data", 1994, for what a client may see when it switches replicas. The course covers this topic in
+docs/course/read-only-replicas.md.
 """
 
 from __future__ import annotations

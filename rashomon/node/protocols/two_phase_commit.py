@@ -53,10 +53,11 @@ replicated state.
 No failure of processes or messages causes a wrong result. However, a single dead, slow or unreachable replica makes
 every write abort. If the leader fails, no other replica may decide, and an in-doubt replica cannot even serve reads
 until the leader returns. This is the blocking problem of two-phase commit. It appears as an outage and not as a
-violation, and it is the reason why the lectures move on to consensus.
+violation. Consensus protocols such as Paxos avoid it.
 
-Sources: the lectures on state machine replication (the strawman "atomic multicast"); Gray, "Notes on data base
-operating systems", 1978; Skeen, "Nonblocking commit protocols", 1981, for why every two-phase protocol can block.
+Sources: Ascigil, "SCC.311: Paxos" (lecture slides), for this protocol as a first attempt at atomic multicast; Gray,
+"Notes on data base operating systems", 1978; Skeen, "Nonblocking commit protocols", 1981, for why every two-phase
+protocol can block. The course covers this topic in docs/course/two-phase-commit.md.
 """
 
 from __future__ import annotations
