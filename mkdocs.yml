@@ -1,5 +1,5 @@
 site_name: Rashomon
-site_description: A fault-injection testbed for replicated systems
+site_description: A fault-injection testbed for replicated systems and applications
 
 exclude_docs: |
   tools/

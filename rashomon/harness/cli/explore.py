@@ -146,6 +146,9 @@ def explore_command(
     every step of a request. Each finding is reproduced, reduced, and saved as a campaign. With --cluster simulated, its
     servers run in virtual time instead, and each finding is saved as a run that repeats exactly.
 
+    If the description has `flows`, their requests are overlapped to find races, and interrupted at each message to
+    find half-done requests. The results are compared with those of the same requests, sent one at a time.
+
     Unless you pass --seed, the seeds that failed in earlier explorations with the same --results run first. The search
     then resumes with new seeds, or starts again if the campaign or the system's files have changed.
 

@@ -177,8 +177,8 @@ def _fail_usage(error: click.UsageError) -> NoReturn:
 @click.version_option(package_name="rashomon", prog_name="rashomon")
 @click.pass_context
 def main(context: click.Context) -> None:
-    """Test replicated systems: inject faults into a cluster, and check whether its clients observed consistent
-    behavior.
+    """Test replicated systems and applications: inject faults or overlap requests, and check whether the clients
+    observed consistent behavior.
 
     Use `rashomon COMMAND --help` for the options of a command.
 
