@@ -101,4 +101,5 @@ nav:
       - reference/maelstrom-protocol.md
       - reference/http.md
       - reference/python-api.md
+      - reference/compatibility.md
   - Benchmarks: benchmarks.md
