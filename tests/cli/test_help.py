@@ -20,6 +20,7 @@ SUBCOMMANDS = ["maelstrom test", "maelstrom challenge", "maelstrom serve"]
 def test_the_help_matches_its_snapshot(command: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))  # so that there is nothing of other tests to clean up
     found: Any = main
+    monkeypatch.setattr(main, "_help_option", None, raising=False)
     for name in command.split():
         found = found.get_command(click.Context(found), name)
         # Click caches the help option, and it lacks `-h` if another test has invoked this command without its group.
