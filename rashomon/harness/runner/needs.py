@@ -11,6 +11,7 @@ from pathlib import Path
 
 from rashomon.harness.clusters.hosts.docker.compose_project import is_users_path
 from rashomon.harness.errors import BadInput
+from rashomon.harness.files import exists_or_raise
 from rashomon.harness.systems.compose.format import ComposeService, Project, as_list, as_mapping
 from rashomon.harness.systems.compose.system import ComposeSystem
 from rashomon.harness.systems.software import DRIVERS
@@ -30,7 +31,9 @@ class Needs:
                 modules.update(_imported_packages(client.path, client.path.parent, set()))
             with suppress(BadInput):
                 project = Project(system.compose_path, system.description.replicas, system.option_variables)
-                self.paths.update(path for path in _named_paths(project) if is_users_path(path) and path.exists())
+                self.paths.update(
+                    path for path in _named_paths(project) if is_users_path(path) and exists_or_raise(path)
+                )
                 for service in project.services.values():
                     if service.is_active:
                         self.images.update(_pulled_images(service))

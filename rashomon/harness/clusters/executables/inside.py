@@ -277,9 +277,8 @@ class _MemberPrograms:
                 self._environment[name] = _accessible_path(self._environment[name], mount_point, self._switch_user)
         if config["temporary"]:
             self._environment |= _shell_safe_paths(self._environment)
-        self._processes: list[
-            subprocess.Popen[bytes]
-        ] = []  # garbage collection would reap them and lose the exit codes
+        # Garbage collection would reap the processes, and lose their exit codes.
+        self._processes: list[subprocess.Popen[bytes]] = []
         self._name_by_pid: dict[int, str] = {}
         self._exit_file_by_pid: dict[int, int] = {}  # see `_END_STRACE`
         self._stopping_pids: set[int] = set()
