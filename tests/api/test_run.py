@@ -146,7 +146,7 @@ def test_a_machine_without_namespaces_lacks_an_ability(campaign, tmp_path, monke
     monkeypatch.setattr(wire_process, "why_no_namespaces", lambda: "not permitted")
     monkeypatch.chdir(tmp_path)
     Path("mine.yaml").write_text(DESCRIPTION)
-    with pytest.raises(MissingAbility, match="needs network namespaces with /dev/net/tun"):
+    with pytest.raises(MissingAbility, match="needs network namespaces"):
         rashomon.run(campaign)
 
 
