@@ -233,6 +233,17 @@ def test_noise_raises_no_alarm_and_hides_no_race(make_show):
     assert [finding.anomaly for finding in Run(make_show(rng)).repeated((200, 409), 2).findings] == ["wrong state"]
 
 
+def test_a_random_key_without_digits_is_an_id():
+    keys = itertools.chain(["id0x", "id1x", "QwErTyUiOpAsDfGhJkLzXcVb"], (f"id{number}x" for number in range(2, 99)))
+
+    def show(credits, unique):
+        key = next(keys)
+        return {key: {"id": key, "credits": credits}}
+
+    assert Run(show).repeated((200, 409), 1).verdict == "valid"
+    assert Run(show).repeated((200, 409), 2).verdict == "violation"
+
+
 @pytest.mark.parametrize(("ignore", "verdict"), [((), "violation"), (("coupon.meta",), "valid"), (("view*",), "valid")])
 def test_ignore_names_more_fields(ignore, verdict):
     run = Run(lambda credits, unique: {"used": credits > 0, "meta": {"views": credits}}, ignore=ignore)

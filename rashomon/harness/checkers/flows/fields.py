@@ -52,7 +52,7 @@ def fields_of(name: str, status: int | None, body: Any, unique: str, prefix: str
             return
         if isinstance(value, dict):
             for key, child in value.items():
-                general = _general_key(masked(key))
+                general = "#" if _is_id_of(key, child) else _general_key(masked(key))
                 if not is_foreign(key) and not (general == "#" and is_foreign(child)):
                     yield from walk(child, (*path, general))
         elif isinstance(value, list):
@@ -77,6 +77,10 @@ def fields_of(name: str, status: int | None, body: Any, unique: str, prefix: str
     for path, value in walk_text(body) if isinstance(body, str) else walk(body, (name,)):
         fields[path].append(value)
     return {path: [sum(values)] if path[-1] == LENGTH else sorted(values, key=repr) for path, values in fields.items()}
+
+
+def _is_id_of(key: str, record: Any) -> bool:
+    return isinstance(record, dict) and any(_ID_NAME.search(name) and value == key for name, value in record.items())
 
 
 def _general_key(key: str) -> str:
