@@ -140,7 +140,7 @@ class Description(BaseModel):
         default="",
         description="The user account that runs the programs, for servers that do not run as root, such as `postgres`. This "
         "does not need root privileges. The programs see their directory as `/mnt`, which is also their `$HOME`. It "
-        "applies to all `kinds` that have no `user` of their own, and must be able to read their programs. Not allowed with "
+        "applies to all `kinds` that do not set `user`, and must be able to read their programs. Not allowed with "
         "`compose` or `addresses`.",
     )
     python: str = Field(

@@ -9,9 +9,7 @@ from rich.console import Console
 from rich.markup import escape
 
 from rashomon.harness.cli.output.terminal import print_indented, print_plain
-from rashomon.harness.explore.real.resume import (
-    campaign_path,
-)
+from rashomon.harness.explore.real.resume import campaign_path
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.subject import load_entry
 from rashomon.harness.explore.real.trials import Trial
@@ -35,33 +33,33 @@ class FindingPrinter:
         for number in range(total - count, total):
             if number not in self._printed:
                 self._printed.add(number)
-                _print_finding(self._out, self._search, number, self._directory, self._campaign)
+                self._print(number)
 
     def print_remaining(self) -> None:
         self.print_newest(len(self._search.state.findings))
 
-
-def _print_finding(out: Console, search: Search, number: int, directory: Path, campaign: Path) -> None:
-    finding = search.state.findings[number]
-    title = f"\n[bold red]finding {number + 1}[/]"
-    anomalies = ", ".join(finding.anomalies)
-    if finding.is_final:
-        headline, _, details = finding.sentence.partition("\n")
-        out.print(f"{title}: {escape(headline[:1].lower() + headline[1:].rstrip('.'))}")
-        print_indented(out, f"  {escape(details)}", "  ")
-    else:
-        out.print(f"{title}: {escape(anomalies)}")
-        print_indented(out, f"  {escape(finding.sentence)}", "    ")
-        print_indented(
-            out, f"  in {escape(describe_trial(Trial('shape', finding.subject, finding.best.entry)))}", "    "
-        )
-        parts = [finding.reproduction]
-        parts += [f"reduced: {', '.join(finding.changes)}"] if finding.changes else []
-        parts += [] if finding.is_reduced else ["the next invocation will continue to reduce it"]
-        out.print(f"  {'; '.join(parts)}", markup=False)
-    if (report := Path(finding.folder) / "report.html").exists():
-        print_plain(out, f"  report: {report}")
-    print_plain(out, f"  repeat: {repeat_command(search, number, directory, campaign)}")
+    def _print(self, number: int) -> None:
+        out = self._out
+        finding = self._search.state.findings[number]
+        title = f"\n[bold red]finding {number + 1}[/]"
+        anomalies = ", ".join(finding.anomalies)
+        if finding.is_final:
+            headline, _, details = finding.sentence.partition("\n")
+            out.print(f"{title}: {escape(headline[:1].lower() + headline[1:].rstrip('.'))}")
+            print_indented(out, f"  {escape(details)}", "  ")
+        else:
+            out.print(f"{title}: {escape(anomalies)}")
+            print_indented(out, f"  {escape(finding.sentence)}", "    ")
+            print_indented(
+                out, f"  in {escape(describe_trial(Trial('shape', finding.subject, finding.best.entry)))}", "    "
+            )
+            parts = [finding.reproduction]
+            parts += [f"reduced: {', '.join(finding.changes)}"] if finding.changes else []
+            parts += [] if finding.is_reduced else ["the next invocation will continue to reduce it"]
+            out.print(f"  {'; '.join(parts)}", markup=False)
+        if (report := Path(finding.folder) / "report.html").exists():
+            print_plain(out, f"  report: {report}")
+        print_plain(out, f"  repeat: {repeat_command(self._search, number, self._directory, self._campaign)}")
 
 
 def repeat_command(search: Search, number: int, directory: Path, campaign: Path) -> str:

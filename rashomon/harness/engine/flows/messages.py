@@ -23,7 +23,7 @@ def common_messages(trials: Iterable[Iterable[TrialMessage]]) -> list[TrialMessa
 
 
 def middle_rounds(messages: Sequence[TrialMessage], first_rounds: int = MAX_ROUNDS) -> set[HoldPoint]:
-    """Return the occurrences of each statement, except for the first ones and the last one.
+    """Return the occurrences of each statement, except for the first `first_rounds` rounds and the last round.
 
     Unrecognized messages have no text, so they never count as a loop.
     """
