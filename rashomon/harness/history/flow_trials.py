@@ -120,6 +120,8 @@ class TrialMessage(Struct, frozen=True):
     """The data that the message touches. An empty name stands for all data of the target. `COMMIT` has no tables."""
     writes: bool
     is_held: bool = False
+    statement: str = ""
+    """The whole statement, with placeholders instead of its values."""
 
     def conflicts_with(self, others: Iterable[TrialMessage]) -> bool:
         """Return whether one of the messages touches the same data as this message, and either of them writes."""
@@ -140,6 +142,10 @@ class ActionResponse(Struct, frozen=True):
     body: Any
     began: int
     ended: int
+    location: str = ""
+    """The header `Location`."""
+    request: str = ""
+    """The method and the path that were sent."""
 
 
 class ObservedValue(Struct, frozen=True):
@@ -147,6 +153,7 @@ class ObservedValue(Struct, frozen=True):
 
     status: int | None
     body: Any
+    location: str = ""
 
 
 class TrialResult(Struct, omit_defaults=True):
@@ -196,6 +203,8 @@ class FlowPlan(Struct, frozen=True):
     """The statuses which guarantee that a request had no effect."""
     until: dict[str, dict[str, list[Any]]] = {}
     """The final states of background work, by observer and path."""
+    databases: tuple[str, ...] = ()
+    """The observers that show the changed rows of a database, as `{table: {inserted|updated|deleted: [row, ...]}}`."""
 
     @property
     def actions(self) -> list[str]:
@@ -208,6 +217,8 @@ class FlowEnd(Struct, frozen=True):
     """Why the flow could not be tested completely, if that is so."""
     left_out: dict[str, list[str]] = {}
     """The names of the holds that were not tried, by reason."""
+    notes: list[str] = []
+    """Sentences about what the run could not see, which do not change the verdict."""
 
 
 class RecordedFlow(NamedTuple):

@@ -114,5 +114,5 @@ def _add_statistics(statistics: dict[str, Any], flow: RecordedFlow, model: Seria
     for schedule, overlap in overlap_by_schedule.items():
         if schedule not in tested:
             left_out.setdefault(REASON_BY_OVERLAP[overlap], []).append(schedule.hold_name)
-    for note in describe_notes(model):
+    for note in [*describe_notes(model), *(flow.end.notes if flow.end else ())]:
         statistics.setdefault("note", []).append(f"{name}: {note}")
