@@ -5,7 +5,7 @@
     {"type": "ok", "process": 0, "f": "trial", "key": "coupons", "value": Schedule, "result": TrialResult}
     {"process": "harness", "f": "flow ends", "end": FlowEnd, ...}
 
-A trial whose setup or observers fail has the type `info`. All times are nanoseconds on the history's clock.
+A trial whose setup or observers fail has the type `info`. All times except `unix_time` are nanoseconds on the history's clock.
 """
 
 from __future__ import annotations
@@ -154,6 +154,7 @@ class ObservedValue(Struct, frozen=True):
     status: int | None
     body: Any
     location: str = ""
+    unix_time: float = 0.0
 
 
 class TrialResult(Struct, omit_defaults=True):
@@ -170,6 +171,8 @@ class TrialResult(Struct, omit_defaults=True):
     """The responses after which the request was sent again."""
     settled: int = 0
     """When the observers first saw the final `state`, if a fault made them wait."""
+    unix_time: float = 0.0
+    """When `setup` began."""
 
 
 class FlowTrial(NamedTuple):
@@ -186,6 +189,29 @@ class FlowTrial(NamedTuple):
 
     def messages_of(self, request: int) -> list[TrialMessage]:
         return [message for message in self.result.messages if message.request == request]
+
+
+class RefusalPattern(Struct, frozen=True, omit_defaults=True):
+    """An entry of `refused`."""
+
+    status: int | None = None
+    body: dict[str, Any] = {}
+    text: str = ""
+    location: str = ""
+
+
+class AcceptedFinding(Struct, frozen=True, omit_defaults=True):
+    """An entry of `accept`."""
+
+    damage: tuple[str, ...]
+    reason: str
+    pairs: tuple[tuple[str, ...], ...] = ()
+    interrupted: str = ""
+
+    def covers(self, schedule: Schedule) -> bool:
+        if schedule.fault:
+            return schedule.actions == (self.interrupted,)
+        return sorted(schedule.actions) in map(sorted, self.pairs)
 
 
 class FlowPlan(Struct, frozen=True):
@@ -205,6 +231,14 @@ class FlowPlan(Struct, frozen=True):
     """The final states of background work, by observer and path."""
     databases: tuple[str, ...] = ()
     """The observers that show the changed rows of a database, as `{table: {inserted|updated|deleted: [row, ...]}}`."""
+    refused: tuple[RefusalPattern, ...] = ()
+    accept: tuple[AcceptedFinding, ...] = ()
+    fail_on_errors: bool = False
+
+    @property
+    def describes_refusals(self) -> bool:
+        """Whether `refused` says which responses below status 400 are refusals, so that none has to be inferred."""
+        return any((pattern.status or 0) < 400 for pattern in self.refused)
 
     @property
     def actions(self) -> list[str]:

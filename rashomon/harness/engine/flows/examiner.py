@@ -9,9 +9,9 @@ from collections.abc import Iterator, Sequence
 from itertools import count, cycle
 
 from rashomon.harness.checkers.flows.causes import find_causes
-from rashomon.harness.checkers.flows.evidence import describe_response
 from rashomon.harness.checkers.flows.fields import name_of_field
-from rashomon.harness.checkers.flows.serial import REPETITIONS, Order, is_success
+from rashomon.harness.checkers.flows.refusals import describe_response
+from rashomon.harness.checkers.flows.serial import REPETITIONS, Order
 from rashomon.harness.engine.flows.steps import StepFailed
 from rashomon.harness.engine.flows.trials import OutOfTime, TrialRunner
 from rashomon.harness.history.flow_trials import FlowTrial, PlannedRequest, Schedule
@@ -164,7 +164,7 @@ class FlowExaminer:
         trial = self.run(Schedule("warm-up", requests))
         deviation = self.model.compare(trial)
         response = trial.result.responses[0]
-        if is_success(response.status) and not (deviation and deviation.anomaly):
+        if self.model.kinds.of(trial)[0].is_success and not (deviation and deviation.anomaly):
             return ""
         problem = f"{requests[0].action} got {describe_response(response.status, response.body)}"
         if deviation and deviation.fields:

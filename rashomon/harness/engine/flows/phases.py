@@ -9,6 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from typing import Any, cast
 
+import msgspec
+
 from rashomon.harness.checkers.flows.serial import SerialModel
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.engine.flows.examiner import FlowExaminer
@@ -21,7 +23,7 @@ from rashomon.harness.engine.flows.trials import OutOfTime, TrialContext, TrialR
 from rashomon.harness.engine.phases import Phases, show_phase
 from rashomon.harness.engine.step_injector import StepInjector
 from rashomon.harness.engine.traffic import RequestTraffic
-from rashomon.harness.history.flow_trials import FlowPlan, flow_event
+from rashomon.harness.history.flow_trials import AcceptedFinding, FlowPlan, RefusalPattern, flow_event
 from rashomon.harness.systems.http.description import HttpDescription
 from rashomon.harness.workloads.flows import FlowsOptions
 
@@ -91,4 +93,15 @@ def _plan(name: str, http: HttpDescription, options: FlowsOptions, prefix: str, 
     if has_faults:
         pairs = tuple((action,) for action in dict.fromkeys(options.pair or flow.actions))
     until = {observer: step.until for observer, step in flow.observe.items() if step.until}
-    return FlowPlan(name, prefix, pairs, methods, tuple(flow.ignore), tuple(http.not_done), until)
+    return FlowPlan(
+        name,
+        prefix,
+        pairs,
+        methods,
+        tuple(flow.ignore),
+        tuple(http.not_done),
+        until,
+        refused=msgspec.convert(http.refused, tuple[RefusalPattern, ...], from_attributes=True),
+        accept=msgspec.convert(flow.accept, tuple[AcceptedFinding, ...], from_attributes=True),
+        fail_on_errors=flow.fail_on_errors,
+    )

@@ -6,14 +6,16 @@ import itertools
 import json
 import secrets
 import threading
+import time
 from collections import defaultdict
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
-from rashomon.harness.checkers.flows.evidence import describe_response
-from rashomon.harness.checkers.flows.serial import is_success
+from msgspec.structs import replace
+
+from rashomon.harness.checkers.flows.refusals import describe_response, is_success
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.engine.assertions import run_command
 from rashomon.harness.history.flow_trials import ActionResponse, ObservedValue, PlannedRequest
@@ -76,6 +78,7 @@ class TrialSteps:
 
     def __init__(self, sender: StepSender, flow: Flow) -> None:
         self.unique = sender.new_unique()
+        self.began = time.time()
         self._sender = sender
         self._flow = flow
         self._saved = SavedValues(sender.http, {"unique": self.unique})
@@ -110,7 +113,8 @@ class TrialSteps:
         return ActionResponse(response.status, body, began, ended)
 
     def observe(self) -> dict[str, ObservedValue]:
-        return {name: self._observe(f"the observer {name}", step) for name, step in self._flow.observe.items()}
+        state = {name: self._observe(f"the observer {name}", step) for name, step in self._flow.observe.items()}
+        return {name: replace(seen, unix_time=time.time()) for name, seen in state.items()}
 
     def _observe(self, name: str, step: HttpRequest | CommandStep) -> ObservedValue:
         if isinstance(step, CommandStep):

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from rashomon.harness.checkers.flows.causes import are_related, find_causes
 from rashomon.harness.checkers.flows.jobs import job_states
-from rashomon.harness.checkers.flows.serial import SerialModel, is_success
+from rashomon.harness.checkers.flows.serial import SerialModel
 from rashomon.harness.engine.flows.faults import RequestInterrupter
 from rashomon.harness.engine.flows.holds import hold_request
 from rashomon.harness.engine.flows.quiet_period import QuietPeriod
@@ -102,6 +102,7 @@ class TrialRunner:
             steps = TrialSteps(context.sender, self._flow)
             self._set_up(steps)
             trial = FlowTrial(invoked["index"], schedule, self._send(schedule, steps))
+            trial.result.unix_time = steps.began
             if trial.result.overlap == "interrupted":
                 self._observe_recovery(trial, steps)
             else:
@@ -121,7 +122,7 @@ class TrialRunner:
 
     def has_lasted(self, trial: FlowTrial, seconds: float) -> bool:
         """Return whether the observers still see the state of an earlier trial when it is at least `seconds` old."""
-        if self.model.noise.counters:  # later trials have changed them
+        if self.model.noise.depends_on_previous_trial:
             return False
         self.pause(seconds - self.seconds_since(trial))
         try:
@@ -200,8 +201,7 @@ class TrialRunner:
         """Repeat the observers until the jobs that the actions have started are in a final state."""
         context = self.context
         schedule = trial.schedule
-        responses = trial.result.responses
-        done = [action for action, sent in zip(schedule.actions, responses, strict=True) if is_success(sent.status)]
+        done = [kind.action for kind in self.model.kinds.of(trial) if kind.is_success]
         if not any(self._has_job.get(action, True) for action in done):
             return
         began = context.history.now()
@@ -252,6 +252,9 @@ class TrialRunner:
                 if not is_stable:
                     result.settled = context.history.now()
                 found = model.compare(trial)
-                if is_last or (is_stable and (not found or any(are_related(model, found, proof) for proof in known))):
+                if is_last or (
+                    is_stable
+                    and (not (found and found.anomaly) or any(are_related(model, found, proof) for proof in known))
+                ):
                     return
             self.pause(seconds, f"the recovery from `{trial.schedule.hold_name}`")

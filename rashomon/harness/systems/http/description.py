@@ -14,6 +14,7 @@ from pydantic import BaseModel, ConfigDict, Field, field_validator, model_valida
 from rashomon.harness.systems.executables.http_pages import MAX_PAGES
 from rashomon.harness.systems.executables.http_templates import OperationTemplate, RequestTemplate
 from rashomon.harness.systems.executables.templates import placeholders_in
+from rashomon.harness.systems.http.flow_verdicts import RefusedResponse
 from rashomon.harness.systems.http.flows import Flow
 from rashomon.harness.systems.http.request import Headers, HttpRequest
 from rashomon.harness.systems.redact import is_secret_name
@@ -153,6 +154,11 @@ class HttpDescription(BaseModel):
     )
     flows: dict[str, Flow] = Field(
         default={}, description="Groups of requests that are searched for races, by name. See [`flows`](#flows)."
+    )
+    refused: list[RefusedResponse] = Field(
+        default=[],
+        description="The responses with which the application refuses an action of a flow although their status does not "
+        "say so, such as `[{body: {ok: false}}, {location: /error}]`.",
     )
     not_done: list[int] = Field(
         default=[],

@@ -11,6 +11,7 @@ from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, model_valida
 
 from rashomon.harness.systems.assertion import ServiceCommand
 from rashomon.harness.systems.executables.templates import select_or_none
+from rashomon.harness.systems.http.flow_verdicts import KnownFinding
 from rashomon.harness.systems.http.request import HttpRequest, ValueSource, check_saved_names
 from rashomon.harness.yaml_document import validation_error
 from rashomon.node.registry import unknown_name
@@ -111,6 +112,13 @@ class Flow(BaseModel):
         description="How long the services must be silent before their background work counts as finished. Rashomon raises "
         "this value when it sees such work.",
     )
+    accept: list[KnownFinding] = Field(
+        default=[], description="Known findings, which are listed but do not fail the run."
+    )
+    fail_on_errors: bool = Field(
+        default=False,
+        description="Whether a 5xx or a missing response that only concurrent requests get is a finding, instead of a note.",
+    )
 
     @property
     def all_pairs(self) -> tuple[tuple[str, ...], ...]:
@@ -126,6 +134,14 @@ class Flow(BaseModel):
         yield from ((StepPlace("setup", number), step) for number, step in enumerate(self.setup))
         yield from ((StepPlace("actions", name), step) for name, step in self.actions.items())
         yield from ((StepPlace("observe", name), step) for name, step in self.observe.items())
+
+    @model_validator(mode="after")
+    def _accepts_known_actions(self) -> Flow:
+        for number, finding in enumerate(self.accept):
+            for action in finding.actions:
+                if action not in self.actions:
+                    raise validation_error(unknown_name("action", action, self.actions), "accept", number)
+        return self
 
     @model_validator(mode="after")
     def _is_consistent(self) -> Flow:
