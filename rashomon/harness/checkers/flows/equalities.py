@@ -57,7 +57,7 @@ class Equalities:
             if len(places) == 1:
                 continue
             paths = sorted({path for path, _ in places})
-            rows = {row for _, row in places if row in cells_by_row}
+            rows = {row for _, row in places if row and row in cells_by_row}
             linked = tuple(sorted(cell for row in rows for cell in _labeled(row, cells_by_row[row])))
             for path in paths:
                 fields[(*path, EQUAL_TO)] += [name_of_field(other) for other in paths if other != path]
