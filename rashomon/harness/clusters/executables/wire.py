@@ -31,6 +31,8 @@ namespace of n1. Each input line is then a request, and gets a response line wit
                                                               response line, the socket and the id (8 bytes) are sent over
                                                               standard input, which must be a Unix socket
     {"id": 6, "watch": {...}}, "exchanges" or "release"       list exchanges, and hold some back (`ExchangeWatch`)
+    {"id": 7, "details": true}                                list the whole statements, and the omitted polls
+    {"id": 8, "follow": true}                                 from now on, read all connections, also between watches
 """
 
 from __future__ import annotations
@@ -167,7 +169,7 @@ class PacketForwarder:
                 self.open_connection(packet[12:20], packet[start : start + 4])
                 if self.forwarder:
                     self.open_port(packet[16:20], packet[start + 2 : start + 4], self.forwarder)
-            if rules or self.tracker.recorder:
+            if rules or self.tracker.recorder or self.tracker.follows_always:
                 self.forward_by_rules(packet, start, target)
             else:
                 with suppress(OSError):  # as in `_write`
@@ -204,7 +206,7 @@ class PacketForwarder:
         is_probe = packet[9] == _UDP and ports[2:] in self.probe_ports
         self.is_measurement = is_probe or _ECHO in (ports[:2], ports[2:])
         loses_responses = rule if rule and rule["mode"] in _LOSES_RESPONSES else None
-        if packet[9] == _TCP and (loses_responses or self.tracker.recorder):
+        if packet[9] == _TCP and (loses_responses or self.tracker.recorder or self.tracker.follows_always):
             key = _reversed(addresses, ports) if is_response else addresses + ports
             part: exchanges.Part = "response" if is_response else "request"
             name = self.link_name(link)
@@ -451,16 +453,8 @@ class PacketForwarder:
         elif "probe" in request:
             source, target, messages, late_seconds = request["probe"]
             self.probe(source, target, messages, late_seconds, lambda counts: reply(counts=counts))
-        elif "watch" in request:
-            self.tracker.watch(request["watch"] and exchanges.ExchangeRecorder(**request["watch"]))
-            reply()
-        elif "exchanges" in request:
-            recorder = self.tracker.recorder
-            if recorder and request["disarm"]:
-                recorder.disarm()
-            reply(exchanges=[vars(exchange) for exchange in recorder.exchanges] if recorder else [])
-        elif "release" in request:
-            reply(bytes=self.tracker.release(*request["release"]))
+        elif request.keys() & {"follow", "watch", "exchanges", "details", "release"}:
+            reply(**self.tracker.respond(request))
         elif "socket" in request:
             self.send_socket(request["socket"], request["id"])
         else:
