@@ -109,7 +109,7 @@ class Schedule(Struct, frozen=True, omit_defaults=True):
         return describe_step(fault.name, options, fault.step, exchange, point.quoted if point else "")
 
 
-class TrialMessage(Struct, frozen=True):
+class TrialMessage(Struct, frozen=True, omit_defaults=True):
     """A message that one service sent to another after the setup of a trial."""
 
     request: int | None
@@ -121,7 +121,9 @@ class TrialMessage(Struct, frozen=True):
     writes: bool
     is_held: bool = False
     statement: str = ""
-    """The whole statement, with placeholders instead of its values."""
+    """The whole statement, with placeholders instead of its values. `flow_statements.py` abbreviates repetitions."""
+    is_one_way: bool = False
+    """Whether the message gets no response, like a publish without confirms."""
 
     def conflicts_with(self, others: Iterable[TrialMessage]) -> bool:
         """Return whether one of the messages touches the same data as this message, and either of them writes."""

@@ -68,7 +68,9 @@ class RequestProfile:
         for message, rank in zip(self._messages, rank_messages(self._messages), strict=True):
             sender = message.point.source
             is_background = message.request is None or sender in self._workers
-            for step in steps_at_message(name, sender, is_commit=rank is StepRank.COMMIT):
+            for step in steps_at_message(
+                name, sender, has_response=not message.is_one_way, is_commit=rank is StepRank.COMMIT
+            ):
                 yield FaultCandidate(StepFault(name, step, sender, is_background, power), message.point, rank)
         if lost_part == "response" and self._client_request:
             fault = StepFault(name, "response", self._client_request.source)

@@ -77,7 +77,7 @@ class FlowPhases(Phases):
                 runner = TrialRunner(http.flows[plan.flow], SerialModel(plan), context, end)
                 examiner = FlowExaminer(runner, replicas, options.repetitions)
                 finder = HalfDoneFinder(examiner, options) if faults else RaceFinder(examiner, options)
-                history.append(flow_event(finder.run()))
+                history.append(flow_event(runner.blind_spots.added_to(finder.run())))
 
     def _sleep(self, seconds: float) -> None:
         if self._stopped.wait(seconds):

@@ -17,12 +17,14 @@ from msgspec.structs import replace
 from rashomon.harness.checkers.flows.causes import are_related, find_causes
 from rashomon.harness.checkers.flows.jobs import job_states
 from rashomon.harness.checkers.flows.serial import SerialModel, is_success
+from rashomon.harness.engine.flows.blind_spots import BlindSpots
 from rashomon.harness.engine.flows.faults import RequestInterrupter
 from rashomon.harness.engine.flows.holds import hold_request
 from rashomon.harness.engine.flows.quiet_period import QuietPeriod
 from rashomon.harness.engine.flows.steps import StepFailed, StepSender, TrialSteps
 from rashomon.harness.engine.runtime import History
 from rashomon.harness.engine.traffic import RequestTraffic
+from rashomon.harness.history.flow_statements import StatementAbbreviator
 from rashomon.harness.history.flow_trials import TRIAL, FlowTrial, HoldPoint, Schedule, TrialResult, as_json
 from rashomon.harness.systems.http.flows import Flow
 from rashomon.harness.text import join_names, shorten
@@ -83,6 +85,8 @@ class TrialRunner:
         self.quiet_by_action = defaultdict[str, QuietPeriod](lambda: QuietPeriod(context.traffic, flow.quiet_seconds))
         self._setup_quiet = QuietPeriod(context.traffic, flow.quiet_seconds)
         self._flow = flow
+        self.blind_spots = BlindSpots(context.traffic)
+        self._statements = StatementAbbreviator()
         self._finished_by_index: dict[int, _FinishedTrial] = {}
 
     def run(self, schedule: Schedule, patience_seconds: float = 0.0) -> FlowTrial:
@@ -110,7 +114,7 @@ class TrialRunner:
             context.history.append({"type": "info", **event, "error": str(error) or "the run ended"})
             context.process += 1
             raise
-        context.history.append({"type": "ok", **event, "result": as_json(trial.result)})
+        context.history.append({"type": "ok", **event, "result": as_json(self._statements.abbreviate(trial.result))})
         context.outcomes.add(Outcome.ok(None), invoked["time"], context.history.now())
         self.model.add(trial)
         self._finished_by_index[trial.index] = _FinishedTrial(steps, time.monotonic())
@@ -180,6 +184,8 @@ class TrialRunner:
                 self.client_requests[request.action] = traffic.client_request()
             seen = self.quiet_by_action[request.action].wait(response.ended)
             result.messages += traffic.messages(seen, repeat(index), result.responses)
+            if index == 0:
+                self.blind_spots.add_request(request, response, seen)
         return result
 
     def _observe(self, trial: FlowTrial, steps: TrialSteps, patience_seconds: float) -> None:
