@@ -107,7 +107,7 @@ class TrialSteps:
         ended = self._sender.now()
         response = self._saved.record(step, outcome)
         body = _error_of(response) if response.status is None else response.body
-        return ActionResponse(response.status, body, began, ended)
+        return ActionResponse(response.status, body, began, ended, response.location, response.request)
 
     def observe(self) -> dict[str, ObservedValue]:
         return {name: self._observe(f"the observer {name}", step) for name, step in self._flow.observe.items()}
@@ -117,7 +117,7 @@ class TrialSteps:
             return ObservedValue(None, redact_json(_parsed(self._run_command(name, step))))
         for _ in range(_OBSERVER_ATTEMPTS):
             if (response := self._send(step)).status is not None:
-                return ObservedValue(response.status, response.body)
+                return ObservedValue(response.status, response.body, response.location)
         raise StepFailed(f"{name} ({step.request}) got no response: {_error_of(response)}")
 
     def _send(self, step: HttpRequest | None, user: str = "") -> StepResponse:

@@ -159,6 +159,8 @@ class HttpOperations:
         else:
             response = self.sender.send_logged_in(request, state, values)
             result["status"] = response.status
+            result["location"] = response.headers.get("Location", "")
+            result["request"] = f"{request['method']} {self.sender.path_of(request, state, values)}"
             try:
                 result["body"] = json.loads(response.body)
             except ValueError:

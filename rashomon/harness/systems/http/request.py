@@ -90,6 +90,10 @@ class HttpRequest(BaseModel):
         return self.request.partition(" ")[0]
 
     @property
+    def path(self) -> str:
+        return self.request.partition(" ")[2]
+
+    @property
     def placeholders(self) -> set[str]:
         """The names in braces, including those within longer strings of the body, which may be ordinary text."""
         return self.certain_placeholders | placeholders_in(self.body)
