@@ -16,6 +16,7 @@ from pathlib import Path
 import yaml
 
 from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.harness.explore.real.relative_paths import relative_system
 from rashomon.harness.explore.real.state import RealFinding, SearchState
 from rashomon.harness.explore.real.stored_entries import rebuild_entry, system_of
 from rashomon.harness.explore.real.subject import Entry, Subject, why_impossible
@@ -62,16 +63,17 @@ def campaign_path(directory: Path, number: int) -> Path:
 def save_state(directory: Path, state: SearchState) -> None:
     """Write the search state and a campaign file for each finding. Raises `RunFailed` if a file cannot be written."""
     for number, finding in enumerate(state.findings):
-        write_search_file(campaign_path(directory, number), _campaign_text(finding))
+        write_search_file(campaign_path(directory, number), _campaign_text(finding, directory))
     write_search_file(directory / STATE, state.model_dump_json(indent=1) + "\n")
 
 
-def _campaign_text(finding: RealFinding) -> str:
+def _campaign_text(finding: RealFinding, directory: Path) -> str:
     best = finding.best
     campaign = {
         "name": best.entry["name"],
         "description": f"{', '.join(finding.anomalies)}: {finding.reproduction}",
         **best.entry,
+        "systems": relative_system(best.entry["systems"], directory),
         "seeds": best.showed or best.entry["seeds"],
         "expect": {"violation": finding.anomalies}
         | ({"tolerate": finding.accompanying} if finding.accompanying else {}),
