@@ -148,13 +148,29 @@ class ActionResponse(Struct, frozen=True):
     """The method and the path that were sent."""
 
 
-class ObservedValue(Struct, frozen=True):
+class ObservedValue(Struct, frozen=True, omit_defaults=True):
     """What an observer saw. A command has no `status`."""
 
     status: int | None
     body: Any
     location: str = ""
     unix_time: float = 0.0
+    saved_by: tuple[str, ...] = ()
+    """The actions whose saved values the observer uses. It then saw `lookups`, and `body` says why a value is missing."""
+    lookups: tuple[Lookup, ...] = ()
+
+    @property
+    def responses(self) -> list[ObservedValue]:
+        """The result of each time that the observer ran."""
+        return [lookup.seen for lookup in self.lookups] if self.saved_by else [self]
+
+
+class Lookup(Struct, frozen=True):
+    """What an observer saw for one value that an action has saved."""
+
+    seen: ObservedValue
+    sources: tuple[int, ...]
+    """`ActionResponse.began` of each request that saved the value."""
 
 
 class TrialResult(Struct, omit_defaults=True):

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from rashomon.harness.checkers.flows.fields import EQUALITIES, FieldPath
 from rashomon.harness.checkers.flows.jobs import job_states
 from rashomon.harness.checkers.flows.noise import FieldRule
-from rashomon.harness.checkers.flows.observers import blind_observers, observers_without_data
+from rashomon.harness.checkers.flows.observers import blind_observers, observers_without_data, unobserved_trials
 from rashomon.harness.checkers.flows.refusals import describe_exchange, is_success, refusal_in
 from rashomon.harness.checkers.flows.serial import Deviation, SerialModel
 from rashomon.harness.history.flow_trials import ActionResponse, FlowTrial, Overlap
@@ -98,6 +98,7 @@ def problems_of_flow(model: SerialModel) -> Iterator[str]:
     yield from _rate_limits(model)
     yield from problems_of_serial_trials(model)
     yield from blind_observers(model)
+    yield from unobserved_trials(model)
     for action in model.plan.actions:
         if model.plan.methods[action] not in READING_METHODS and not has_visible_effect(model, action):
             yield _describe_invisible(model, action)

@@ -20,13 +20,12 @@ class JobState(NamedTuple):
 def job_states(plan: FlowPlan, trial: FlowTrial) -> set[JobState]:
     """Return the states of the jobs that exist in a trial. Those of earlier trials are left out."""
     jobs = set()
-    for observer, values_by_path in plan.until.items():
-        seen = trial.result.state[observer]
+    for observer, seen in ((name, seen) for name in plan.until for seen in trial.result.state[name].responses):
         if seen.status is not None and seen.status >= 400:
             continue
         body = seen.body.strip().splitlines() if isinstance(seen.body, str) else seen.body
         data = own_data(body, trial.result.unique, plan.prefix)
-        for path, finals in values_by_path.items():
+        for path, finals in plan.until[observer].items():
             for value in map(as_text, values_at(data, _parts(path))):
                 jobs.add(JobState(observer, path, value, value in map(as_text, finals)))
     return jobs
@@ -44,6 +43,8 @@ def job_fields(plan: FlowPlan, fields: Sequence[FieldPath]) -> set[FieldPath]:
 
 def _is_within(field: FieldPath, path: FieldPath) -> bool:
     """Return whether a field begins with a path of `until`, in which an array's index also stands for its length."""
+    if field[1:2] == ("*",) and path[1:] and path[1].isidentifier():  # the array of an observer's lookups
+        field = (field[0], *field[2:])
     return all(part in (name, "*") or part.lstrip("-").isdecimal() for name, part in zip(field, path, strict=False))
 
 

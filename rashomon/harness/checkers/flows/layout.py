@@ -101,10 +101,7 @@ class StateLayout:
     def expanded(self, path: FieldPath, value: Any) -> Any:
         """Return a text or a phrase as an object, and any other value unchanged."""
         if isinstance(value, str) and len(path) == 1:
-            lines = defaultdict(list)
-            for line in value.splitlines():
-                lines[template_of(line)].append(words_of(line))
-            return lines
+            return lines_by_template(value)
         if isinstance(value, str) and path in self.phrases and words_of(value):
             return {template_of(value): words_of(value)}
         return value
@@ -195,6 +192,13 @@ class SnapshotReading:
         for element, is_carried in zip(elements, are_carried, strict=True):
             row = ArrayRow(path, next(self._numbers), parent)
             self._walk(path, element, row, self.carried if is_carried else into)
+
+
+def lines_by_template(text: str) -> dict[str, list[dict[str, str | int]]]:
+    lines = defaultdict(list)
+    for line in text.splitlines():
+        lines[template_of(line)].append(words_of(line))
+    return lines
 
 
 def _select(samples: _Samples, kind: type, parts_of: Callable[[Any], Iterable[Any]]) -> _Samples:

@@ -19,19 +19,35 @@ def observers_without_data(model: SerialModel) -> Iterator[str]:
     """Describe the observers that fail in all serial trials, or in only some repetitions of one order."""
     trials = model.trials_of(model.serial)
     for name in trials[0].result.state if trials else ():
-        responses = [trial.result.state[name] for trial in trials]
+        responses = [seen for trial in trials for seen in trial.result.state[name].responses]
+        if not responses:
+            if reason := max(trial.result.state[name].body for trial in trials):
+                yield f"the observer {name} never ran ({shorten(single_line(reason), 200)}): fix the action's `save`"
+            continue
         if not any(_has_data(seen, model.plan) for seen in responses) and not _is_redirect_with_state(responses):
             yield f"the observer {name} never succeeded ({describe_exchange(responses[-1])}): fix its request"
             continue
         for order in model.serial.values():
-            failed = [
-                trial.result.state[name] for trial in order if not _has_data(trial.result.state[name], model.plan)
-            ]
+            responses_by_trial = [trial.result.state[name].responses for trial in order]
+            failures = [[seen for seen in ran if not _has_data(seen, model.plan)] for ran in responses_by_trial]
+            failed = [of_trial[0] for of_trial in failures if of_trial]
             if failed and (len(failed) < len(order) or failed[0].status == 429):
                 yield (
                     f"the observer {name} got no data in some serial trials ({describe_exchange(failed[0])}): "
                     "make it work for the whole run"
                 )
+
+
+def unobserved_trials(model: SerialModel) -> Iterator[str]:
+    """Describe the trials in which a request may have had an effect, but no observer could run."""
+    for trial in model.trials:
+        incomplete = model.incomplete_observers(trial)
+        if incomplete and not any(incomplete.get(name, seen.responses) for name, seen in trial.result.state.items()):
+            yield (
+                f"no observer could run after {trial.schedule.actions[0]} failed, because all need a value from a response: "
+                "add an observer that finds the data by {unique}"
+            )
+            return
 
 
 def _has_data(seen: ObservedValue, plan: FlowPlan) -> bool:

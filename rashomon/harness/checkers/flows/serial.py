@@ -22,6 +22,7 @@ from rashomon.harness.checkers.flows.fields import (
 )
 from rashomon.harness.checkers.flows.jobs import job_fields, job_states
 from rashomon.harness.checkers.flows.layout import TrialSnapshot
+from rashomon.harness.checkers.flows.lookups import incomplete_observers, partial_views, row_of, with_lookups
 from rashomon.harness.checkers.flows.noise import Noise
 from rashomon.harness.checkers.flows.refusals import ResponseKind, ResponseKinds
 from rashomon.harness.checkers.flows.times import TrialSpan
@@ -89,10 +90,21 @@ class SerialModel:
         for observer, log in self.error_logs(trial):
             tables = {table: rows for table, rows in snapshot.data[observer,].items() if table != log}
             snapshot = replace(snapshot, data=snapshot.data | {(observer,): tables}, reading=None)
-        state = self.noise.comparable(snapshot)
+        state = self.noise.comparable(with_lookups(snapshot, self.incomplete_observers(trial)))
         if trial.index in self.snapshots:
             self._states[trial.index] = state
         return state
+
+    def incomplete_observers(self, trial: FlowTrial) -> dict[str, list[int]]:
+        """Return the observers that may lack a value of the actions, each with the positions of its reliable lookups."""
+        has_lookups = any(seen.saved_by for seen in trial.result.state.values())
+        return incomplete_observers(trial, self.aborted(trial)) if has_lookups and trial.is_concurrent else {}
+
+    def _expected_states(self, trial: FlowTrial, serial: FlowTrial) -> list[Fields]:
+        """Return the states that a trial can show if it had the effect of a serial trial."""
+        if not (incomplete := self.incomplete_observers(trial)):
+            return [self.state(serial)]
+        return [self.noise.comparable(view) for view in partial_views(self.snapshots[serial.index], incomplete)]
 
     def error_logs(self, trial: FlowTrial) -> list[FieldPath]:
         """Return the tables that are left out of a trial's state, because they only record its error."""
@@ -126,7 +138,7 @@ class SerialModel:
         aborted = self.aborted(trial)
         candidates = self.trials_of(orders_of(trial.schedule.requests, optional=aborted))
         outcomes = self._outcomes(trial) - Counter(aborted.values())
-        same_state = [serial for serial in candidates if self.state(serial) == state]
+        same_state = [serial for serial in candidates if state in self._expected_states(trial, serial)]
         if not same_state and state in map(self.state, self.trials_of(self.relevant_orders(trial))):
             return Deviation(WRONG_STATUS, trial, candidates[0])  # a request was refused without a reason
         if not same_state:
@@ -161,7 +173,7 @@ class SerialModel:
 
     def _compare_interrupted(self, trial: FlowTrial) -> Deviation | None:
         candidates = self.trials_of(self.allowed_orders(trial))
-        if self.state(trial) in map(self.state, candidates):
+        if self.state(trial) in (state for serial in candidates for state in self._expected_states(trial, serial)):
             return None
         jobs = job_states(self.plan, trial)
         usual = {job for serial in self.trials_of(self.relevant_orders(trial)) for job in job_states(self.plan, serial)}
@@ -195,7 +207,8 @@ class SerialModel:
         return deviation._replace(anomaly=deviation.anomaly if other else None, fields=other, accepted_by=used)
 
     def differences(self, trial: FlowTrial, serial: FlowTrial) -> tuple[FieldPath, ...]:
-        return differing_fields(self.state(trial), self.state(serial))
+        state = self.state(trial)
+        return min((differing_fields(state, expected) for expected in self._expected_states(trial, serial)), key=len)
 
     def trials_of(self, orders: Iterable[Order]) -> list[FlowTrial]:
         return [trial for order in orders for trial in self.serial.get(order, ())]
@@ -234,7 +247,10 @@ class SerialModel:
                 data[name, STATUS] = seen.status
             if seen.location:
                 data[name, LOCATION] = own_data(seen.location, result.unique, self.plan.prefix)
-            data[name,] = own_data(seen.body, result.unique, self.plan.prefix)
+            if seen.saved_by:
+                data[name,] = [row_of(response, result.unique, self.plan.prefix) for response in seen.responses]
+            else:
+                data[name,] = own_data(seen.body, result.unique, self.plan.prefix)
         first = self.trials[0] if self.trials else trial
         observed = max((seen.unix_time for seen in result.state.values()), default=0.0)
         span = TrialSpan(result.unix_time, observed, first.result.unix_time)

@@ -68,9 +68,6 @@ class HttpUser(NamedTuple):
     values: dict[str, Any]
     """The saved values. The key `_LOGIN` identifies the login that the user has."""
 
-    def forget_login(self) -> None:
-        self.values[_LOGIN] = ""
-
 
 class _SharedLogin:
     """The login of one user at one replica. Clients share it, because logins are slow and often rate-limited."""
@@ -124,7 +121,7 @@ class UserRequests:
             if not self.asks_for_login(request, response):
                 break
             self.distrust_login(request["user"], user)
-            user.forget_login()
+            user.values[_LOGIN] = ""
             has_no_effect = not 300 <= response.status < 400 or request["method"] == "GET"
             if is_fresh or response.status in request["final"] or not has_no_effect:
                 break

@@ -15,7 +15,7 @@ from rashomon.harness.systems.executables.http_pages import MAX_PAGES
 from rashomon.harness.systems.executables.http_templates import OperationTemplate, RequestTemplate
 from rashomon.harness.systems.executables.templates import placeholders_in
 from rashomon.harness.systems.http.flow_verdicts import RefusedResponse
-from rashomon.harness.systems.http.flows import Flow
+from rashomon.harness.systems.http.flows import CommandStep, Flow
 from rashomon.harness.systems.http.request import Headers, HttpRequest, media_type_of, stated_type
 from rashomon.harness.systems.redact import is_secret_name
 from rashomon.harness.workloads import workloads_with_operation
@@ -331,7 +331,10 @@ class HttpDescription(BaseModel):
     def _check_flow(self, name: str, flow: Flow, options: Collection[str]) -> None:
         """Reject a step that uses a value that neither `login` nor an earlier step saves."""
         saved: set[str] = set()
+        taken = self.credential_names.union(*(step.save for step in flow.setup))
         for place, step in flow.steps():
+            if place.section == "actions":
+                _check_action(step, taken, flow.saved_by_actions - taken, ("flows", name, *place))
             if isinstance(step, HttpRequest):
                 from_login = _saved_by(other for other in self.login if other.user == step.user)
                 _check_names(step, options, sorted(saved | from_login), ("flows", name, *place))
@@ -342,6 +345,18 @@ class HttpDescription(BaseModel):
 
 def _saved_by(requests: Iterable[HttpRequest]) -> set[str]:
     return {name for request in requests for name in request.save}
+
+
+def _check_action(
+    action: HttpRequest | CommandStep, taken: set[str], of_actions: set[str], place: Sequence[str | int]
+) -> None:
+    """Reject an action that would make the values of other requests depend on the schedule."""
+    for name in sorted(taken.intersection(action.save)):
+        sentence = f"{{{name}}} belongs to `setup`, `login` or `headers`: save the action's value under another name"
+        raise validation_error(sentence, "http", *place, "save")
+    for name in sorted(action.placeholders & of_actions):
+        sentence = f"only observers can use {{{name}}}, because actions run in any order: save it in `setup` instead"
+        raise validation_error(sentence, "http", *place)
 
 
 def _check_names(

@@ -55,6 +55,11 @@ class CommandStep(_Observer, ServiceCommand):
                 raise validation_error("a command has no headers or cookies: use a path or `regex`", "save", name)
         return self
 
+    @property
+    def placeholders(self) -> set[str]:
+        """The variables that the command names, as `$order` or `${order}`."""
+        return set(re.findall(r"\$\{?(\w+)", str(self.run)))
+
     def select(self, name: str, output: str) -> Any:
         """Return the value that `save` takes from an output under this name, or None."""
         source = self.save[name]
@@ -121,6 +126,10 @@ class Flow(BaseModel):
     )
 
     @property
+    def saved_by_actions(self) -> set[str]:
+        return {name for action in self.actions.values() for name in action.save}
+
+    @property
     def all_pairs(self) -> tuple[tuple[str, ...], ...]:
         pairs = self.pairs or combinations_with_replacement(self.actions, 2)
         return tuple({frozenset(pair): tuple(pair) for pair in pairs}.values())
@@ -156,11 +165,12 @@ class Flow(BaseModel):
                 raise validation_error(
                     "only an observer can have `until`: move it to `observe`", "setup", number, "until"
                 )
-        saved = {"unique", *(name for step in self.setup for name in step.save)}
+        saved = {"unique", *(name for step in self.setup for name in step.save), *self.saved_by_actions}
         for place, step in self.steps():
-            if step.save and place.section != "setup":
-                sentence = "only `setup` can save values, because not every trial sends every action: find the data by {unique}"
-                raise validation_error(sentence, *place, "save")
+            if step.save and place.section == "observe":
+                raise validation_error(
+                    "an observer cannot save values: move `save` to an action or to `setup`", *place, "save"
+                )
             script = str(step.run) if isinstance(step, CommandStep) else ""
             for name in saved.intersection(re.findall(r"(?<!\$)\{(\w+)\}", script)):
                 raise validation_error(

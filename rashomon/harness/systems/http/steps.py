@@ -38,11 +38,14 @@ class StepResponse(NamedTuple):
     body: Any
     """The parsed JSON, or else the text, with secrets redacted."""
     error: str = ""
-    """Why there was no response, or why a value could not be saved."""
+    """Why there was no response, why the request was not executed, or why a value could not be saved."""
     location: str = ""
     """The header `Location`, with secrets redacted."""
     request: str = ""
     """The method and the path that were sent, with secrets redacted."""
+    asks_for_login: bool = False
+    saved: Mapping[str, Any] = {}
+    """The values of the request's `save`. They may be secrets."""
 
 
 class SavedValues:
@@ -58,11 +61,11 @@ class SavedValues:
         self._users: dict[str, HttpUser] = defaultdict(lambda: HttpUser({}, {}))
         self._lock = threading.Lock()
 
-    def operation(self, step: HttpRequest | None, user: str = "") -> Operation:
+    def operation(self, step: HttpRequest | None, user: str = "", more: Mapping[str, Any] | None = None) -> Operation:
         """Return the operation that sends a step, or that only logs `user` in. It holds secrets, so never record it."""
         name = user if step is None else step.user
         with self._lock:
-            values = dict(self.values)
+            values = {**self.values, **(more or {})}
             state = [dict(part) for part in self._users[name]]
             learn_secrets(as_text(values[secret]) for secret in self._http.secret_names & values.keys())
             for credential in self._http.credential_names & values.keys():
@@ -71,24 +74,33 @@ class SavedValues:
         request = step and self._http.request_for_client(step)
         return {"f": STEP, "key": "", "value": {"request": request, "name": name, "user": state, "values": values}}
 
-    def record(self, step: HttpRequest | None, outcome: Outcome, user: str = "") -> StepResponse:
-        """Keep what the outcome of `operation(step, user)` has brought, and return its response."""
+    def record(
+        self, step: HttpRequest | None, outcome: Outcome, user: str = "", keeps_saved: bool = True
+    ) -> StepResponse:
+        """Keep what the outcome of `operation(step, user)` has brought, and return its response.
+
+        Without `keeps_saved`, later steps do not see the values of the step's `save`.
+        """
         if outcome.type != "ok":
             line = f"{step.method} {fill_path(step.path, self.values, (), False)}" if step else ""
             return StepResponse(None, None, outcome.error or "", request=redact_url(line))
         result = outcome.result
         changes = HttpUser(*result["changes"])
+        for name in () if keeps_saved else result["saved"]:
+            changes.values.pop(name, None)
         with self._lock:
             state = self._users[user if step is None else step.user]
             state.cookies.update(changes.cookies)
             state.values.update(changes.values)
             for name in self._http.saved_names & changes.values.keys():
                 self.values[name] = changes.values[name]
-            self.values.update(result["saved"])
+            self.values.update(result["saved"] if keeps_saved else {})
         body = redact_json(result["body"])
         location = redact_url(result.get("location", ""))
         line = redact_url(result.get("request", ""))
-        return StepResponse(result["status"], body, redact(result["error"]), location, line)
+        error = redact(result["error"])
+        asks_for_login = result.get("asks_for_login", False)
+        return StepResponse(result["status"], body, error, location, line, asks_for_login, result["saved"])
 
 
 def redact_url(url: str) -> str:
