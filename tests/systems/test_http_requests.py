@@ -233,11 +233,21 @@ def test_failures_of_the_setup_and_the_login_name_their_cause(start):
     def graphql(request):
         request.respond(200, {"data": {"new": None}, "errors": [{"message": "not allowed"}]})
 
-    assert failure("", to_https) == snapshot()
-    assert failure(LOGIN, to_https) == snapshot()
-    assert failure("", graphql) == snapshot()
-    assert failure("login: [{request: POST /g, body: {query: 'mutation($a: ID) { b(a: $a) }'}}]", graphql) == snapshot()
-    assert failure(LOGIN, lambda request: request.respond(302, b"", "Location: /sign_in"), "id: id") == snapshot()
+    assert failure("", to_https) == snapshot(
+        "step 1 of `setup` (POST /new) failed: status 301 to https://shop.example/new?token=***; if the application requires HTTPS, add `X-Forwarded-Proto: https` to `http.headers`, or set `tls: true` and its HTTPS port"
+    )
+    assert failure(LOGIN, to_https) == snapshot(
+        "step 1 of `setup` (POST /new) failed: status 301 for POST /session: the login failed: it redirects to https://shop.example/session; if the application requires HTTPS, add `X-Forwarded-Proto: https` to `http.headers`, or set `tls: true` and its HTTPS port"
+    )
+    assert failure("", graphql) == snapshot(
+        "step 1 of `setup` (POST /new) failed: GraphQL reported an error: not allowed"
+    )
+    assert failure("login: [{request: POST /g, body: {query: 'mutation($a: ID) { b(a: $a) }'}}]", graphql) == snapshot(
+        "step 1 of `setup` (POST /new) failed: status 200 for POST /g: the login failed: GraphQL reported an error: not allowed"
+    )
+    assert failure(LOGIN, lambda request: request.respond(302, b"", "Location: /sign_in"), "id: id") == snapshot(
+        "step 1 of `setup` (POST /new) failed: status 302 to /sign_in; the user is not logged in, even after a new login: check `login` and its credentials"
+    )
 
 
 class ExpiringSessions:

@@ -156,7 +156,7 @@ class ObservedValue(Struct, frozen=True, omit_defaults=True):
     location: str = ""
     unix_time: float = 0.0
     saved_by: tuple[str, ...] = ()
-    """The actions whose saved values the observer uses. It then saw `lookups`, and `body` says why a value is missing."""
+    """The actions whose saved values the observer uses. It then saw `lookups`, and `body` lists the errors of `save`."""
     lookups: tuple[Lookup, ...] = ()
 
     @property

@@ -21,7 +21,7 @@ def observers_without_data(model: SerialModel) -> Iterator[str]:
     for name in trials[0].result.state if trials else ():
         responses = [seen for trial in trials for seen in trial.result.state[name].responses]
         if not responses:
-            if reason := max(trial.result.state[name].body for trial in trials):
+            if reason := next((error for trial in trials for error in trial.result.state[name].body), ""):
                 yield f"the observer {name} never ran ({shorten(single_line(reason), 200)}): fix the action's `save`"
             continue
         if not any(_has_data(seen, model.plan) for seen in responses) and not _is_redirect_with_state(responses):

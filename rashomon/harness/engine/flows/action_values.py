@@ -46,4 +46,4 @@ class ActionValues:
                 sources_by_values[json.dumps(values)].append(sent.began)
         lookups = tuple(Lookup(run(json.loads(text)), tuple(sources)) for text, sources in sources_by_values.items())
         errors = (f"{sent.action}: {sent.response.error}" for sent in requests if sent.response.error)
-        return ObservedValue(None, next(errors, ""), saved_by=actions, lookups=lookups)
+        return ObservedValue(None, list(errors), saved_by=actions, lookups=lookups)
