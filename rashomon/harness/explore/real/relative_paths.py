@@ -16,8 +16,8 @@ from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 
 def relative_system(system: str | dict[str, Any], directory: Path) -> Any:
     """Return the value of `systems` for a campaign in `directory`. This is the inverse of `locate_systems`."""
-    ((name, stated),) = system.items() if isinstance(system, dict) else [(system, {})]
-    options = dict(stated or {})
+    ((name, stated),) = system.items() if isinstance(system, dict) else [(system, None)]
+    options: dict[str, Any] = dict(stated or {})
     source = source_of(name)
     if description := source.copied_file:
         is_builtin = description.parent.resolve() == BUILTIN_SYSTEMS_DIRECTORY.resolve()
