@@ -11,10 +11,10 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.cli.compose.choice import Guess
-from rashomon.harness.cli.compose.roles import Role, database_of
 from rashomon.harness.errors import EXIT_BAD_INPUT
 from rashomon.harness.systems.compose.file import preview_compose_file
 from rashomon.harness.systems.compose.format import ComposeService, Project
+from rashomon.harness.systems.compose.roles import Role, database_of
 from tests.cli.test_init import init, written
 
 SHOP = """

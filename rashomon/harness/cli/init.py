@@ -17,10 +17,10 @@ from rashomon.faults.cluster import CLIENT
 from rashomon.faults.targets import TARGETS
 from rashomon.harness.cli.compose.choice import Guess, size_of
 from rashomon.harness.cli.compose.logins import login_of
-from rashomon.harness.cli.compose.roles import database_of
 from rashomon.harness.cli.compose.summary import describe_choice, describe_services, warnings_about
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.compose.format import ComposeService, Project
+from rashomon.harness.systems.compose.roles import database_of
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.systems.external_loader import load_external_system
 

@@ -6,9 +6,9 @@ import re
 from collections.abc import Collection
 from enum import Enum
 
-from rashomon.harness.cli.compose import images
-from rashomon.harness.cli.compose.images import DATABASES, Database
+from rashomon.harness.systems.compose import images
 from rashomon.harness.systems.compose.format import ComposeService, awaited_jobs, without_tag
+from rashomon.harness.systems.compose.images import DATABASES, Database
 
 
 class Role(Enum):
