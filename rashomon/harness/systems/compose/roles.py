@@ -49,6 +49,12 @@ def database_of(service: ComposeService) -> Database | None:
     return None
 
 
+def is_sql_database(service: ComposeService) -> bool:
+    """Return whether a service has the image of PostgreSQL, MySQL or MariaDB, whose rows a flow can observe."""
+    database = database_of(service)
+    return database is not None and database.client in ("postgresql", "mariadb", "galera")
+
+
 def _database_named(name: str) -> Database | None:
     if not set(words_of(re.sub(r"\b(pg|v)\d+", "", name))) <= _DATABASE_IMAGE_WORDS:
         return None

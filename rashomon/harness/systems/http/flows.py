@@ -65,14 +65,45 @@ class CommandStep(_Observer, ServiceCommand):
         return value if source.path or type(value) is int else output or None
 
 
+class DatabaseStep(_Observer):
+    """An observer of the rows that a trial inserts, updates and deletes."""
+
+    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
+
+    database: str = Field(description="The service of the Compose project that runs PostgreSQL, MySQL or MariaDB.")
+    keep_ids: bool = Field(
+        default=False,
+        description="Leaves the sequences and `AUTO_INCREMENT` counters of this service unchanged, for an application that "
+        "cannot handle IDs of nine or ten digits. References between new rows are then not compared.",
+    )
+
+
 def _parse_step(step: Any) -> Any:
     if not isinstance(step, dict):
         raise validation_error("a step is a mapping with `request` or `run`, such as {request: GET /orders}")
+    if "database" in step:
+        raise validation_error(
+            "`database` is an observer of its own, as in `observe: {rows: {database: db}}`", "database"
+        )
     is_command = "request" not in step and bool({"run", "service"} & step.keys())
     return (CommandStep if is_command else RequestStep).model_validate(step)
 
 
+def _parse_observer(step: Any) -> Any:
+    is_database = isinstance(step, dict) and "database" in step and not {"request", "run"} & step.keys()
+    return DatabaseStep.model_validate(step) if is_database else _parse_step(step)
+
+
+def _name_database(observers: Any) -> Any:
+    """Expand `observe: {database: db}` to an observer that has the name of its service."""
+    if not isinstance(observers, dict) or not isinstance(service := observers.get("database"), str):
+        return observers
+    others = {name: step for name, step in observers.items() if name != "database"}
+    return others | {"database" if service in others else service: {"database": service}}
+
+
 FlowStep = Annotated[RequestStep | CommandStep, BeforeValidator(_parse_step)]
+_ObserverStep = Annotated[RequestStep | CommandStep | DatabaseStep, BeforeValidator(_parse_observer)]
 
 
 class StepPlace(NamedTuple):
@@ -91,8 +122,10 @@ class Flow(BaseModel):
         default=[], description="The requests or commands that create fresh data for a trial, usually with `{unique}`."
     )
     actions: dict[str, HttpRequest] = Field(min_length=1, description="The requests that run concurrently, by name.")
-    observe: dict[str, FlowStep] = Field(
-        min_length=1, description="The requests or commands that show the state after the actions, by name."
+    observe: Annotated[dict[str, _ObserverStep], BeforeValidator(_name_database)] = Field(
+        default={},
+        description="The requests, commands or databases that show the state after the actions, by name. The default is "
+        "every PostgreSQL, MySQL and MariaDB of a Compose project.",
     )
     pairs: list[list[str]] | None = Field(
         default=None,
@@ -103,7 +136,8 @@ class Flow(BaseModel):
     ignore: list[str] = Field(
         default=[],
         description="Fields that are not compared, in addition to the learned noise. Each is a key such as `etag`, or a path "
-        "that begins with an observer, such as `cart.items.*.rank`. `*` matches any text.",
+        "that begins with an observer, such as `cart.items.*.rank`. For a database, name a `table` or a `table.column`. "
+        "`*` matches any text.",
     )
     quiet_seconds: float = Field(
         default=0.0,
@@ -129,11 +163,20 @@ class Flow(BaseModel):
     def commands(self) -> list[CommandStep]:
         return [step for _, step in self.steps() if isinstance(step, CommandStep)]
 
+    @property
+    def databases(self) -> dict[str, DatabaseStep]:
+        return {name: step for name, step in self.observe.items() if isinstance(step, DatabaseStep)}
+
+    @property
+    def written_observers(self) -> dict[str, RequestStep | CommandStep]:
+        """The observers that are requests or commands."""
+        return {name: step for name, step in self.observe.items() if not isinstance(step, DatabaseStep)}
+
     def steps(self) -> Iterator[tuple[StepPlace, HttpRequest | CommandStep]]:
-        """Yield each step with its place in the flow, in the order of a trial."""
+        """Yield each request and command with its place in the flow, in the order of a trial."""
         yield from ((StepPlace("setup", number), step) for number, step in enumerate(self.setup))
         yield from ((StepPlace("actions", name), step) for name, step in self.actions.items())
-        yield from ((StepPlace("observe", name), step) for name, step in self.observe.items())
+        yield from ((StepPlace("observe", name), step) for name, step in self.written_observers.items())
 
     @model_validator(mode="after")
     def _accepts_known_actions(self) -> Flow:
