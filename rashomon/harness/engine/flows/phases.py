@@ -67,7 +67,7 @@ class FlowPhases(Phases):
         outcomes = self.clients.outcomes
         context = TrialContext(sender, traffic, history, outcomes, pool, interrupter, spec.recovery_seconds)
         names = [options.flow] if options.flow else http.flows
-        plans = [_plan(name, http, options, sender.prefix, bool(faults)) for name in names]
+        plans = [_plan(name, http, options, sender, bool(faults)) for name in names]
         for plan in plans:
             self._history.append(flow_event(plan))
         with suppress(TrialsStopped), closing(sender), closing(traffic.watch):
@@ -79,14 +79,16 @@ class FlowPhases(Phases):
                 runner = TrialRunner(http.flows[plan.flow], SerialModel(plan), context, end)
                 examiner = FlowExaminer(runner, replicas, options.repetitions)
                 finder = HalfDoneFinder(examiner, options) if faults else RaceFinder(examiner, options)
-                history.append(flow_event(finder.run()))
+                ending = finder.run()
+                ending.notes.extend(sender.databases.notes(http.flows[plan.flow], runner.model.trials))
+                history.append(flow_event(ending))
 
     def _sleep(self, seconds: float) -> None:
         if self._stopped.wait(seconds):
             raise OutOfTime if time.monotonic() >= self._deadline else TrialsStopped
 
 
-def _plan(name: str, http: HttpDescription, options: FlowsOptions, prefix: str, has_faults: bool) -> FlowPlan:
+def _plan(name: str, http: HttpDescription, options: FlowsOptions, sender: StepSender, has_faults: bool) -> FlowPlan:
     flow = http.flows[name]
     pairs = (tuple(options.pair),) if options.pair else flow.all_pairs
     methods = {action: request.method for action, request in flow.actions.items()}
@@ -95,12 +97,13 @@ def _plan(name: str, http: HttpDescription, options: FlowsOptions, prefix: str, 
     until = {observer: step.until for observer, step in flow.observe.items() if step.until}
     return FlowPlan(
         name,
-        prefix,
+        sender.prefix,
         pairs,
         methods,
         tuple(flow.ignore),
         tuple(http.not_done),
         until,
+        databases=tuple(sender.databases.services_of(flow)),
         refused=msgspec.convert(http.refused, tuple[RefusalPattern, ...], from_attributes=True),
         accept=msgspec.convert(flow.accept, tuple[AcceptedFinding, ...], from_attributes=True),
         fail_on_errors=flow.fail_on_errors,

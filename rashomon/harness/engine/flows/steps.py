@@ -8,8 +8,8 @@ import secrets
 import threading
 import time
 from collections import defaultdict
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -18,6 +18,8 @@ from msgspec.structs import replace
 from rashomon.harness.checkers.flows.refusals import describe_response, is_success
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.engine.assertions import run_command
+from rashomon.harness.engine.flows.database.client import SqlError
+from rashomon.harness.engine.flows.database.observers import DatabaseObservers
 from rashomon.harness.history.flow_trials import ActionResponse, ObservedValue, PlannedRequest
 from rashomon.harness.systems.assertion import place_of
 from rashomon.harness.systems.client import Connections, RequestId
@@ -54,6 +56,7 @@ class StepSender:
         self._requests = itertools.count()
         self._trials = itertools.count()
         self._connections = defaultdict[int, Connections](self.connect)
+        self.databases = DatabaseObservers(self.cluster, self.http.flows.values())
 
     def connect(self) -> Connections:
         return self.cluster.connect(self.timeout_seconds)
@@ -63,6 +66,7 @@ class StepSender:
         return self._connections[threading.get_ident()].send(replica, operation, request_id or self.new_request_id())
 
     def close(self) -> None:
+        self.databases.close()
         for connections in list(self._connections.values()):  # an action may still be running
             connections.close()
 
@@ -85,6 +89,8 @@ class TrialSteps:
 
     def set_up(self) -> None:
         """Run `setup`, and log in the users of the actions, so that no login happens inside an action."""
+        with self._databases() as databases:
+            databases.begin_trial(self._flow, self.unique)
         for number, step in enumerate(self._flow.setup, 1):
             name = f"step {number} of `setup`"
             if isinstance(step, CommandStep):
@@ -96,6 +102,8 @@ class TrialSteps:
         for user in sorted(users.intersection(self._sender.http.users_with_login)):
             if error := _error_of(self._send(None, user)):
                 raise StepFailed(error)
+        with self._databases() as databases:
+            databases.end_setup(self._flow)
 
     def act(
         self, request: PlannedRequest, barrier: threading.Barrier | None = None, request_id: RequestId | None = None
@@ -113,8 +121,19 @@ class TrialSteps:
         return ActionResponse(response.status, body, began, ended)
 
     def observe(self) -> dict[str, ObservedValue]:
-        state = {name: self._observe(f"the observer {name}", step) for name, step in self._flow.observe.items()}
+        """Run the observers. Databases come last, so that they show all rows of a job that another observer saw finished."""
+        written = self._flow.written_observers
+        state = {name: self._observe(f"the observer {name}", step) for name, step in written.items()}
+        with self._databases() as databases:
+            state |= databases.observe(self._flow, self.unique)
         return {name: replace(seen, unix_time=time.time()) for name, seen in state.items()}
+
+    @contextmanager
+    def _databases(self) -> Iterator[DatabaseObservers]:
+        try:
+            yield self._sender.databases
+        except SqlError as error:
+            raise StepFailed(str(error)) from None
 
     def _observe(self, name: str, step: HttpRequest | CommandStep) -> ObservedValue:
         if isinstance(step, CommandStep):

@@ -122,7 +122,7 @@ class TrialRunner:
 
     def has_lasted(self, trial: FlowTrial, seconds: float) -> bool:
         """Return whether the observers still see the state of an earlier trial when it is at least `seconds` old."""
-        if self.model.noise.depends_on_previous_trial:
+        if self.model.noise.depends_on_previous_trial or self.model.plan.databases:  # each trial clears the journal
             return False
         self.pause(seconds - self.seconds_since(trial))
         try:
