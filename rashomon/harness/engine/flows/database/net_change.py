@@ -64,7 +64,9 @@ def net_change(
     new_ids = {key for key in keys if isinstance(key, int) and key >= MIN_DISTINCT_ID}
     state = defaultdict[str, dict[str, list[Row]]](dict)
     for table, table_changes in sorted(changes_by_table.items()):
-        for row in _join_by_key(_follow_rows(table_changes, setup_entries), table.key):
+        rows = _follow_rows(table_changes, setup_entries)
+        _cancel_equal_versions(rows)
+        for row in _join_by_key(rows, table.key) if table.key else rows:
             if row.first is not None and row.last is not None:
                 if row.first != row.last or row.is_set_up or any(map(period.includes, row.last.values())):
                     differences = _differences(table, row.first, row.last, new_ids, period)
@@ -95,11 +97,10 @@ def _follow_rows(changes: Sequence[RowChange], setup_entries: Collection[str]) -
     return rows
 
 
-def _join_by_key(rows: Sequence[_ChangedRow], key: Sequence[str]) -> list[_ChangedRow]:
-    """Pair each old version with the new version that has its key. Rows without a key stay paired as they are.
+def _cancel_equal_versions(rows: Sequence[_ChangedRow]) -> None:
+    """Join each row with another row that begins as the first ends.
 
-    A version that is both old and new cancels out. It was deleted and inserted again, or a trigger of the application has
-    changed it before the journal recorded it.
+    Such a version was deleted and inserted again, or a trigger of the application changed it before the journal recorded it.
     """
     rows_by_first = defaultdict[str, list[_ChangedRow]](list)
     for row in rows:
@@ -110,17 +111,22 @@ def _join_by_key(rows: Sequence[_ChangedRow], key: Sequence[str]) -> list[_Chang
             row.last = later.last
             row.is_set_up |= later.is_set_up
             later.first = later.last = None
-    if not key:
-        return list(rows)
-    rows_by_key = defaultdict[str, _ChangedRow](lambda: _ChangedRow(None, None))
-    for row in rows:
+
+
+def _join_by_key(rows: Sequence[_ChangedRow], key: Sequence[str]) -> list[_ChangedRow]:
+    """Pair each old version with the new version that has its key."""
+
+    def key_of(version: Row) -> str:
+        return _text([version.get(column) for column in key])
+
+    unchanged = {key_of(row.last): row for row in rows if row.last is not None and row.first == row.last}
+    changed = defaultdict[str, _ChangedRow](lambda: _ChangedRow(None, None))
+    for row in (row for row in rows if row.first != row.last):
         if row.first is not None:
-            rows_by_key[_text([row.first.get(column) for column in key])].first = row.first
+            changed[key_of(row.first)].first = row.first
         if row.last is not None:
-            joined = rows_by_key[_text([row.last.get(column) for column in key])]
-            joined.last = row.last
-            joined.is_set_up = row.is_set_up
-    return list(rows_by_key.values())
+            changed[key_of(row.last)].last = row.last
+    return list((unchanged | changed).values())
 
 
 def _pop_continuation(candidates: list[_ChangedRow], row: _ChangedRow) -> _ChangedRow | None:
