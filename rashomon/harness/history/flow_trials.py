@@ -234,6 +234,8 @@ class FlowPlan(Struct, frozen=True):
     refused: tuple[RefusalPattern, ...] = ()
     accept: tuple[AcceptedFinding, ...] = ()
     fail_on_errors: bool = False
+    max_chance: float = 1.0
+    """The highest probability with which a random choice may explain a finding. Older runs had no such limit."""
 
     @property
     def describes_refusals(self) -> bool:
@@ -253,6 +255,8 @@ class FlowEnd(Struct, frozen=True):
     """The names of the holds that were not tried, by reason."""
     notes: list[str] = []
     """Sentences about what the run could not see, which do not change the verdict."""
+    is_cut_short: bool = False
+    """Whether the time was up before the search had ended."""
 
 
 class RecordedFlow(NamedTuple):

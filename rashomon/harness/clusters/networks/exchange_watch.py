@@ -83,6 +83,10 @@ class ExchangeWatch:
         """Deliver the message that the named hold has caught, or lose it. Returns its size in bytes, or else 0."""
         return int(self._request(release=[name, how])["bytes"])
 
+    def take_refusals(self) -> list[Link]:
+        """Return the links whose target has refused a connection since the previous call."""
+        return [Link(*name.split("->")) for name in self._request(refusals=True)["refusals"]]
+
     def close(self) -> None:
         with suppress(NetworkError):
             self._request(watch=None)

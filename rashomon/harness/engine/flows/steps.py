@@ -39,6 +39,10 @@ class StepFailed(Exception):
     """A step of `setup` or `observe` did not work. The message says which step, and why."""
 
 
+class StepRejected(StepFailed):
+    """A step failed in a way that waiting is unlikely to change, such as a 404."""
+
+
 @dataclass
 class StepSender:
     """What the steps of all trials share. `setup` and `observe` go to `first_replica`."""
@@ -91,7 +95,8 @@ class TrialSteps:
                 self._run_command(name, step)
             elif (response := self._send(step)).error or not is_success(response.status):
                 problem = _error_of(response) or describe_response(response.status, response.body)
-                raise StepFailed(f"{name} ({step.request}) failed: {problem}")
+                failure = StepRejected if response.status and response.status < 500 else StepFailed
+                raise failure(f"{name} ({step.request}) failed: {problem}")
         users = {action.user for action in self._flow.actions.values()}
         for user in sorted(users.intersection(self._sender.http.users_with_login)):
             if error := _error_of(self._send(None, user)):
@@ -140,7 +145,7 @@ class TrialSteps:
             raise StepFailed(f"{name} failed: its command in {place} {problem}")
         for key in step.save:
             if (value := step.select(key, output)) is None:
-                raise StepFailed(
+                raise StepRejected(
                     f"{name} cannot save {{{key}}} from the output {describe_response(None, redact(output))!r}"
                 )
             self._saved.values[key] = value
