@@ -16,6 +16,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from enum import IntEnum
+from itertools import chain, zip_longest
 from typing import NamedTuple
 
 from rashomon.harness.clusters.executables.statements import TRANSACTION_ENDS, TRANSACTION_STARTS
@@ -80,6 +81,43 @@ class RequestProfile:
     def is_in_loop(self, candidate: FaultCandidate) -> bool:
         points = self._in_loop_of_commits if candidate.rank is StepRank.COMMIT else self._in_loop
         return candidate.point in points
+
+
+def first_pass(candidates: Sequence[FaultCandidate]) -> list[FaultCandidate]:
+    """Choose one fault for each commit, and one kill for each service. The two kinds take turns, and workers die first."""
+    faults_by_commit = defaultdict[HoldPoint, list[FaultCandidate]](list)
+    kills_by_service = defaultdict[str, list[FaultCandidate]](list)
+    for candidate in candidates:
+        if candidate.rank is not StepRank.COMMIT:
+            continue
+        if candidate.point:
+            faults_by_commit[candidate.point].append(candidate)
+        if needs_restart(candidate.fault):
+            kills_by_service[candidate.fault.service].append(candidate)
+    # After a lost response, the commit has happened although its sender sees an error.
+    at_commits = [
+        min(faults, key=lambda candidate: (needs_restart(candidate.fault), candidate.fault.step != "response"))
+        for faults in faults_by_commit.values()
+    ]
+    # A request reaches its queue after its database, and a queue is more likely to lose data.
+    kills = [_most_harmful_kill(kills) for kills in reversed(kills_by_service.values())]
+    kills.sort(key=lambda candidate: not candidate.fault.is_background)
+    return list(dict.fromkeys(filter(None, chain(*zip_longest(at_commits, kills)))))
+
+
+def needs_restart(fault: StepFault) -> bool:
+    return not fault_traits(fault.name).loses_step
+
+
+def _most_harmful_kill(kills: Sequence[FaultCandidate]) -> FaultCandidate:
+    """Return the kill before a service's last commit, or after the acknowledgment if the service commits nothing.
+
+    A worker begins and ends with its queue, so a commit to another service than the first is preferred.
+    """
+    target_by_kill = {kill: kill.point.target for kill in kills if kill.point and kill.fault.step == "request"}
+    first_target = next(iter(target_by_kill.values()), None)
+    elsewhere = [kill for kill, target in target_by_kill.items() if target != first_target]
+    return (elsewhere or list(target_by_kill) or kills)[-1]
 
 
 def rank_messages(messages: Sequence[TrialMessage]) -> list[StepRank]:

@@ -14,9 +14,9 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from rashomon.harness.checkers.flows.causes import are_related, find_causes
+from rashomon.harness.checkers.flows.causes import are_related
 from rashomon.harness.checkers.flows.jobs import job_states
-from rashomon.harness.checkers.flows.serial import SerialModel
+from rashomon.harness.checkers.flows.serial import Deviation, SerialModel
 from rashomon.harness.engine.flows.faults import RequestInterrupter
 from rashomon.harness.engine.flows.holds import hold_request
 from rashomon.harness.engine.flows.quiet_period import QuietPeriod
@@ -35,6 +35,8 @@ _PENDING_SECONDS = 3.0
 _NEW_JOB_SECONDS = 3.0
 """How long a job may take to appear after the response."""
 _MAX_JOB_QUIET_SECONDS = 10.0
+_REPEATED_DAMAGE_SECONDS = 3.0
+"""How long a state is observed if the same fault has already left it behind for all of `recovery_seconds`."""
 
 
 class TrialsStopped(Exception):
@@ -77,6 +79,8 @@ class TrialRunner:
         self.context = context
         self.client_requests: dict[str, HoldPoint | None] = {}
         """The client's own message, for each action that uses `{request_id}` and can therefore be sent again."""
+        self.unrecovered: dict[Schedule, FlowTrial] = {}
+        """For each fault, the latest trial whose state was still wrong after `recovery_seconds`."""
         self._deadline = deadline
         self._has_job: dict[str, bool] = {}
         """Whether each action, when sent alone, leads to a final state of `until`."""
@@ -85,11 +89,11 @@ class TrialRunner:
         self._flow = flow
         self._finished_by_index: dict[int, _FinishedTrial] = {}
 
-    def run(self, schedule: Schedule, patience_seconds: float = 0.0) -> FlowTrial:
+    def run(self, schedule: Schedule, patience_seconds: float = 0.0, gap_seconds: float = 0.0) -> FlowTrial:
         """Run a trial. Raises `StepFailed` if `setup`, an observer or a serial request fails.
 
         With `patience_seconds`, a serial trial waits that long before it observes. Any other trial repeats its observers for
-        that long while the state is not allowed.
+        that long while the state is not allowed. A serial trial waits for `gap_seconds` before its last request.
         """
         context = self.context
         self.pause(0.0)
@@ -101,7 +105,7 @@ class TrialRunner:
         try:
             steps = TrialSteps(context.sender, self._flow)
             self._set_up(steps)
-            trial = FlowTrial(invoked["index"], schedule, self._send(schedule, steps))
+            trial = FlowTrial(invoked["index"], schedule, self._send(schedule, steps, gap_seconds))
             trial.result.unix_time = steps.began
             if trial.result.overlap == "interrupted":
                 self._observe_recovery(trial, steps)
@@ -144,10 +148,10 @@ class TrialRunner:
         if self._flow.setup:
             self._setup_quiet.wait(self.context.history.now())
 
-    def _send(self, schedule: Schedule, steps: TrialSteps) -> TrialResult:
+    def _send(self, schedule: Schedule, steps: TrialSteps, gap_seconds: float) -> TrialResult:
         """Send the requests, and wait for the work that follows them."""
         if schedule.kind in ("warm-up", "serial"):
-            return self._send_serially(schedule, steps)
+            return self._send_serially(schedule, steps, gap_seconds)
         context = self.context
         traffic = context.traffic
         quiet_seconds = max(self.quiet_by_action[action].seconds for action in schedule.actions)
@@ -167,10 +171,12 @@ class TrialRunner:
             hold_request(traffic, schedule.hold, starts, usual, quiet_seconds, result)
         return result
 
-    def _send_serially(self, schedule: Schedule, steps: TrialSteps) -> TrialResult:
+    def _send_serially(self, schedule: Schedule, steps: TrialSteps, gap_seconds: float) -> TrialResult:
         traffic = self.context.traffic
         result = TrialResult(steps.unique, [], [], {})
         for index, request in enumerate(schedule.requests):
+            if gap_seconds and index == len(schedule.requests) - 1:
+                self.pause(gap_seconds)
             traffic.restart()
             response = steps.act(request)
             if response.status is None:
@@ -193,7 +199,7 @@ class TrialRunner:
         trial.result.state = steps.observe()
         if self.model.plan.until:
             self._wait_for_jobs(trial, steps)
-        while context.history.now() < deadline and (deviation := self.model.compare(trial)) and deviation.fields:
+        while context.history.now() < deadline and self._damage(trial):
             context.traffic.sleep(min(_OBSERVE_AGAIN_SECONDS, (deadline - context.history.now()) / 1e9))
             trial.result.state = steps.observe()
 
@@ -224,15 +230,10 @@ class TrialRunner:
                 self.quiet_by_action[done[0]].seconds += min(waited, _MAX_JOB_QUIET_SECONDS)
 
     def _observe_recovery(self, trial: FlowTrial, steps: TrialSteps) -> None:
-        """Repeat the observers until the state is allowed and stable, or `recovery_seconds` are over.
-
-        A state that another schedule has already confirmed as a finding only has to be stable.
-        """
+        """Repeat the observers until the state is allowed and stable, or `recovery_seconds` are over."""
         context = self.context
         model = self.model
         result = trial.result
-        proofs = (cause.proof for cause in find_causes(model) if cause.proof)
-        known = [proof for proof in proofs if proof.trial.schedule != trial.schedule]
         seconds = max(_OBSERVE_AGAIN_SECONDS, self.quiet_by_action[trial.schedule.actions[0]].seconds)
         deadline = context.history.now() + context.recovery_seconds * 1e9
         previous = None
@@ -251,10 +252,25 @@ class TrialRunner:
                 previous = state
                 if not is_stable:
                     result.settled = context.history.now()
-                found = model.compare(trial)
-                if is_last or (
-                    is_stable
-                    and (not (found and found.anomaly) or any(are_related(model, found, proof) for proof in known))
-                ):
+                damage = self._damage(trial)
+                if is_last and damage:
+                    self.unrecovered[trial.schedule] = trial
+                if is_last or (is_stable and (damage is None or self._is_known_to_last(damage))):
                     return
             self.pause(seconds, f"the recovery from `{trial.schedule.hold_name}`")
+
+    def _damage(self, trial: FlowTrial) -> Deviation | None:
+        """Return how a trial's state is wrong, or None if it is allowed or accepted."""
+        deviation = self.model.compare(trial)
+        return deviation if deviation and deviation.anomaly and deviation.fields else None
+
+    def _is_known_to_last(self, damage: Deviation) -> bool:
+        """Return whether an earlier trial has already waited in vain for the recovery from such damage."""
+        trial = damage.trial
+        if earlier := self.unrecovered.get(trial.schedule):
+            seconds = (self.context.history.now() - trial.result.settled) / 1e9
+            return seconds >= _REPEATED_DAMAGE_SECONDS and not self.model.differences(trial, earlier)
+        if any(known.is_concurrent and known.schedule == trial.schedule for known in self.model.trials):
+            return False  # a fault that is repeated may become a proof, which needs one full wait
+        lasting = filter(None, map(self._damage, self.unrecovered.values()))
+        return any(are_related(self.model, damage, known) for known in lasting)

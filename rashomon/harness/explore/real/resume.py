@@ -16,6 +16,7 @@ from pathlib import Path
 import yaml
 
 from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import RealFinding, SearchState
 from rashomon.harness.explore.real.stored_entries import rebuild_entry, system_of
 from rashomon.harness.explore.real.subject import Entry, Subject, why_impossible
@@ -165,6 +166,8 @@ def find_resumption(subjects: Sequence[Subject], results: Path) -> Resumption:
         if reason:
             notes.append(f"cannot resume from {directory / STATE}: {reason}")
     _add_regressions(resumption, [state for _, state in searches], subjects, fingerprints)
+    if resumption.directory and not resumption.regressions and Search.is_finished(subjects, resumption.state):
+        return Resumption(fresh, notes=[*notes, f"the search in {resumption.directory} is finished"])
     return resumption
 
 
