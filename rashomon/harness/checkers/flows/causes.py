@@ -5,7 +5,7 @@ difference, each unusual outcome would be as likely in a serial trial. A cause i
 them fell on the schedule is at most `FlowPlan.max_chance` (Fisher's exact test). These counts suffice for 1 in 1,000:
 
     wrong trials of the schedule   7 of 7   3 of 3   2 of 2   10 of 100
-    trials of each serial order    6        17       44       96
+    trials of each serial order    6        17       44       95
 """
 
 from __future__ import annotations
