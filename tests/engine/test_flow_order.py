@@ -6,10 +6,12 @@ from types import SimpleNamespace
 
 import pytest
 
+from rashomon.faults.cluster import Link
 from rashomon.harness.checkers.flows.causes import MAX_CHANCE, find_causes
 from rashomon.harness.checkers.flows.serial import SerialModel
 from rashomon.harness.engine.flows import finder
 from rashomon.harness.engine.flows.fault_selection import RequestProfile, first_pass
+from rashomon.harness.engine.flows.quiet_period import QuietPeriod
 from rashomon.harness.history.flow_trials import (
     ActionResponse,
     FlowEnd,
@@ -68,6 +70,24 @@ def test_a_long_flow_gets_the_time_that_later_flows_leave(monkeypatch):
     ends = finder.share_time([flow("long", 80), flow("short", 10)], 100, print)
     assert [end.flow for end in ends] == ["short", "long"]
     assert turns == [("long", 50), ("short", 10), ("long", 30)]
+
+
+def test_a_slow_heartbeat_does_not_keep_lengthening_the_quiet_period():
+    heartbeat = SimpleNamespace(
+        link=Link("worker", "queue"), statement=SimpleNamespace(shape=1, tables=("",), writes=True)
+    )
+    waits = iter([[], [], [], [heartbeat]] * 20)
+    traffic = SimpleNamespace(
+        is_synchronous=False,
+        polling_seconds=lambda: 0.0,
+        wait_for_silence=lambda seconds: next(waits),
+        foreground=list,
+        time_of=lambda sent: period.seconds * 1e9,
+    )
+    period = QuietPeriod(traffic, 0.5)
+    for _ in range(40):
+        period.wait(0)
+    assert period.seconds == 0.6
 
 
 def fault(name, service):

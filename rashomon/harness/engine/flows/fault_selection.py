@@ -112,11 +112,11 @@ def needs_restart(fault: StepFault) -> bool:
 def _most_harmful_kill(kills: Sequence[FaultCandidate]) -> FaultCandidate:
     """Return the kill before a service's last commit, or after the acknowledgment if the service commits nothing.
 
-    A worker begins and ends with its queue, so a commit to another service than the first is preferred.
+    A worker ends by reporting to its queue, so its commits to other services are preferred.
     """
     target_by_kill = {kill: kill.point.target for kill in kills if kill.point and kill.fault.step == "request"}
-    first_target = next(iter(target_by_kill.values()), None)
-    elsewhere = [kill for kill, target in target_by_kill.items() if target != first_target]
+    last_target = next(reversed(target_by_kill.values()), None)
+    elsewhere = [kill for kill, target in target_by_kill.items() if kill.fault.is_background and target != last_target]
     return (elsewhere or list(target_by_kill) or kills)[-1]
 
 

@@ -13,7 +13,9 @@ from rashomon.harness.engine.flows.trials import OutOfTime
 from rashomon.harness.history.flow_trials import FlowEnd, Schedule
 from rashomon.harness.workloads.flows import FlowsOptions
 
-_REVISIT_SECONDS = 20.0
+_REVISIT_SECONDS = 30.0
+_STEPS_BETWEEN_REVISITS = 5
+"""The minimum for each action, which keeps the cost low if trials are slow."""
 _TRIED_BEFORE = "an earlier run of the search has covered that"
 
 ShowSteps = Callable[[str, int, int], None]
@@ -39,12 +41,13 @@ class FlowFinder(ABC):
         examiner = self._examiner
         self._turn_ends = time.monotonic() + seconds
         revisited = time.monotonic()
+        revisit_steps = _STEPS_BETWEEN_REVISITS * len(self._model.plan.actions)
         try:
             if self._model.trials:  # other flows have run meanwhile
                 examiner.warm_up()
             for _ in self._steps:
                 show_steps(flow, self._steps_done, self._steps_done + self._steps_left())
-                if time.monotonic() - revisited >= _REVISIT_SECONDS:
+                if self._steps_done % revisit_steps == 0 and time.monotonic() - revisited >= _REVISIT_SECONDS:
                     examiner.revisit_actions()
                     revisited = time.monotonic()
                 if time.monotonic() >= self._turn_ends:
