@@ -129,7 +129,7 @@ def test_a_finding_needs_a_repetition_of_its_schedule_and_of_the_serial_orders()
     assert (once.verdict, once.sentence) == snapshot(
         (
             "unknown",
-            "coupons: redeem and redeem once left coupon.credits at 2 instead of 1, but did not do so again: run it again, or add the field to `ignore` if it is noise",
+            "coupons: redeem and redeem left coupon.credits at 2 instead of 1, but too rarely to rule out chance: run it again, or add the field to `ignore` if it is noise",
         )
     )
     assert Run().hold((200, 200), 2).hold((200, 200), 2).check().verdict == "unknown"

@@ -108,6 +108,9 @@ def problems_of_flow(model: SerialModel) -> Iterator[str]:
             yield f"the observer {observer} never showed a final state (its `until` selected {seen}): fix its `until`"
     for pair in model.plan.pairs:
         trials = [trial for trial in model.trials if sorted(trial.schedule.actions) == sorted(pair)]
+        held = [trial for trial in trials if trial.schedule.kind == "hold"]
+        if any(message.writes for trial in held for message in trial.result.messages):
+            trials = held  # nothing shows whether requests that were sent at once have overlapped
         if not any(trial.is_concurrent for trial in trials):
             yield _describe_untested(pair, trials)
 

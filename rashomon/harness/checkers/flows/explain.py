@@ -58,7 +58,7 @@ def describe_unconfirmed(model: SerialModel, deviation: Deviation) -> str:
     actions = join_names(deviation.trial.schedule.actions)
     row = rows_of_deviation(model, deviation)[-1]
     return (
-        f"{actions} once left {row.name} at {row.seen} instead of {row.allowed[SERIAL]}, but did not do so again: "
+        f"{actions} left {row.name} at {row.seen} instead of {row.allowed[SERIAL]}, but too rarely to rule out chance: "
         "run it again, or add the field to `ignore` if it is noise"
     )
 
