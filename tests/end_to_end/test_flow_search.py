@@ -136,4 +136,4 @@ def test_a_continued_flow_leaves_out_the_settled_schedules(trial):
     settled = unfinished_flow([*history, flow_event(replace(first.end, is_cut_short=True))]).settled
     (second,) = find_flows(history_of("second", settled))
     repeated = {again.schedule for again in second.trials} & settled
-    assert len(repeated) == 2 < len(settled)  # one for the pair, and one for the action alone
+    assert len(repeated) == 3 < len(settled)  # the pair held and at once, and the action alone

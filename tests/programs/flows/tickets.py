@@ -1,5 +1,6 @@
-"""A help desk on Redis, which connects at its first request. `POST /ACTION/ID` calls a function, and `GET /ID` shows the ticket.
+"""A help desk on Redis, which connects at its first request.
 
+`POST /ACTION/ID` calls a function, and `GET /ID` shows the ticket.
 A file `unlocked` in the directory of the description removes the lock from `close`.
 """
 

@@ -65,8 +65,11 @@ class FlowFinder(ABC):
         return FlowEnd(flow, "", self._left_out)
 
     def _take_step(self, schedule: Schedule, execute: Callable[[Schedule], None]) -> None:
-        """Execute a schedule, unless it is settled. The verdict of this run still needs one schedule of each pair."""
-        tested = (sorted(trial.schedule.actions) for trial in self._model.trials if trial.is_concurrent)
+        """Execute a schedule, unless it is settled. The verdict of this run still needs each kind of trial for each pair."""
+        similar = (
+            trial for trial in self._model.trials if trial.is_concurrent and trial.schedule.kind == schedule.kind
+        )
+        tested = (sorted(trial.schedule.actions) for trial in similar)
         if schedule in self._settled and sorted(schedule.actions) in tested:
             name = schedule.hold_name or f"{' and '.join(schedule.actions)} at once"
             self._left_out.setdefault(_TRIED_BEFORE, []).append(name)
