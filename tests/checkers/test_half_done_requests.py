@@ -101,7 +101,7 @@ def test_the_responses_decide_which_states_are_allowed(statuses, state, verdict)
 @pytest.mark.parametrize(
     ("state", "options", "reason"),
     [
-        (HALF, {"times": 1}, "did not do so again"),
+        (HALF, {"times": 1}, "too rarely to rule out chance"),
         (HALF, {"overlap": "no effect"}, "the effect of the fault could not be measured"),
         (ONCE, {"overlap": "missed"}, "the request did not send the message again"),
         (ONCE, {"finals": ["DONE"]}, "never showed a final state (its `until` selected COMPLETED)"),
