@@ -10,12 +10,14 @@ them fell on the schedule is at most `FlowPlan.max_chance` (Fisher's exact test)
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Sequence
 from dataclasses import dataclass
 from math import comb
 from typing import NamedTuple
 
 from rashomon.faults.cluster import CLIENT
-from rashomon.harness.checkers.flows.serial import HALF_DONE, REPETITIONS, WRONG_STATE, Deviation, SerialModel
+from rashomon.harness.checkers.flows.serial import HALF_DONE, REPETITIONS, WRONG_STATE, Deviation, Order, SerialModel
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.history.flow_trials import FlowTrial, Schedule, TrialMessage
 
@@ -127,16 +129,17 @@ def _is_confirmed(model: SerialModel, cause: RaceCause, deviation: Deviation) ->
         found for found in cause.deviations if (found.trial.schedule, found.anomaly) == (schedule, deviation.anomaly)
     ]
     first = min(found.trial.index for found in same)
-    orders = [model.serial.get(order, []) for order in model.relevant_orders(deviation.trial)]
-    are_orders_repeated = all(len(trials) >= REPETITIONS and trials[-1].index > first for trials in orders)
-    return (
-        are_orders_repeated
-        and len(same) >= REPETITIONS
-        and rules_out_luck(model, schedule, len(same), min(map(len, orders)))
-    )
+    orders = model.relevant_orders(deviation.trial)
+    serial = [model.serial.get(order, []) for order in orders]
+    are_orders_repeated = all(len(trials) >= REPETITIONS and trials[-1].index > first for trials in serial)
+    return are_orders_repeated and len(same) >= REPETITIONS and rules_out_luck(model, schedule, len(same), orders)
 
 
-def rules_out_luck(model: SerialModel, schedule: Schedule, wrong_trials: int, serial_trials: int) -> bool:
-    """Return whether a random outcome is unlikely to occur in this many trials of a schedule, but in no serial trial."""
+def rules_out_luck(model: SerialModel, schedule: Schedule, wrong_trials: int, orders: Sequence[Order]) -> bool:
+    """Return whether a random outcome is unlikely to occur in this many trials of a schedule, but in none of its orders.
+
+    Orders that differ only in their replicas run the same code, so their trials count together.
+    """
+    serial_trials = min(Counter(trial.schedule.actions for trial in model.trials_of(orders)).values())
     tried = sum(trial.is_concurrent and trial.schedule == schedule for trial in model.trials)
     return comb(tried, wrong_trials) / comb(tried + serial_trials, wrong_trials) <= model.plan.max_chance

@@ -206,8 +206,7 @@ class FlowExaminer:
         deadline = time.monotonic() + seconds
         while orders:
             self._run_serially(orders)
-            serial_trials = min(len(self.model.serial[order]) for order in orders)
-            if time.monotonic() >= deadline or rules_out_luck(self.model, schedule, len(wrong), serial_trials):
+            if time.monotonic() >= deadline or rules_out_luck(self.model, schedule, len(wrong), orders):
                 return
 
     def _wait_until_working(self, interrupted: FlowTrial) -> None:
