@@ -68,7 +68,7 @@ def test_a_finished_search_runs_again_and_follows_a_change_that_it_cannot_see(tr
 
 def test_a_race_between_two_workers_is_found_and_printed_once(trial):
     code, output = execute(trial, "run", "vote")
-    assert (code, output.count("ticket.votes")) == (1, 1), output
+    assert (code, output.count("were sent at once")) == (1, 1), output
     assert "ticket.reference" in output
     assert "ticket.reference" in (trial.results / "plan" / "junit.xml").read_text()
 

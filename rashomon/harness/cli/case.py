@@ -85,8 +85,7 @@ def run_case(
     else:
         has_story = case.scenario is not None and outcome.report.exists() and (whole_story or case.scenario.point)
         story = read_story(read_run_directory(directory)) if has_story else None
-        early.print_withdrawn(dict(keyed_findings(outcome.checks)))
-        printed = [finding for key, finding in keyed_findings(outcome.checks) if key in early.sentence_by_key]
+        printed = early.complete(dict(keyed_findings(outcome.checks)))
         print_verdict(out, outcome, story, whole_story, is_verbose(), printed)
     return outcome, directory
 

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 
 from rich.console import Console
 from rich.markup import escape
 
 from rashomon.harness.checkers.flows.checker import FlowsChecker
 from rashomon.harness.checkers.flows.finding_keys import FindingKey
+from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.cli.output.terminal import print_finding, print_indented
@@ -25,6 +26,16 @@ class EarlyFindings:
         self.sentence_by_key[key] = sentence
         lines = split_finding(FlowsChecker.name, key.anomaly, sentence)
         print_finding(self._out, f"[red]{escape(lines.label)}[/]", lines, "  ")
+
+    def complete(self, final: Mapping[FindingKey, Finding]) -> list[Finding]:
+        """Print what has changed by the end of the run, and return the findings that need no further output."""
+        self.print_withdrawn(final)
+        printed = {key: finding for key, finding in final.items() if key in self.sentence_by_key}
+        for key, finding in printed.items():
+            if lines := self.additions(key, finding.sentence):
+                heading = f"  more about `{key.hold or ' with '.join(key.pair)}`:"
+                print_indented(self._out, escape("\n".join([heading, *lines])), "    ")
+        return list(printed.values())
 
     def print_withdrawn(self, final: Collection[FindingKey]) -> None:
         """Name the printed findings that the complete run does not have."""
