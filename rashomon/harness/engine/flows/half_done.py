@@ -37,7 +37,7 @@ from rashomon.harness.history.flow_trials import Schedule
 from rashomon.harness.workloads.flows import FlowsOptions
 
 _NO_TIME = "the time was up, and the message changes no data"
-_CONFIRMATION_SECONDS = 40.0
+_CONFIRMATION_SECONDS = 60.0
 """The time that the first pass leaves for confirming each of its causes."""
 
 
