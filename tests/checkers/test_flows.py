@@ -244,6 +244,14 @@ def test_a_random_key_without_digits_is_an_id():
     assert Run(show).repeated((200, 409), 2).verdict == "violation"
 
 
+def test_records_under_constant_names_are_compared_separately():
+    def show(credits, unique):
+        return {"ann": {"id": "ann", "balance": credits}, "bob": {"id": "bob", "balance": 3 - credits}}
+
+    assert Run(show).repeated((200, 409), 1).verdict == "valid"
+    assert Run(show).repeated((200, 409), 2).verdict == "violation"
+
+
 @pytest.mark.parametrize(("ignore", "verdict"), [((), "violation"), (("coupon.meta",), "valid"), (("view*",), "valid")])
 def test_ignore_names_more_fields(ignore, verdict):
     run = Run(lambda credits, unique: {"used": credits > 0, "meta": {"views": credits}}, ignore=ignore)

@@ -25,6 +25,7 @@ _TIME = re.compile(
 _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
 _VARIABLE_WORD = re.compile(r"[\w+/=-]{24,}|-?\w*\d[\w.]*")
 _ORDINARY_KEY = re.compile(r"\D*\d?\d?|[A-Za-z_]+\d+_[a-z_]+")
+_RANDOM_KEY = re.compile(r"(?=.*[a-z])(?=.*[A-Z])[\w+/=-]{20,}")
 _ID_NAME = re.compile(r"(?i:(^|_)(ids?|pk|seq|sequence))$|[a-z]I[dD]$")
 _UNIX_SECONDS = (1.6e9, 3e9)
 _MAX_DEPTH = 40
@@ -80,7 +81,10 @@ def fields_of(name: str, status: int | None, body: Any, unique: str, prefix: str
 
 
 def _is_id_of(key: str, record: Any) -> bool:
-    return isinstance(record, dict) and any(_ID_NAME.search(name) and value == key for name, value in record.items())
+    """Return whether a key is the random ID of its record. Records under names such as `ann` must stay apart."""
+    if not (isinstance(record, dict) and _RANDOM_KEY.fullmatch(key)):
+        return False
+    return any(_ID_NAME.search(name) and value == key for name, value in record.items())
 
 
 def _general_key(key: str) -> str:
