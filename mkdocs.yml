@@ -54,6 +54,7 @@ nav:
       - how-to/test-a-compose-project.md
       - how-to/use-the-runner.md
       - how-to/find-races.md
+      - how-to/observe-a-database.md
       - how-to/test-a-running-cluster.md
       - how-to/test-a-maelstrom-program.md
       - how-to/test-crash-recovery.md

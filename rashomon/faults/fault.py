@@ -99,6 +99,8 @@ class RunContext:
     """Whether a replica has to be running in order to be wiped."""
     services: ServiceMap = NO_SERVICES
     """The services of a Compose project, each of which is a valid fault target."""
+    chooses_links: bool = False
+    """Whether the workload chooses the link of each fault, as flows do at the steps of a request."""
 
     @property
     def cluster_kind(self) -> ClusterKind:

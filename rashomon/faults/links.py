@@ -296,7 +296,7 @@ def links_problem(fault: str, options: LinkFaultOptions, run: RunContext) -> str
     if containers := named_containers(options.target, run.services):
         if not links_of(containers, run.replicas, options.links, run.services):
             return f"{fault}: {missing_links(options.target, options.links == 'clients')}"
-    elif options.links == "replicas" and len(run.replicas) < 2:
+    elif options.links == "replicas" and len(run.replicas) < 2 and not run.chooses_links:
         if run.services.links:
             return target_problem(options.target, run) or f"{fault}: {one_replica_advice(run)}, or use `links: clients`"
         return f"{fault} on links between replicas needs 2 replicas or more: use `links: clients`"

@@ -28,7 +28,7 @@ from rashomon.harness.run_result import RunResult, describe_disqualification
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.text import counted
 
-SetAside = Literal["operations", "faults", "limits", "failed", "earlier", "not reproduced"]
+SetAside = Literal["operations", "faults", "limits", "failed", "earlier", "not reproduced", "time"]
 SET_ASIDE: Final[dict[SetAside, str]] = {
     "operations": "too few operations succeeded",
     "faults": "no fault took effect",
@@ -36,6 +36,7 @@ SET_ASIDE: Final[dict[SetAside, str]] = {
     "failed": "the real cluster could not be run",
     "earlier": "an earlier invocation could not check the run",
     "not reproduced": "the violation did not occur",
+    "time": "the time was up, and another run has decided the same flow",
 }
 """The only reasons for which a run without a verdict may be disregarded. Some randomized runs are bound to have them."""
 _SET_ASIDE_BY_CHECK: Final[dict[tuple[str, str | None], SetAside]] = {
@@ -143,7 +144,7 @@ class Tally:
 
     @property
     def as_expected(self) -> bool:
-        is_sound = not (self.is_disqualified or self.counts["failed"])
+        is_sound = self.runs > 0 and not (self.is_disqualified or self.counts["failed"])
         return is_sound and self.expectation.is_met(self.verdict, self.anomalies)
 
     @property

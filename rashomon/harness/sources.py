@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import hashlib
 import os
+import re
 import shutil
 import sys
 from collections.abc import Iterator, Mapping
@@ -127,8 +128,22 @@ def _locate_argument(argument: Any, directory: Path) -> Any:
 
 
 def _absolute(directory: Path, name: str) -> Path:
-    path = Path(name).expanduser() if name.startswith("~/") else directory / name
+    path = Path(name).expanduser() if name.startswith("~/") else _find_relative(directory, name)
     return Path(os.path.normpath(path.absolute()))
+
+
+def _find_relative(directory: Path, name: str) -> Path:
+    """Return the file that a campaign in `directory` names.
+
+    A saved campaign names `../../../shop.yaml`, and is then moved out of `results`. If such a path leads nowhere, the nearest
+    `shop.yaml` in or above `directory` counts. The search ends at the top of the repository, or else at the current directory.
+    """
+    if not name.startswith("../") or "\0" in name or os.access(directory / name, os.F_OK):
+        return directory / name
+    places = [directory.resolve(), *directory.resolve().parents]
+    tops = [*(place for place in places if os.access(place / ".git", os.F_OK)), *({Path.cwd()} & {*places}), places[0]]
+    moved = (place / re.sub(r"^(\.\./)+", "", name) for place in places if place.is_relative_to(tops[0]))
+    return next((path for path in moved if os.access(path, os.F_OK)), directory / name)
 
 
 def _is_file(path: Path) -> bool:
@@ -173,7 +188,7 @@ class DescriptionSource(CodeSource):
         return Path(self.name)
 
     def locate(self, directory: Path) -> str:
-        return str((directory / self.name).resolve())
+        return str(_find_relative(directory, self.name).resolve())
 
     def find(self) -> tuple[Path, str] | None:
         digest = hashlib.sha256()

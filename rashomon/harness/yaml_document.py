@@ -274,7 +274,7 @@ def _keys_at(model: type[BaseModel], key_path: KeyPath) -> Iterator[str]:
             if type(None) in get_args(inner):
                 inner = get_args(inner)[0]
         else:  # a list or a mapping
-            inner = get_args(inner)[-1]
+            inner = get_args(get_args(inner)[0] if get_origin(inner) is Annotated else inner)[-1]
     yield from {field.alias or name for choice in _models_in(inner) for name, field in choice.model_fields.items()}
 
 

@@ -79,7 +79,8 @@ def test_a_race_is_explained_by_its_statements_and_fields():
 Race between redeem and redeem.
 The second redeem ran between the first one's `SELECT FROM coupons` and its `UPDATE coupons`.
   responses        200, 200   one at a time: 200, 409
-  coupon.credits   2          one at a time: 1\
+  coupon.credits   2          one at a time: 1
+To accept it, add this to the flow: accept: [{pairs: [[redeem, redeem]], damage: [coupon.credits], reason: known bug}]\
 """)
 
 
@@ -128,7 +129,7 @@ def test_a_finding_needs_a_repetition_of_its_schedule_and_of_the_serial_orders()
     assert (once.verdict, once.sentence) == snapshot(
         (
             "unknown",
-            "coupons: redeem and redeem once left coupon.credits at 2 instead of 1, but did not do so again: run it again, or add the field to `ignore` if it is noise",
+            "coupons: redeem and redeem left coupon.credits at 2 instead of 1, but too rarely to rule out chance: run it again, or add the field to `ignore` if it is noise",
         )
     )
     assert Run().hold((200, 200), 2).hold((200, 200), 2).check().verdict == "unknown"
@@ -150,7 +151,7 @@ def test_valid_is_earned():
             "coupons: no schedule of redeem and redeem could be tested",
             "coupons: the run ended before all schedules were tried",
             "coupons: step 1 of `setup` failed",
-            "coupons: the observers see no effect of redeem (ignored as noise: coupon.id): add an observer that shows what it changes",
+            "coupons: the observers see no effect of redeem (ignored as noise: coupon.id): if its response (status 200: null) means success, add an observer that shows what it changes",
             "coupons: redeem never succeeded (status 404: null): fix the action or `setup`",
             "there is nothing to check: the history has no flow",
         ]
@@ -266,7 +267,7 @@ def test_a_finding_names_the_other_pairs_that_were_grouped_into_it():
         run.trial(Schedule("serial", order), (200, 200), 0)
     run.hold((200, 200), 2).trial(Schedule("hold", requests, UPDATE), (200, 200), 1, "ran")
     (finding,) = run.serial().hold((200, 200), 2).check().findings
-    assert finding.sentence.splitlines()[-1] == snapshot(
+    assert finding.sentence.splitlines()[-2] == snapshot(
         "The same hold also showed an anomaly for redeem with withdraw: search again after the fix."
     )
 

@@ -67,8 +67,7 @@ api was killed before db's response to its `COMMIT` arrived. The previous write 
   responses            none, 500   once: 201
   shop.stock           4           once: 4, not at all: 5
   shop.jobs (length)   0           once: 1, not at all: 0
-  shop.jobs.*.name     absent      once: "{unique}", not at all: absent
-  shop.jobs.*.status   absent      once: "COMPLETED", not at all: absent\
+To accept it, add this to the flow: accept: [{interrupted: order, damage: [shop.stock], reason: known bug}]\
 """)
 
 
@@ -102,7 +101,7 @@ def test_the_responses_decide_which_states_are_allowed(statuses, state, verdict)
 @pytest.mark.parametrize(
     ("state", "options", "reason"),
     [
-        (HALF, {"times": 1}, "did not do so again"),
+        (HALF, {"times": 1}, "too rarely to rule out chance"),
         (HALF, {"overlap": "no effect"}, "the effect of the fault could not be measured"),
         (ONCE, {"overlap": "missed"}, "the request did not send the message again"),
         (ONCE, {"finals": ["DONE"]}, "never showed a final state (its `until` selected COMPLETED)"),
@@ -115,6 +114,12 @@ def test_what_is_not_confirmed_or_measured_is_unknown(state, options, reason):
 
 def test_faults_share_a_finding_only_if_the_same_observers_see_their_damage():
     (finding,) = check((500,), HALF, after_reset=([], 3)).findings
-    assert finding.sentence.endswith("Other faults left a similar state: reset api before COMMIT.")
+    assert "Other faults left a similar state: reset api before COMMIT." in finding.sentence
     _, second = check((500,), HALF, after_reset=(*HALF, "invoice.tmp")).findings
     assert "invoice.tmp" in second.sentence
+
+
+@pytest.mark.parametrize(("stock", "remark"), [(4, " although its work was done"), (5, ", so the other fields")])
+def test_a_job_that_fails_after_a_fault_is_printed(stock, remark):
+    (note,) = check((201,), (["FAILED"], stock)).statistics["note"]
+    assert f"a job ended as FAILED{remark}" in note

@@ -15,12 +15,12 @@ from click.testing import CliRunner, Result
 from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.cli.compose.roles import database_of
 from rashomon.harness.cli.main import main
 from rashomon.harness.errors import EXIT_BAD_INPUT, EXIT_INTERRUPTED
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.compose.format import ComposeService
+from rashomon.harness.systems.compose.roles import database_of
 from rashomon.harness.systems.external import ExternalSystem
 from tests.support.snapshots import wording
 

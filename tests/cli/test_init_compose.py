@@ -11,10 +11,10 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.cli.compose.choice import Guess
-from rashomon.harness.cli.compose.roles import Role, database_of
 from rashomon.harness.errors import EXIT_BAD_INPUT
 from rashomon.harness.systems.compose.file import preview_compose_file
 from rashomon.harness.systems.compose.format import ComposeService, Project
+from rashomon.harness.systems.compose.roles import Role, database_of
 from tests.cli.test_init import init, written
 
 SHOP = """
@@ -109,8 +109,8 @@ http:
   #     actions:  # the requests that compete for that data
   #       redeem: {request: "POST /coupons/{coupon}/redeem"}
   #       withdraw: {request: "DELETE /coupons/{coupon}"}
-  #     observe:  # must show everything that the actions change
-  #       coupon: {request: "GET /coupons/{coupon}"}
+  #     # The rows that change in the database are compared. Any other state needs `observe`.
+  #     ignore: []  # tables and columns that do not matter, such as [audit_log, users.last_seen]
 # assertions:  # commands that must print this output after the faults
 #   every order is paid:
 #     service: db

@@ -67,7 +67,7 @@ def test_a_message_of_any_length_is_assigned_to_its_protocol():
         for data in (postgresql(b"Q", sql), bind, mysql(b"\x03" + sql)):
             assert reader.read_request(data).text == "SELECT FROM b", data
         mongodb = struct.pack("<4I", length, length - 1, 0, 2013).ljust(length, b"x")
-        assert read(mongodb)[::4] == ("", False), mongodb
+        assert (read(mongodb).text, read(mongodb).is_routine) == ("", False), mongodb
 
 
 @pytest.mark.parametrize(

@@ -26,13 +26,13 @@ from tests.support.waiting import wait_for
 from tests.support.wired import require_networks
 
 WIRE = EXECUTABLES_DIRECTORY / "wire.py"
+NEIGHBORS = ("sql_text", "redis_commands", "statements", "exchanges")
 # An ordinary user may have no access to the directory of these files, so the program contains their text.
 WIRE_PROGRAM = f"""
 import sys, types
-statements = sys.modules["statements"] = types.ModuleType("statements")
-exec({WIRE.with_name("statements.py").read_text("utf-8")!r}, vars(statements))
-exchanges = sys.modules["exchanges"] = types.ModuleType("exchanges")
-exec({WIRE.with_name("exchanges.py").read_text("utf-8")!r}, vars(exchanges))
+for name, source in {[(name, WIRE.with_stem(name).read_text("utf-8")) for name in NEIGHBORS]!a}:
+    module = sys.modules[name] = types.ModuleType(name)
+    exec(source, vars(module))
 exec({WIRE.read_text("utf-8")!r}, {{"__name__": "__main__", "__package__": None, "__file__": "wire.py"}})
 """
 ADDRESSES = '{"n1": "10.77.0.1", "n2": "10.77.0.2"}'

@@ -76,9 +76,9 @@ def test_a_race_is_found_saved_and_repeated_and_its_campaign_passes_after_the_fi
     code, output = trial.run("check", str(trial.run_directory()))
     assert (code, "Race between redeem and redeem" in output) == (1, True), output
     code, output = trial.run("explore", str(trial.folder / "plan.yaml"), "--results", str(trial.results))
-    assert (code, "resuming after 1 run" in output, "finding 1:" in output) == (1, True, True), output
+    assert (code, "starting a new search" in output, "finding 1:" in output) == (1, True, True), output
 
-    (path,) = trial.results.glob("plan/*-explore/finding-1.yaml")
+    path, _ = trial.results.glob("plan/*-explore/finding-1.yaml")
     saved = yaml.safe_load(path.read_text())
     saved["workloads"]["flows"]["repetitions"] = 10
     code, output = execute(trial, "run", saved)

@@ -182,6 +182,21 @@ def test_the_shop_is_valid_in_the_runner(machine):
     assert not machine.remains_of_tests()
 
 
+@pytest.mark.long
+def test_a_file_outside_the_project_is_uploaded(machine, store):
+    (machine.share / "upload.json").write_text('"uploaded text"')
+    flow = {
+        "actions": {"upload": {"request": "PUT /{unique}", "body_file": "../upload.json"}},
+        "observe": {"file": {"request": "GET /{unique}"}},
+    }
+    description = yaml.safe_load((store / "store.yaml").read_text())
+    del description["client"]
+    (store / "store.yaml").write_text(yaml.safe_dump({**description, "http": {"port": 8000, "flows": {"files": flow}}}))
+    (store / "upload.yaml").write_text("systems: store.yaml")
+    assert NOTICE in machine.run(store, "run", "upload.yaml")[1]
+    assert "uploaded text" in (store / "results/latest/history.jsonl").read_text()
+
+
 def test_the_image_has_the_hosts_versions(machine):
     (image,) = machine.docker("images", "--quiet", "rashomon-runner-packages").split()
     python = partial(machine.docker, "run", "--rm", "--network", "none", image, "python")

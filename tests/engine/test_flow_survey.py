@@ -26,7 +26,7 @@ def survey(monkeypatch, steps_with_job=(), delay=0, background=(), quiet_seconds
     steps = SimpleNamespace(set_up=lambda: execute("setup"), act=lambda request: execute(request.action))
     monkeypatch.setattr(flow_survey, "TrialSteps", lambda *_: steps)
     traffic = SimpleNamespace(
-        background=background,
+        is_silent_when_idle=not background,
         now=lambda: 0,
         restart=sent.clear,
         seen=sent.copy,

@@ -302,6 +302,8 @@ PUT = go(0, "put", "1", 0, 10, {"Value": ""})
     [
         ([PUT, go(1, "get", "", 20, 30, {"Value": "1"})], "valid"),
         ([PUT, go(1, "get", "", 20, 30, {"Value": ""})], "violation"),
+        ([PUT, go(0, "delete", "", 11, 12, None), go(1, "get", "", 20, 30, {"Value": "1"})], "violation"),
+        ([PUT, go(1, 0, "unused", 20, 30, {"Value": "1"})], "valid"),
         ([go(1, "get", "", 0, 3, {"Value": ""}), PUT], "valid"),  # a missing key holds the empty string
         ([PUT, go(0, 2, "2", 5, 30, None), go(0, 0, "", 40, 50, {"Value": "12"})], "valid"),  # all clients are 0
         ([PUT, go(1, "get", "", 20, 30, {"Value": "", "Err": "ErrNoKey"})], "violation"),
@@ -341,4 +343,18 @@ def test_operations_of_porcupine_as_json(tmp_path: Path, history: list[object], 
 def test_unsupported_porcupine_operations_are_rejected(tmp_path: Path, operation: object, message: str) -> None:
     (tmp_path / "operations.json").write_text(f"{json.dumps(PUT)}\n{json.dumps(operation)}\n")
     with pytest.raises(BadInput, match=f"operations.json:2: .*{message}"):
+        check(tmp_path / "operations.json")
+
+
+@pytest.mark.parametrize(
+    ("history", "message"),
+    [
+        ([go(0, 0, "a", 0, 1, {"Value": ""}), go(0, 1, "", 2, 3, {"Value": "a"})], "1: Op 0 means get"),
+        ([go(0, 1, "", 2, 3, {"Value": "a"})], "1: Op 1 means put"),
+        ([PUT, go(0, 2, "", 20, 30, None)], "2: Op 2 means append"),
+    ],
+)
+def test_another_numbering_of_functions_is_rejected(tmp_path: Path, history: list[object], message: str) -> None:
+    (tmp_path / "operations.json").write_text("".join(f"{json.dumps(operation)}\n" for operation in history))
+    with pytest.raises(BadInput, match=message):
         check(tmp_path / "operations.json")

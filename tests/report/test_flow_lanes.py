@@ -182,7 +182,7 @@ def test_a_valid_run_lists_what_was_tried_left_out_and_ignored():
     assert check.verdict == "valid"
     page = page_of(run, check)
     assert "<img" not in page
-    assert text_of(page, '<section id="schedules".*?</section>') == snapshot(
+    assert text_of(page, '<section id="schedules".*?(?=<h3>Notes|</section>)') == snapshot(
         "Schedules 1 tried flow schedule trials responses coupons redeem held before UPDATE coupons , while redeem runs 1 200, 409 Left out 1 because it is in a loop <img src=x onerror=alert(1)> Ignored fields Fields that differ between serial trials, and those in ignore , are not compared. A bug that affects only these fields is not found. 2 in coupons coupon.token etag"
     )
 

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import json
+import shutil
+import ssl
+import subprocess
 import textwrap
 import threading
 from contextlib import closing, contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
+import pytest
 import yaml
 
 from rashomon.harness.systems.by_name import make_system
@@ -21,7 +25,7 @@ class Handler(BaseHTTPRequestHandler):
     disable_nagle_algorithm = True
 
     def serve(self):
-        self.body = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
+        self.body = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode("utf-8", "surrogateescape")
         self.server.requests.append((self.command, self.path, self.body, self.headers))
         try:
             self.server.handle(self)
@@ -47,9 +51,11 @@ class Handler(BaseHTTPRequestHandler):
 
 
 @contextmanager
-def service(handle):
+def service(handle, tls=None):
     """Call `handle` with the `Handler` of each request. Yields the server, whose `requests` lists them."""
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        if tls:
+            server.socket = tls.wrap_socket(server.socket, server_side=True)
         server.handle, server.requests = handle, []
         threading.Thread(target=server.serve_forever, args=(0.002,)).start()
         try:
@@ -79,3 +85,14 @@ def exchange(session, request):
 
 def call(session, f, value=None):
     return exchange(session, {"f": f, "key": "k", "value": value})
+
+
+def self_signed(directory):
+    """Write `cert.pem` and `key.pem`, and return a server's TLS context with them."""
+    if not shutil.which("openssl"):
+        pytest.skip("needs openssl")
+    command = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=test -keyout key.pem -out cert.pem"
+    subprocess.run(command.split(), cwd=directory, check=True, capture_output=True)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(directory / "cert.pem", directory / "key.pem")
+    return context

@@ -169,14 +169,15 @@ def test_steps_share_values_but_not_credentials(connect):
         return saved.record(step, OperationFormat("", "").outcome(operation, exchange(sessions[0], operation)))
 
     first = send(save={"note": "id", "place": {"header": "Location", "regex": r"\d+"}})
-    assert first.body == {"id": 7, "user": "admin", "seen": "***"}
+    assert first.body == {"id": 7, "user": "admin", "seen": redact.redact_json("token-number-1")}
+    assert first.body["seen"].startswith("***")
     assert (saved.values["note"], saved.values["place"]) == (7, "7")
     body = ["{note}", "{unique}-{note} {text}"]
     assert send(request="PUT /{note}/{name}", body=body, **{"as": "alice"}).body["user"] == "alice"
     assert connect.requests[-1][1:3] == ("/7/a%2Fb", '[7, "from-option-7 {text}"]')
     assert send(**{"as": "bob"}).status == 401
     login = {"request": "POST /login", "form": {"user": "bob", "password": PASSWORD}, "save": {"token": "access_token"}}
-    assert send(**login, **{"as": "bob"}).body == {"access_token": "***", "refresh_token": "***"}
+    assert [token[:3] for token in send(**login, **{"as": "bob"}).body.values()] == ["***", "***"]
     assert [send(**{"as": user}).body["user"] for user in ("bob", "", "alice")] == ["bob", "admin", "alice"]
     missing = send(save={"total": "sum"})
     assert (missing.status, missing.error) == (

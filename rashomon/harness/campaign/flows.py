@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from rashomon.harness.sources import short_name
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.assertion import problem_of_place
+from rashomon.harness.systems.compose.system import ComposeSystem
 from rashomon.harness.systems.http.flows import Flow
 from rashomon.harness.systems.system import System
 from rashomon.harness.text import join_names
@@ -39,7 +40,12 @@ def problem_of_flows(case: RunSpec, system: System) -> str | None:
     if not flows:
         name = short_name(case.system.name)
         return f"{name} has no flows: this workload needs a system description with `flows` under `http`"
-    return _problem_of_keys(case) or _problem_of_options(options, flows) or _problem_of_commands(case, system, flows)
+    return (
+        _problem_of_keys(case)
+        or _problem_of_options(options, flows)
+        or _problem_of_commands(case, system, flows)
+        or _problem_of_databases(case, system, flows)
+    )
 
 
 def _problem_of_keys(case: RunSpec) -> str | None:
@@ -68,6 +74,26 @@ def _problem_of_options(options: FlowsOptions, flows: Mapping[str, Flow]) -> str
     for action in options.pair:
         if action not in flows[options.flow].actions:
             return str(unknown_name(f"action of {options.flow}:", action, flows[options.flow].actions))
+    return None
+
+
+def _problem_of_databases(case: RunSpec, system: System, flows: Mapping[str, Flow]) -> str | None:
+    advice = "list the requests or commands that show the state in `observe`"
+    for name, flow in flows.items():
+        if flow.observe and not flow.databases:
+            continue
+        if not isinstance(system, ComposeSystem):
+            subject = "has a `database`" if flow.observe else "has no `observe`"
+            return f"the flow {name} {subject}, but only the databases of a Compose project can be observed: {advice}"
+        if not flow.observe and not any(system.stores().values()):
+            return (
+                f"the flow {name} has no `observe`, and no image in {system.compose_path.name} looks like PostgreSQL, MySQL "
+                f"or MariaDB: name the service, as in `observe: {{database: db}}`, or {advice}"
+            )
+        services = system.services(case.replicas)
+        for service in (step.database for step in flow.databases.values() if step.database not in services.instances):
+            problem = services.unavailable.get(service) or unknown_name("service", service, services.instances)
+            return f"the flow {name} cannot observe its database: {problem}"
     return None
 
 

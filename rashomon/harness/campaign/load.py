@@ -71,6 +71,7 @@ from rashomon.harness.spec.run import (
     RunSpec,
 )
 from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.http.document import DescriptionDocument
 from rashomon.harness.systems.system import System
 from rashomon.harness.yaml_document import Document, DocumentError, explain, read_document
 from rashomon.node.registry import RenamedWord, unknown_name
@@ -196,7 +197,7 @@ def _to_campaign_name(text: str) -> str:
 
 
 def _read_campaign_or_system(path: Path) -> dict[str, Any]:
-    data = read_document(path, number_keys=("results",), max_items=MAX_CASES).data
+    data = read_document(path, number_keys=("results",), max_items=MAX_CASES, kind=DescriptionDocument).data
     return data if isinstance(data, dict) else {}
 
 

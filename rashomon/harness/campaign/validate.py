@@ -402,7 +402,9 @@ def fault_context(case: RunSpec, system: System) -> RunContext:
         context = replace(context, capabilities=case.cluster_kind, can_be_simulated=False)
     if case.cluster_kind.runs_servers:  # the tracer needs nothing else from this machine
         context = replace(context, why_no_clock_shifts=lambda: None, why_no_disk_errors=lambda: None)
-    return replace(context, has_lock_holders=has_lock_holders(case))
+    return replace(
+        context, has_lock_holders=has_lock_holders(case), chooses_links=WORKLOADS[case.workload.name].runs_flows
+    )
 
 
 def _check_fault(case: RunSpec, system: System, choice: FaultChoice | ScenarioFault, *key_path: str | int) -> None:

@@ -89,6 +89,7 @@ OTHER_ANOMALIES: tuple[str, ...] = (
     # Flows
     "wrong state",
     "wrong status",
+    "server error",
     "half-done request",
     # Echo and unique IDs
     "wrong echo",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Self
 
@@ -15,7 +15,9 @@ from rich.table import Table
 from rich.text import Text
 
 from rashomon.harness.campaign.expectation import Expectation
+from rashomon.harness.checkers.flows.finding_keys import FindingKey, keyed_findings
 from rashomon.harness.cli.options import is_verbose
+from rashomon.harness.cli.output.early_findings import EarlyFindings
 from rashomon.harness.cli.output.terminal import LiveDisplay, abbreviate_case, print_plain, wraps_lines
 from rashomon.harness.cli.output.verdict import print_verdict
 from rashomon.harness.errors import RashomonError
@@ -39,6 +41,7 @@ _AWAITED = {
 """For each phase of a run, the event that the run still has to wait for if the user interrupts it in that phase."""
 
 _PROGRESS_LINE_SECONDS = 60.0
+_STEPS_LINE_SECONDS = 15.0
 
 
 def print_network(out: Console, cases: Sequence[RunSpec]) -> None:
@@ -75,13 +78,15 @@ def run_case(
     `whole_story` prints all events of a scenario.
     """
     print_title(out, title, case)
-    outcome, directory = run_with_progress(out, case, results, interrupt, simulate, client_bug)
+    early = EarlyFindings(out)
+    outcome, directory = run_with_progress(out, case, results, interrupt, simulate, client_bug, announce=early.announce)
     if isinstance(outcome, RashomonError):
         print_failure(out, outcome, directory)
     else:
         has_story = case.scenario is not None and outcome.report.exists() and (whole_story or case.scenario.point)
         story = read_story(read_run_directory(directory)) if has_story else None
-        print_verdict(out, outcome, story, whole_story, is_verbose())
+        printed = early.complete(dict(keyed_findings(outcome.checks)))
+        print_verdict(out, outcome, story, whole_story, is_verbose(), printed)
     return outcome, directory
 
 
@@ -93,11 +98,12 @@ def run_with_progress(
     simulate: Simulate = simulate_here,
     client_bug: str | None = None,
     title: str = "",
+    announce: Callable[[FindingKey, str], None] | None = None,
 ) -> tuple[RunResult | RashomonError, Path]:
     """Like `run_case`, but show only the progress, which begins with `title`."""
     directory = make_run_directory(results, case)
     try:
-        with RunProgress(out, case.duration_seconds, interrupt, title) as progress:
+        with RunProgress(out, case.duration_seconds, interrupt, title, announce) as progress:
             return run(case, directory, progress, interrupt, simulate=simulate, client_bug=client_bug), directory
     except RashomonError as error:
         return error, directory
@@ -132,16 +138,24 @@ def _setting(case: RunSpec) -> str:
 class RunProgress:
     """Shows the progress of one run. Pass it to `rashomon.harness.runs.run.run` as `progress`.
 
-    A terminal shows a live progress bar. Other output, such as a CI log, gets only one line a minute.
+    A terminal shows a live progress bar. Other output, such as a CI log, gets only one line a minute, or four for flows.
+    `announce` prints a finding of a flow as soon as it is confirmed.
     """
 
     def __init__(
-        self, out: Console, work_seconds: float, interrupt: threading.Event | None = None, title: str = ""
+        self,
+        out: Console,
+        work_seconds: float,
+        interrupt: threading.Event | None = None,
+        title: str = "",
+        announce: Callable[[FindingKey, str], None] | None = None,
     ) -> None:
         self._out = out
         self._title = [Text(title, style="bold")] if title else []
         self._interrupt = interrupt or threading.Event()
         self._work_seconds = self._seconds_left = work_seconds
+        self._announce = announce
+        self._steps = ""
         self._phase = "starting"
         self._outcomes: Mapping[str, int] = {}
         self._faults: Sequence[str] = ()
@@ -172,12 +186,22 @@ class RunProgress:
         self._seconds_left, self._outcomes, self._faults = seconds_left, outcomes, faults
         self._display.update()
 
+    def steps(self, text: str) -> None:
+        self._steps = text
+        self._display.line_seconds = _STEPS_LINE_SECONDS
+
+    def finding(self, key: FindingKey, sentence: str) -> None:
+        if self._announce:
+            self._announce(key, sentence)
+
     def _awaited(self) -> str:
         """Return a remark that says what an interrupted run is waiting for, or an empty string if there is nothing to say."""
         awaited = _AWAITED.get(self._phase) if self._interrupt.is_set() else None
         return f" (interrupted: waiting until {awaited})" if awaited else ""
 
     def _line(self) -> str:
+        if self._steps:
+            return self._steps
         return f"{self._phase}: {self._figures()}; {'; '.join(self._faults) or 'no fault'}"
 
     def _figures(self) -> str:
@@ -190,7 +214,7 @@ class RunProgress:
         bar.add_row(
             Text(self._phase + self._awaited(), style="bold"),
             ProgressBar(total=self._work_seconds, completed=done, width=30),
-            Text(self._figures() if self._outcomes else ""),
+            Text(self._steps or (self._figures() if self._outcomes else "")),
         )
         faults = [Text(f"    {fault}", style="red", overflow="ellipsis", no_wrap=True) for fault in self._faults]
         return Group(*self._title, Padding(bar, (0, 0, 0, 2)), *faults)

@@ -39,7 +39,7 @@ from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, BadInput,
 from rashomon.harness.explore.exploration import ExplorationBudget
 from rashomon.harness.explore.real.estimate import estimate_first_pass, measured_overhead
 from rashomon.harness.explore.real.plan import Plan
-from rashomon.harness.explore.real.races import flow_findings
+from rashomon.harness.explore.real.races import flow_findings, unfinished_flow
 from rashomon.harness.explore.real.resume import (
     STATE,
     Resumption,
@@ -59,6 +59,7 @@ from rashomon.harness.history.request_steps import describe_request, find_steps,
 from rashomon.harness.outcome import CommandOutcome, Tally, run_set_aside
 from rashomon.harness.report.explanation.request_steps import attribute_findings
 from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummarySection
+from rashomon.harness.report.summary import flow_notes
 from rashomon.harness.runs.directories import campaign_directory, make_results_directory, make_run_directory
 from rashomon.harness.runs.real import MakePhases
 from rashomon.harness.runs.run import run
@@ -112,24 +113,24 @@ def explore_real(
             _print_plan(out, search, budget, notes)
             _print_estimate(out, search, budget, "estimate")
             printer = FindingPrinter(out, search, directory, campaign)
-            has_failed = False
+            failures = 0
             try:
-                has_failed = _explore(out, search, budget, directory, printer, results, interrupt, client_bugs)
+                failures = _explore(out, search, budget, directory, printer, results, interrupt, client_bugs)
             finally:
-                outcome = search.outcome(interrupt.is_set(), EXIT_RUN_FAILED if has_failed else 0)
+                outcome = search.outcome(interrupt.is_set(), EXIT_RUN_FAILED if failures else 0)
                 fields.update(search.state.model_dump(mode="json"), campaign=first.campaign, verdict=outcome.verdict)
                 fields.update(directory=str(directory), resume_notes=notes, interrupted=interrupt.is_set())
     remarks = [*_describe_regressions(search, runs_before), *_describe_coverage(search)]
     printer.print_remaining()
     _print_summary(out, search, outcome, directory, remarks)
     summary = _summarize(title, search, outcome.tallies, directory, campaign)
-    summary.notes += [*notes, *remarks]
+    summary.notes += [*notes, *remarks, *printer.notes]
     if client_bugs:
         advice = f" of {', '.join(map(short_name, client_bugs))} first: it failed `rashomon check-client`."
         out.print(f"[yellow]Check the client[/]{escape(advice)}")
         summary.notes.append(f"Check the client{advice}")
-    if has_failed:
-        fields["error"] = f"{_MAX_CONSECUTIVE_FAILURES} runs in a row have failed: {search.state.runs[-1].reason}"
+    if failures:
+        fields["error"] = f"{_describe_failures(failures)}: {search.state.runs[-1].reason}"
         summary.sections.append(SummarySection("The search failed", fields["error"].splitlines()))
     return publish_exploration(summary, outcome, directory, first.campaign, fields)
 
@@ -168,6 +169,7 @@ def _describe_regressions(search: Search, runs_before: int) -> Iterator[str]:
     if counts:
         yield f"Seeds that failed before: {', '.join(counts)}. They are kept for later searches."
     has_old_finding = any(run.verdict == "violation" for run in search.state.runs[:runs_before])
+    verdicts.update(run.verdict for run in search.state.runs[runs_before:] if run.purpose == "flow")
     if has_old_finding and verdicts["valid"] and not verdicts["violation"]:
         yield (
             "The earlier findings still count, because none of the system's known files has changed. If you have fixed "
@@ -199,9 +201,10 @@ def _explore(
     results: Path,
     interrupt: threading.Event,
     client_bugs: Mapping[str, str],
-) -> bool:
-    """Execute runs until the budget is used up. Return whether the search was abandoned because runs kept failing.
+) -> int:
+    """Execute runs until the budget is used up. Return the number of failed runs in a row if they fail the search, or 0.
 
+    However short the time is, one run is executed, so that earlier invocations never decide the verdict alone.
     A run that is in progress at the time limit is allowed to finish. The runs of flows share the time, and end with it.
     """
     state = search.state
@@ -213,14 +216,17 @@ def _explore(
     save_state(directory, state)
     while failures < _MAX_CONSECUTIVE_FAILURES and not interrupt.is_set():
         is_time_up = budget.minutes is not None and time.monotonic() - began >= budget.minutes * 60
-        if is_time_up or new_runs == budget.runs or (trial := search.next_trial()) is None:
+        if (is_time_up and new_runs) or new_runs == budget.runs or (trial := search.next_trial()) is None:
             break
         if has_printed_finding:
             out.print()
         print_indented(out, f"[bold]run {len(state.runs) + 1}[/]  {escape(describe_trial(trial))}", "  ")
-        flows_left = max(1, sum(other.purpose == "flow" for other in search.targeted_trials()))
+        flows_left = max(
+            1, sum(other.purpose == "flow" and other.settled is None for other in search.targeted_trials())
+        )
         seconds_left = math.inf if budget.minutes is None else began + budget.minutes * 60 - time.monotonic()
-        outcome = _run(out, trial, results, interrupt, client_bugs, time.monotonic() + seconds_left / flows_left)
+        deadline = time.monotonic() + seconds_left / flows_left
+        outcome = _run(out, trial, results, interrupt, client_bugs, deadline, printer)
         if interrupt.is_set() and outcome.verdict != "violation":
             out.print("[yellow]Interrupted[/]: the next invocation will repeat this run.")
             break
@@ -232,7 +238,8 @@ def _explore(
         state.seconds = round(seconds_before + time.monotonic() - began, 3)
         save_state(directory, state)
         _print_outcome(out, state, trial, outcome, finding)
-        printer.print_newest(len(outcome.flow_findings))
+        if trial.purpose == "flow":
+            printer.finish_flow(trial, outcome)
         has_printed_finding = bool(outcome.flow_findings)
         if search.plans[trial.subject].shapes != plan.shapes:
             print_indented(out, f"  {escape(_describe_new_plan(search.plans[trial.subject]))}", "    ")
@@ -240,12 +247,17 @@ def _explore(
             runs_left = budget.runs and budget.runs - new_runs
             minutes_left = budget.minutes and budget.minutes - (time.monotonic() - began) / 60
             _print_estimate(out, search, ExplorationBudget(runs=runs_left, minutes=minutes_left), "at this speed")
-    if failures >= _MAX_CONSECUTIVE_FAILURES:
+    if failures >= _MAX_CONSECUTIVE_FAILURES or (0 < failures == new_runs < len(state.runs)):
         out.print(
-            f"[bold red]{failures} runs in a row have failed[/]: fix that first. If the system is a single server, use a "
+            f"[bold red]{_describe_failures(failures)}[/]: fix that first. If the system is a single server, use a "
             "campaign with `replicas: 1`."
         )
-    return failures >= _MAX_CONSECUTIVE_FAILURES
+        return failures
+    return 0
+
+
+def _describe_failures(count: int) -> str:
+    return "the only new run has failed" if count == 1 else f"{count} runs in a row have failed"
 
 
 def _run(
@@ -255,6 +267,7 @@ def _run(
     interrupt: threading.Event,
     client_bugs: Mapping[str, str],
     deadline: float,
+    printer: FindingPrinter,
 ) -> RunOutcome:
     (case,) = load_entry({**trial.entry, "absent_without_faults": list(trial.absent_without_faults)})
     directory = make_run_directory(results, case)
@@ -264,10 +277,10 @@ def _run(
     seconds = case.duration_seconds
     if trial.purpose == "flow":
         observe = None
-        phases = partial(FlowPhases, deadline=deadline)
+        phases = partial(FlowPhases, deadline=deadline, settled=trial.settled or ())
         seconds = min(seconds, deadline - time.monotonic())
     try:
-        with RunProgress(out, seconds, interrupt) as progress:
+        with RunProgress(out, seconds, interrupt, announce=partial(printer.announce, trial.subject)) as progress:
             client_bug = client_bugs.get(case.system.name)
             result = run(
                 case, directory, progress, interrupt, observe=observe, make_phases=phases, client_bug=client_bug
@@ -284,13 +297,17 @@ def _run(
     )
     if result.verdict == "violation" and result.faults and 0 < result.faults.ineffective == result.faults.injected:
         outcome = replace(outcome, reason=f"{result.reason}\nNo fault of this run took effect.")
+    history = SavedHistory(directory / "history.jsonl")
     if trial.purpose == "flow":
-        for problem in result.statistics("flows").get("unfinished", ()):
-            print_indented(out, f"  [yellow]unfinished[/]: {escape(problem)}", "    ")
-        return replace(outcome, overhead_seconds=None, flow_findings=flow_findings(result))
+        return replace(
+            outcome,
+            overhead_seconds=None,
+            flow_findings=flow_findings(result, list(printer.early.sentence_by_key)),
+            unfinished_flow=unfinished_flow(history),
+            notes=flow_notes(result),
+        )
     if not case.has_request_steps:
         return outcome
-    history = SavedHistory(directory / "history.jsonl")
     found = attribute_findings(case, result.checks, history)
     exchanges, steps = find_steps(history)
     reason = outcome.reason
@@ -350,7 +367,7 @@ def _describe_coverage(search: Search) -> Iterator[str]:
     """Yield a sentence for each system that says which of its fault patterns have not been tried."""
     for number, plan in enumerate(search.plans):
         pending = [trial for trial in search.targeted_trials() if trial.subject == number]
-        if flows := [trial.words for trial in pending if trial.purpose == "flow"]:
+        if flows := [trial.words for trial in pending if trial.purpose == "flow" and trial.settled is None]:
             yield f"Not tried yet on {plan.subject.name}: {join_names(flows)}."
         if steps := [trial.words for trial in pending if trial.purpose == "step"]:
             yield f"Not tried yet on {plan.subject.name}: the steps of a request ({', '.join(steps)})."
@@ -409,7 +426,11 @@ def _print_summary(out: Console, search: Search, outcome: CommandOutcome, direct
         out.print(
             f"The search found {kinds} of log lines and file changes, and used {tried} of them to trigger faults."
         )
-    print_plain(out, f"The next invocation resumes from {directory / STATE}")
+    has_regressions = not all(finding.is_final for finding in state.findings)
+    if has_regressions or not Search.is_finished([plan.subject for plan in search.plans], state):
+        print_plain(out, f"The next invocation resumes from {directory / STATE}")
+    else:
+        out.print("The next invocation starts a new search.")
 
 
 def _summarize(title: str, search: Search, tallies: Sequence[Tally], directory: Path, campaign: Path) -> JobSummary:

@@ -17,10 +17,10 @@ from rashomon.faults.cluster import CLIENT
 from rashomon.faults.targets import TARGETS
 from rashomon.harness.cli.compose.choice import Guess, size_of
 from rashomon.harness.cli.compose.logins import login_of
-from rashomon.harness.cli.compose.roles import database_of
 from rashomon.harness.cli.compose.summary import describe_choice, describe_services, warnings_about
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.compose.format import ComposeService, Project
+from rashomon.harness.systems.compose.roles import database_of, is_sql_database
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.systems.external_loader import load_external_system
 
@@ -45,8 +45,14 @@ _FLOW = """\
   #     actions:  # the requests that compete for that data
   #       redeem: {{request: "POST /coupons/{{coupon}}/redeem"}}
   #       withdraw: {{request: "DELETE /coupons/{{coupon}}"}}
+"""
+_OBSERVE = """\
   #     observe:  # must show everything that the actions change
   #       coupon: {{request: "GET /coupons/{{coupon}}"}}
+"""
+_OBSERVE_DATABASE = """\
+  #     # The rows that change in the database are compared. Any other state needs `observe`.
+  #     ignore: []  # tables and columns that do not matter, such as [audit_log, users.last_seen]
 """
 
 _HTTP = """\
@@ -352,8 +358,9 @@ def _describe_client(
         quoted = {name: json.dumps(request) for name, request in requests.items()}
         if start.compose and start.compose.databases:
             names = {"application": start.compose.replicas[0].name, **_example_assertion(start.compose)}
-            return (_APPLICATION + _FLOW + _ASSERTION).format(port=port, **quoted, **names), ""
-        return (_HTTP + _FLOW).format(port=port, **quoted), ""
+            observe = _OBSERVE_DATABASE if any(map(is_sql_database, start.compose.databases)) else _OBSERVE
+            return (_APPLICATION + _FLOW + observe + _ASSERTION).format(port=port, **quoted, **names), ""
+        return (_HTTP + _FLOW + _OBSERVE).format(port=port, **quoted), ""
     if client == "python":
         return f"client: {name}_client.py:Client\n", _CLIENT.format(name=name, port=port)
     builtin = load_external_system(str(BUILTIN_SYSTEMS_DIRECTORY / f"{client}.yaml")).description

@@ -126,6 +126,9 @@ class RealCluster:
         self.system.acquire_resources()
         self.host.open()
         self.network.open()
+        if self.system.http and self.system.http.flows:
+            with suppress(ClusterError):  # other workloads also run on networks that cannot be watched
+                self.network.watch_exchanges().follow_connections()
         places = {replica: self._place(replica) for replica in self.replicas}
         self.scripts.set_up(places[self.replicas[0]])
         self.system.start_clients(self.network.run_clients, self.replicas)

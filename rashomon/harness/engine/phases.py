@@ -161,6 +161,7 @@ class Phases:
             capabilities=spec.cluster_kind,
             has_lock_holders=self.clients.lock_holders is not None,
             services=services_of(cluster),
+            chooses_links=workload.runs_flows,
         )
         self.nemesis = Nemesis(
             spec.nemesis,

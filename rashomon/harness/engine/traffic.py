@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import time
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
-from itertools import pairwise
 from typing import NamedTuple
 
 from rashomon.faults.cluster import CLIENT, Link
@@ -13,6 +12,7 @@ from rashomon.faults.services import services_of
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.networks.exchange_watch import Hold, SeenExchange
 from rashomon.harness.engine.exchanges import ends_of
+from rashomon.harness.engine.polls import IdleMessage, MessageKind, group_idle_messages
 from rashomon.harness.history.flow_trials import ActionResponse, HoldPoint, TrialMessage
 
 POLL_SECONDS = 0.003
@@ -21,6 +21,9 @@ _IDLE_SECONDS = 1.1
 
 No request may precede or overlap this wait, because the messages of its jobs would pass for polls.
 """
+_MAX_IDLE_SECONDS = 3.3
+"""How long the idle application is watched if a message has not been repeated yet."""
+_IDLE_STEP_SECONDS = 0.1
 MIN_QUIET_SECONDS = 0.015
 _MAX_BUSY_SECONDS = 5.0
 
@@ -46,8 +49,10 @@ class RequestTraffic:
         self.sleep = sleep
         """Waits, and raises an exception if the run is ending."""
         self._cluster = cluster
-        self.background: set[tuple[Link, int]] = set()
-        """The link and the shape of each statement that the idle application sends."""
+        self.background: dict[MessageKind, IdleMessage] = {}
+        """The polls, which are the statements that the idle application repeats."""
+        self.is_silent_when_idle = True
+        self.encrypted_links: set[Link] = set()
         self._omits_background = False
         self._polls: dict[tuple[str, str], float] = {}
         """The interval at which the idle application polls each table, by server and table."""
@@ -55,21 +60,27 @@ class RequestTraffic:
         """Whether `flows/survey.py` has found that the application does all its work before it responds."""
         self._complete: set[tuple[MessageSignature, ...]] = set()
         """The signatures of the series of messages that have been followed by silence."""
-        self._began = 0
+        self.began = 0
+        """The time of the last `restart`."""
 
     def learn_background(self) -> None:
         self._omits_background = True
+        self.background = {}
         self.restart()
         self.sleep(_IDLE_SECONDS)
-        exchanges_by_kind = defaultdict[tuple[Link, int], list[SeenExchange]](list)
-        for exchange in self.seen():
-            exchanges_by_kind[exchange.link, exchange.statement.shape].append(exchange)
-        self.background = set(exchanges_by_kind)
-        for (link, _), exchanges in exchanges_by_kind.items():
-            seconds = max((b.seconds - a.seconds for a, b in pairwise(exchanges)), default=_IDLE_SECONDS)
+        early = idle = group_idle_messages(self.seen())
+        while not all(idle[kind].is_poll for kind in early) and self.now() < self.began + _MAX_IDLE_SECONDS * 1e9:
+            self.sleep(_IDLE_STEP_SECONDS)
+            idle = group_idle_messages(self.seen())
+        self.is_silent_when_idle = not idle
+        self.background = {kind: message for kind, message in idle.items() if message.is_poll}
+        self.restart()  # the packet forwarder notes the connections of the polls
+        for message in idle.values():
+            last = message.last
+            seconds = min(message.longest_pause or _IDLE_SECONDS, _IDLE_SECONDS)
             # A worker that is waiting for a response, as with `BLPOP`, gets its job at once.
-            for table in exchanges[-1].statement.tables if exchanges[-1].has_response else ():
-                self._polls[link.target, table] = max(seconds, self._polls.get((link.target, table), 0.0))
+            for table in last.statement.tables if last.has_response else ():
+                self._polls[last.link.target, table] = max(seconds, self._polls.get((last.link.target, table), 0.0))
 
     def polling_seconds(self) -> float:
         """Return how long a worker that polls may take to notice what the messages have written."""
@@ -84,7 +95,7 @@ class RequestTraffic:
             links = self._cluster.network.conditions()
             chosen = [link for link in links if ends_of(self.services, link) == (hold.source, hold.target)]
             holds.append(Hold(chosen, part, hold.text, hold.occurrence))
-        self._began = self.now()
+        self.began = self.now()
         self.watch.restart(*holds, background=self.background if self._omits_background else None)
 
     def seen(self) -> list[SeenExchange]:
@@ -101,7 +112,7 @@ class RequestTraffic:
 
     def time_of(self, exchange: SeenExchange) -> int:
         """Return when a message was sent on the history's clock. The result may be slightly early, but never late."""
-        return self._began + round(exchange.seconds * 1e9)
+        return self.began + round(exchange.seconds * 1e9)
 
     def wait_for_silence(
         self, seconds: float, deadline: int | None = None, skipped: range = range(0)
@@ -146,7 +157,9 @@ class RequestTraffic:
             if seen := self.up_to_held():
                 return seen
             self.sleep(POLL_SECONDS)
-        self.watch.exchanges(disarm=True)
+        seen = self.up_to_held(disarm=True)
+        if seen and seen[-1].statement.is_one_way:  # a request does not wait for such a message
+            return seen
         self.watch.release("deliver")  # a worker may have sent the message
         return []
 
@@ -159,6 +172,8 @@ class RequestTraffic:
         """
         messages = []
         counts = Counter[object]()
+        whole_by_number = self.watch.whole_statements()
+        self.encrypted_links |= {exchange.link for exchange in seen if exchange.statement.is_encrypted}
         for exchange, index in zip(seen, requests, strict=False):
             sent = self.time_of(exchange)
             tables = tuple(exchange.statement.tables)
@@ -167,7 +182,13 @@ class RequestTraffic:
             statement = exchange.statement
             counts[request, ends, statement.text] += 1
             point = HoldPoint(*ends, statement.text, counts[request, ends, statement.text])
-            messages.append(TrialMessage(request, point, sent, tables, statement.writes, exchange.is_held))
+            whole = whole_by_number.get(exchange.number, "")
+            shown = "" if whole == statement.text else whole
+            messages.append(
+                TrialMessage(
+                    request, point, sent, tables, statement.writes, exchange.is_held, shown, exchange.is_one_way
+                )
+            )
         return messages
 
 

@@ -5,7 +5,7 @@
     {"type": "ok", "process": 0, "f": "trial", "key": "coupons", "value": Schedule, "result": TrialResult}
     {"process": "harness", "f": "flow ends", "end": FlowEnd, ...}
 
-A trial whose setup or observers fail has the type `info`. All times are nanoseconds on the history's clock.
+A trial whose setup or observers fail has the type `info`. All times except `unix_time` are nanoseconds on the history's clock.
 """
 
 from __future__ import annotations
@@ -109,7 +109,7 @@ class Schedule(Struct, frozen=True, omit_defaults=True):
         return describe_step(fault.name, options, fault.step, exchange, point.quoted if point else "")
 
 
-class TrialMessage(Struct, frozen=True):
+class TrialMessage(Struct, frozen=True, omit_defaults=True):
     """A message that one service sent to another after the setup of a trial."""
 
     request: int | None
@@ -120,6 +120,10 @@ class TrialMessage(Struct, frozen=True):
     """The data that the message touches. An empty name stands for all data of the target. `COMMIT` has no tables."""
     writes: bool
     is_held: bool = False
+    statement: str = ""
+    """The whole statement, with placeholders instead of its values. `flow_statements.py` abbreviates repetitions."""
+    is_one_way: bool = False
+    """Whether the message gets no response, like a publish without confirms."""
 
     def conflicts_with(self, others: Iterable[TrialMessage]) -> bool:
         """Return whether one of the messages touches the same data as this message, and either of them writes."""
@@ -140,13 +144,35 @@ class ActionResponse(Struct, frozen=True):
     body: Any
     began: int
     ended: int
+    location: str = ""
+    """The header `Location`."""
+    request: str = ""
+    """The method and the path that were sent."""
 
 
-class ObservedValue(Struct, frozen=True):
+class ObservedValue(Struct, frozen=True, omit_defaults=True):
     """What an observer saw. A command has no `status`."""
 
     status: int | None
     body: Any
+    location: str = ""
+    unix_time: float = 0.0
+    saved_by: tuple[str, ...] = ()
+    """The actions whose saved values the observer uses. It then saw `lookups`, and `body` lists the errors of `save`."""
+    lookups: tuple[Lookup, ...] = ()
+
+    @property
+    def responses(self) -> list[ObservedValue]:
+        """The result of each time that the observer ran."""
+        return [lookup.seen for lookup in self.lookups] if self.saved_by else [self]
+
+
+class Lookup(Struct, frozen=True):
+    """What an observer saw for one value that an action has saved."""
+
+    seen: ObservedValue
+    sources: tuple[int, ...]
+    """`ActionResponse.began` of each request that saved the value."""
 
 
 class TrialResult(Struct, omit_defaults=True):
@@ -163,6 +189,8 @@ class TrialResult(Struct, omit_defaults=True):
     """The responses after which the request was sent again."""
     settled: int = 0
     """When the observers first saw the final `state`, if a fault made them wait."""
+    unix_time: float = 0.0
+    """When `setup` began."""
 
 
 class FlowTrial(NamedTuple):
@@ -181,6 +209,29 @@ class FlowTrial(NamedTuple):
         return [message for message in self.result.messages if message.request == request]
 
 
+class RefusalPattern(Struct, frozen=True, omit_defaults=True):
+    """An entry of `refused`."""
+
+    status: int | None = None
+    body: dict[str, Any] = {}
+    text: str = ""
+    location: str = ""
+
+
+class AcceptedFinding(Struct, frozen=True, omit_defaults=True):
+    """An entry of `accept`."""
+
+    damage: tuple[str, ...]
+    reason: str
+    pairs: tuple[tuple[str, ...], ...] = ()
+    interrupted: str = ""
+
+    def covers(self, schedule: Schedule) -> bool:
+        if schedule.fault:
+            return schedule.actions == (self.interrupted,)
+        return sorted(schedule.actions) in map(sorted, self.pairs)
+
+
 class FlowPlan(Struct, frozen=True):
     """What a run is going to test in one flow."""
 
@@ -196,6 +247,18 @@ class FlowPlan(Struct, frozen=True):
     """The statuses which guarantee that a request had no effect."""
     until: dict[str, dict[str, list[Any]]] = {}
     """The final states of background work, by observer and path."""
+    databases: tuple[str, ...] = ()
+    """The observers that show the changed rows of a database, as `{table: {inserted|updated|deleted: [row, ...]}}`."""
+    refused: tuple[RefusalPattern, ...] = ()
+    accept: tuple[AcceptedFinding, ...] = ()
+    fail_on_errors: bool = False
+    max_chance: float = 1.0
+    """The highest probability with which a random choice may explain a finding. Older runs had no such limit."""
+
+    @property
+    def describes_refusals(self) -> bool:
+        """Whether `refused` says which responses below status 400 are refusals, so that none has to be inferred."""
+        return any((pattern.status or 0) < 400 for pattern in self.refused)
 
     @property
     def actions(self) -> list[str]:
@@ -208,6 +271,10 @@ class FlowEnd(Struct, frozen=True):
     """Why the flow could not be tested completely, if that is so."""
     left_out: dict[str, list[str]] = {}
     """The names of the holds that were not tried, by reason."""
+    notes: list[str] = []
+    """Sentences about what the run could not see, which do not change the verdict."""
+    is_cut_short: bool = False
+    """Whether the time was up before the search had ended."""
 
 
 class RecordedFlow(NamedTuple):

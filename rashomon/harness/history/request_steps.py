@@ -123,7 +123,7 @@ def describe_step(
     caller = name_of(exchange.source)
     callee = name_of(exchange.target)
     owner = "its" if target == caller and traits.loses_step != step else f"{caller}'s"
-    message = f"{owner} {name or exchange.message}"
+    message = f"{owner} {name.removesuffix(f' to {callee}') or exchange.message}"
     message = f"{message} to {callee}" if step == "request" else f"{callee}'s response to {message}"
     return f"{message} was lost" if traits.loses_step == step else f"{effect} before {message} arrived"
 

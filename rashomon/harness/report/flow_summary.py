@@ -11,11 +11,15 @@ import msgspec
 
 from rashomon.harness.checkers.flows.checker import FlowsChecker
 from rashomon.harness.checkers.flows.details import RaceDetails, details_of
+from rashomon.harness.history.flow_statements import with_whole_statements
 from rashomon.harness.history.flow_trials import FlowTrial, RecordedFlow, Schedule, find_flows
 from rashomon.harness.report.operations import describe_schedule, describe_statuses
 from rashomon.harness.report.pictures.flow_lanes import TrialLanes, lay_out_trial
 from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.report.text import as_dictionary, as_list, as_sentences, plain_text
+
+_MAX_NOTE_LENGTH = 100_000
+"""A note may list every ignored field of a large database."""
 
 
 @dataclass(frozen=True)
@@ -45,6 +49,7 @@ class FlowsView:
     tried: list[TriedSchedule]
     ignored_by_flow: dict[str, list[str]]
     left_out_by_reason: dict[str, list[str]]
+    notes: list[str]
 
 
 def read_flows(run: RunDirectory) -> FlowsView | None:
@@ -60,7 +65,7 @@ def read_flows(run: RunDirectory) -> FlowsView | None:
     for number, finding in enumerate(run.results.findings):
         details = details_of(finding, run.results.checks)
         if details and details.trial in trials:
-            proofs[number] = _proof(trials[details.trial], details)
+            proofs[number] = _proof(with_whole_statements(trials[details.trial], trials.values()), details)
     noise = as_dictionary(statistics.get("ignored_fields"))
     left_out = as_dictionary(statistics.get("left_out"))
     return FlowsView(
@@ -68,6 +73,7 @@ def read_flows(run: RunDirectory) -> FlowsView | None:
         [schedule for flow in flows for schedule in _tried(flow)],
         {flow.plan.flow: _distinct([*as_list(noise.get(flow.plan.flow)), *flow.plan.ignore]) for flow in flows},
         {plain_text(reason): _distinct(holds) for reason, holds in left_out.items()},
+        [plain_text(note, _MAX_NOTE_LENGTH) for note in as_list(statistics.get("note"))],
     )
 
 

@@ -19,6 +19,7 @@ from rashomon.harness.files import locked, write_atomically
 from rashomon.harness.outcome import Tally
 from rashomon.harness.report.summary import (
     describe_unexpected,
+    flow_notes,
     for_display,
     limits_sentence,
     seed_text,
@@ -164,4 +165,4 @@ def _explanation(run: RunResult) -> list[str]:
             lines.append(f"  {plain_text(finding.explanation.summary)}")
     if run.findings_total > len(run.findings):
         lines.append(f"- and {run.findings_total - len(run.findings)} more findings")
-    return lines
+    return [*lines, *(f"note: {note}" for note in flow_notes(run))]

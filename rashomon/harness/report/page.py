@@ -137,7 +137,7 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
         availability=availability_statistics(run.results),
         recoveries=recovery_rows(run.results),
         notes=notes,
-        written_notes=[*as_sentences(run.results.notes), *notes_on_client(run.results)],
+        written_notes=[*as_sentences(run.results.notes), *notes_on_client(run.results, with_flows=not flows)],
         logs=run.logs,
         log=log,
         chronicle=merge_with_events(log.lines, _events(faults, findings)),
@@ -220,9 +220,9 @@ def is_http(system: str) -> bool:
         return False
 
 
-def notes_on_client(result: RunResult) -> list[str]:
+def notes_on_client(result: RunResult, with_flows: bool = True) -> list[str]:
     """Return the notes that the `client` and `flows` checkers recorded in addition to their verdicts."""
-    checkers = ClientErrors.name, FlowsChecker.name
+    checkers = [ClientErrors.name, FlowsChecker.name] if with_flows else [ClientErrors.name]
     return [note for checker in checkers for note in as_sentences(result.statistics(checker).get("note"))]
 
 

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any, Literal
 
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
+from rashomon.harness.checkers.flows.checker import FlowsChecker
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.checkers.text.finding_lines import is_same_sentence
 from rashomon.harness.checkers.text.finding_text import first_line
@@ -77,6 +78,11 @@ def for_display(result: RunResult) -> RunResult:
         elif value and isinstance(value, list) and isinstance(value[0], str):
             values[name] = as_sentences(value)
     return type(result)(**values)
+
+
+def flow_notes(result: RunResult) -> list[str]:
+    """Return what the `flows` checker has ignored, inferred or accepted, and what else it has noticed."""
+    return as_sentences(result.statistics(FlowsChecker.name).get("note"))
 
 
 def status_of(result: RunResult) -> Status:

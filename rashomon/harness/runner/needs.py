@@ -25,7 +25,7 @@ class Needs:
         self.images: set[str] = set()
         modules: set[str] = set()
         for system in systems:
-            self.paths |= {system.path.parent, system.compose_path.parent}
+            self.paths |= {system.path.parent, system.compose_path.parent, *system.uploaded_files()}
             if client := system.client_class:
                 self.paths.add(client.path.parent)
                 modules.update(_imported_packages(client.path, client.path.parent, set()))

@@ -15,6 +15,7 @@ from rashomon.harness.errors import RunFailed
 from rashomon.harness.runs.known_commands import remember_command, remember_database, remember_scripts
 from rashomon.harness.sources import files_of_system, source_of
 from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.systems.external_loader import BadDescription, load_external_system
 
 _REFERENCED_FILE = re.compile(r"\$(?:HERE|\{HERE\})/([\w./-]+)")
 _MAX_COPIED_FILE_BYTES = 1_000_000
@@ -22,8 +23,11 @@ _MAX_NAME_LENGTH = 80
 
 
 def referenced_files(description: Path) -> list[Path]:
-    """Return the files that the scripts of a system description refer to through `$HERE`, as in `$HERE/store.py`."""
-    return sorted({description.parent / name for name in _REFERENCED_FILE.findall(description.read_text("utf-8"))})
+    """Return the files that a system description uploads, or refers to through `$HERE`, as in `$HERE/store.py`."""
+    files = {description.parent / name for name in _REFERENCED_FILE.findall(description.read_text("utf-8"))}
+    with suppress(BadDescription):
+        files.update(load_external_system(str(description)).uploaded_files())
+    return sorted(files)
 
 
 def save_system(spec: RunSpec, directory: Path) -> None:

@@ -314,10 +314,10 @@ class RunSpec(ExtensibleSpec):
         description="Whether a fault's random target is chosen among the replicas that the fault can affect. It is true "
         "except in the randomized runs of a simulated search and in older runs.",
     )
-    server_emulation: Literal[1, 2] = Field(
+    server_emulation: Literal[1, 2, 3] = Field(
         default=1,
-        description="The version of the machines on which servers run in virtual time. New runs have 2. Older runs are "
-        "replayed with 1, which has other paths, and stops and polls the servers more often.",
+        description="The version of the machines on which servers run in virtual time. New runs have 3. Before 3, HTTP "
+        "requests without a body had a `Content-Type`. Version 1 has other paths, and stops and polls the servers more often.",
     )
     minimum_operations: int = Field(
         default=50,

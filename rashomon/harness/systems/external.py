@@ -320,6 +320,11 @@ class ExternalSystem(System):
         """The Python interpreter that has the client's libraries."""
         return sys.executable if is_in_runner() else self.description.python or sys.executable
 
+    @classmethod
+    def uploaded_files(cls) -> list[Path]:
+        """Return the files that the requests of the description send."""
+        return [cls.path.parent / name for name in cls.http.file_paths] if cls.http else []
+
     @property
     def client_command(self) -> list[str]:
         """The interpreter, the client class and its options as JSON, for starting `executables/clients.py`."""
@@ -327,10 +332,11 @@ class ExternalSystem(System):
         if http := self.description.http:
             if problem := self.problem_of_environment:
                 raise ClusterError(problem)
+            directory = str(self.path.parent) if http.file_paths else ""
             return [
                 self._python,
                 f"{_EXECUTABLES / 'http_operations.py'}:HttpOperations",
-                json.dumps({**http.for_client(), "options": options}),
+                json.dumps({**http.for_client(), "options": options, "directory": directory}),
             ]
         return [self._python, f"{self.path.parent / self.description.client}", json.dumps(options)]
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import warnings
 from functools import lru_cache
 from pathlib import Path
@@ -21,9 +22,10 @@ from rashomon.harness.systems.description import (
     reject_common_errors,
 )
 from rashomon.harness.systems.external import ExternalSystem
+from rashomon.harness.systems.http.document import DescriptionDocument
 from rashomon.harness.systems.survived_faults import parse_survived_faults
 from rashomon.harness.systems.system import SystemOptions
-from rashomon.harness.yaml_document import explain, read_document
+from rashomon.harness.yaml_document import Document, DocumentError, explain, read_document
 from rashomon.node.registry import UnknownName
 
 
@@ -47,9 +49,17 @@ def load_external_system(name: str) -> type[ExternalSystem]:
         raise BadDescription(str(error)) from error
 
 
+def _reject_missing_uploads(description: Description, document: Document) -> None:
+    for name in description.http.file_paths if description.http else ():
+        if not os.path.isfile(document.path.parent / name):  # noqa: PTH113 (it never raises)
+            line = next((number for number, text in enumerate(document.text.split("\n"), 1) if name in text), None)
+            sentence = f"there is no file {name!r} to upload: give its path relative to {document.path.parent}"
+            raise DocumentError(document.path, line, sentence)
+
+
 @lru_cache(maxsize=64)
 def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
-    document = read_document(path, number_keys=("results",))
+    document = read_document(path, number_keys=("results",), kind=DescriptionDocument)
     reject_common_errors(document)
     try:
         description = Description.model_validate(document.data)
@@ -72,6 +82,7 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
         raise document.error(f"`leader_role` needs {kind} `role` that returns a replica's role", ("leader_role",))
     if description.compose and not (path.parent / description.compose).is_file():
         raise document.error(f"there is no compose file {path.parent / description.compose}", ("compose",))
+    _reject_missing_uploads(description, document)
     if program := program_without_here(description, path.parent):
         sentence = f"each replica runs in its own directory, which has no {program}. Did you mean $HERE/{program}?"
         raise document.error(sentence, ("run",))

@@ -19,12 +19,12 @@ idle, local_lock = SimpleQueue(), threading.Lock()
 if os.environ.get("driver") == "pymysql":  # noqa: SIM112
     import pymysql as driver
 
-    LOGIN = {"user": "root", "database": "test"}
+    LOGIN = {"user": "root", "password": os.environ.get("MYSQL_PWD", ""), "database": "test"}
 elif DATABASE:
     import psycopg as driver
     import redis
 
-    LOGIN, cache = {"user": "postgres", "prepare_threshold": 2}, redis.Redis(DATABASE)
+    LOGIN, cache = {"user": "postgres", "prepare_threshold": 2}, redis.Redis(os.environ.get("REDIS_HOST", DATABASE))
 
 
 @contextmanager

@@ -16,7 +16,7 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 FIXED, DATABASE = os.environ["fixed"] == "true", os.environ["REPLICAS_db"]  # noqa: SIM112
-broker = redis.Redis(DATABASE, retry=Retry(NoBackoff(), 0))
+broker = redis.Redis(os.environ.get("REDIS_HOST", DATABASE), retry=Retry(NoBackoff(), 0))
 
 
 @contextmanager

@@ -1,12 +1,17 @@
 """Checks that concurrent HTTP requests leave behind what the same requests leave behind one at a time.
 
-fields      turns responses into comparable fields, and learns which of them are noise
-serial      compares a trial with the serial trials
-causes      groups the trials that differ by their cause, and decides which causes are confirmed
-evidence    the conditions for `valid`
-jobs        reads the states of background work
-checker     the verdict
-details     the stored details of a finding, which reports and searches read
-tables      the table of a finding
-explain     the wording of findings and summaries
+fields          names the fields of a state, and removes the data of earlier trials
+layout          splits the observers' responses into single values
+noise           learns how much of each field can be compared, with `times` and `equalities`
+refusals        tells whether a response reports success
+serial          compares a trial with the serial trials
+database_rules  recognizes error logs and deletions among the rows of a database
+causes          groups the trials that differ by their cause, and decides which causes are confirmed
+evidence        the conditions for `valid`, with `observers`
+jobs            reads the states of background work
+checker         the verdict
+details         the stored details of a finding, which reports and searches read
+tables          the table of a finding
+explain         the wording of findings and summaries
+notes           the wording of everything that is printed but is no finding
 """

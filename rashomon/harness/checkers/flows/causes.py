@@ -1,12 +1,28 @@
-"""Groups the trials that differ from every serial order by their cause, and decides which causes are confirmed."""
+"""Groups the trials that differ from every serial order by their cause, and decides which causes are confirmed.
+
+An application may choose at random, so a schedule can differ from the serial trials by luck. If the schedule made no
+difference, each unusual outcome would be as likely in a serial trial. A cause is confirmed once the probability that all of
+them fell on the schedule is at most `FlowPlan.max_chance` (Fisher's exact test). These counts suffice for 1 in 1,000:
+
+    wrong trials of the schedule   7 of 7   3 of 3   2 of 2   10 of 100
+    trials of each serial order    6        17       44       95
+"""
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Sequence
 from dataclasses import dataclass
+from math import comb
 from typing import NamedTuple
 
-from rashomon.harness.checkers.flows.serial import HALF_DONE, REPETITIONS, WRONG_STATE, Deviation, SerialModel
-from rashomon.harness.history.flow_trials import FlowTrial, TrialMessage
+from rashomon.faults.cluster import CLIENT
+from rashomon.harness.checkers.flows.serial import HALF_DONE, REPETITIONS, WRONG_STATE, Deviation, Order, SerialModel
+from rashomon.harness.fault_catalog import fault_traits
+from rashomon.harness.history.flow_trials import FlowTrial, Schedule, TrialMessage
+
+MAX_CHANCE = 0.001
+"""The `FlowPlan.max_chance` of new runs."""
 
 
 @dataclass
@@ -15,7 +31,7 @@ class RaceCause:
 
     deviations: list[Deviation]
     proof: Deviation | None = None
-    """A trial whose schedule has shown the anomaly again, after the serial orders were repeated too."""
+    """A trial whose schedule has shown the anomaly too often for luck, while the serial orders were repeated too."""
 
 
 def find_causes(model: SerialModel) -> list[RaceCause]:
@@ -65,9 +81,8 @@ def are_related(model: SerialModel, first: Deviation, second: Deviation) -> bool
     """Return whether two trials damage the same field, with the same actions or with the same hold."""
     schedule = first.trial.schedule
     other = second.trial.schedule
-    faults_at_messages = [compared.fault for compared in (schedule, other) if compared.fault and compared.hold]
-    if len({fault.is_background for fault in faults_at_messages}) > 1:
-        return False  # a request and its worker need separate fixes
+    if _need_separate_fixes(schedule, other):
+        return False
     shares_field = not set(first.fields).isdisjoint(second.fields)
     if shares_field and schedule.fault and schedule != other:
         # Every early fault also omits the last write, so one common field says little about the cause.
@@ -82,6 +97,19 @@ def are_related(model: SerialModel, first: Deviation, second: Deviation) -> bool
         return False
     is_same_damage = shares_field or not (first.fields or second.fields)
     return is_same_damage and _run_same_code(first.trial, second.trial)
+
+
+def _need_separate_fixes(first: Schedule, second: Schedule) -> bool:
+    """Return whether two faults show different bugs, even if they leave the same state."""
+    if first.fault is None or second.fault is None:
+        return False
+    if len({first.fault.service, second.fault.service} - {CLIENT}) > 1:
+        return True
+    if first.hold and second.hold and first.fault.is_background != second.fault.is_background:
+        return True
+    # A worker can retry after an error. If it is killed, something else has to deliver its job again.
+    is_in_worker = first.fault.is_background or second.fault.is_background
+    return is_in_worker and fault_traits(first.fault.name).kills_target != fault_traits(second.fault.name).kills_target
 
 
 def _damaged_observers(deviation: Deviation) -> set[str]:
@@ -101,6 +129,17 @@ def _is_confirmed(model: SerialModel, cause: RaceCause, deviation: Deviation) ->
         found for found in cause.deviations if (found.trial.schedule, found.anomaly) == (schedule, deviation.anomaly)
     ]
     first = min(found.trial.index for found in same)
-    orders = [model.serial.get(order, []) for order in model.relevant_orders(deviation.trial)]
-    are_orders_repeated = all(len(trials) >= REPETITIONS and trials[-1].index > first for trials in orders)
-    return are_orders_repeated and len(same) >= REPETITIONS
+    orders = model.relevant_orders(deviation.trial)
+    serial = [model.serial.get(order, []) for order in orders]
+    are_orders_repeated = all(len(trials) >= REPETITIONS and trials[-1].index > first for trials in serial)
+    return are_orders_repeated and len(same) >= REPETITIONS and rules_out_luck(model, schedule, len(same), orders)
+
+
+def rules_out_luck(model: SerialModel, schedule: Schedule, wrong_trials: int, orders: Sequence[Order]) -> bool:
+    """Return whether a random outcome is unlikely to occur in this many trials of a schedule, but in none of its orders.
+
+    Orders that differ only in their replicas run the same code, so their trials count together.
+    """
+    serial_trials = min(Counter(trial.schedule.actions for trial in model.trials_of(orders)).values())
+    tried = sum(trial.is_concurrent and trial.schedule == schedule for trial in model.trials)
+    return comb(tried, wrong_trials) / comb(tried + serial_trials, wrong_trials) <= model.plan.max_chance

@@ -16,13 +16,13 @@ from typing import Any
 from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.flows.causes import RaceCause, find_causes
 from rashomon.harness.checkers.flows.details import RACES, RaceDetails
-from rashomon.harness.checkers.flows.evidence import REASON_BY_OVERLAP, problems_of_flow
+from rashomon.harness.checkers.flows.evidence import REASON_BY_OVERLAP, is_coincidence, problems_of_flow
 from rashomon.harness.checkers.flows.explain import (
     describe_finding,
-    describe_notes,
     describe_unconfirmed,
     describe_valid,
 )
+from rashomon.harness.checkers.flows.notes import accepted_findings, describe_notes
 from rashomon.harness.checkers.flows.serial import Deviation, SerialModel
 from rashomon.harness.checkers.flows.tables import rows_of_proof
 from rashomon.harness.checkers.result import CheckResult, Finding
@@ -35,9 +35,9 @@ from rashomon.harness.history.flow_trials import RecordedFlow, as_json, find_flo
 class FlowsChecker(Checker):
     """Checks that concurrent requests leave the state and the statuses that the same requests leave one at a time.
 
-    Fields that differ between repeated serial trials are ignored. A request that got a 5xx, no response, or a 4xx that no
-    serial order gave, must have happened completely or not at all. After a fault at one of its steps, a request
-    must have happened once if it succeeded, not at all if its status is in `not_done`, and otherwise either.
+    Whatever repeated serial trials agree on is compared. A request that got a 5xx, no response, or a status, redirect or
+    refusal that no serial order gave, must have happened completely or not at all. After a fault at one of its steps, a
+    request must have happened once if it succeeded, not at all if its status is in `not_done`, and otherwise either.
     """
 
     name = "flows"
@@ -46,6 +46,7 @@ class FlowsChecker(Checker):
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         flows = find_flows(history)
         findings: list[Finding] = []
+        accepted = 0
         doubts = [] if flows else ["there is nothing to check: the history has no flow"]
         statistics: dict[str, Any] = {"schedules": 0, "ignored_fields": {}, "left_out": {}, RACES: []}
         for flow in flows:
@@ -54,10 +55,11 @@ class FlowsChecker(Checker):
             for cause in causes:
                 if cause.proof is not None:
                     details = _details(model, cause, cause.proof)
-                    findings.append(_finding(cause, cause.proof, details))
+                    findings.append(_finding(model, cause, cause.proof, details))
                     statistics[RACES].append(as_json(details))
             doubts += [f"{flow.plan.flow}: {doubt}" for doubt in _doubts(flow, model, causes)]
-            _add_statistics(statistics, flow, model)
+            _add_statistics(statistics, flow, model, causes)
+            accepted += len(accepted_findings(model))
         if findings:
             if problems := [f"{flow.plan.flow}: {flow.end.problem}" for flow in flows if flow.end and flow.end.problem]:
                 statistics["unfinished"] = problems
@@ -65,7 +67,7 @@ class FlowsChecker(Checker):
             return CheckResult(self.name, "violation", first_line(findings[0].sentence), findings, statistics)
         if doubts:
             return CheckResult(self.name, "unknown", doubts[0], statistics=statistics, unmet=OPERATIONS_WORKED)
-        summary = describe_valid(flows, statistics["schedules"], statistics["left_out"])
+        summary = describe_valid(flows, statistics["schedules"], statistics["left_out"], accepted)
         return CheckResult(self.name, "valid", summary, statistics=statistics)
 
 
@@ -84,8 +86,8 @@ def _details(model: SerialModel, cause: RaceCause, proof: Deviation) -> RaceDeta
     )
 
 
-def _finding(cause: RaceCause, proof: Deviation, details: RaceDetails) -> Finding:
-    sentence = describe_finding(cause, proof.trial, details)
+def _finding(model: SerialModel, cause: RaceCause, proof: Deviation, details: RaceDetails) -> Finding:
+    sentence = describe_finding(model, cause, proof, details)
     ended = max(response.ended for response in proof.trial.result.responses)
     return Finding(FlowsChecker.name, str(proof.anomaly), sentence, details.flow, prefix_end=ended)
 
@@ -96,12 +98,19 @@ def _doubts(flow: RecordedFlow, model: SerialModel, causes: Sequence[RaceCause])
         yield "the run ended before all schedules were tried"
     elif flow.end.problem:
         yield flow.end.problem
-    for cause in causes:
-        yield describe_unconfirmed(model, cause.deviations[0])
     yield from problems_of_flow(model)
+    for cause in causes:
+        if not _is_chance(model, cause):
+            yield describe_unconfirmed(model, cause.deviations[0])
 
 
-def _add_statistics(statistics: dict[str, Any], flow: RecordedFlow, model: SerialModel) -> None:
+def _is_chance(model: SerialModel, cause: RaceCause) -> bool:
+    return cause.proof is None and all(is_coincidence(model, deviation) for deviation in cause.deviations)
+
+
+def _add_statistics(
+    statistics: dict[str, Any], flow: RecordedFlow, model: SerialModel, causes: Sequence[RaceCause]
+) -> None:
     name = flow.plan.flow
     tested = {trial.schedule for trial in flow.trials if trial.is_concurrent}
     statistics["schedules"] += len(tested)
@@ -114,5 +123,6 @@ def _add_statistics(statistics: dict[str, Any], flow: RecordedFlow, model: Seria
     for schedule, overlap in overlap_by_schedule.items():
         if schedule not in tested:
             left_out.setdefault(REASON_BY_OVERLAP[overlap], []).append(schedule.hold_name)
-    for note in describe_notes(model):
+    by_chance = [describe_unconfirmed(model, cause.deviations[0]) for cause in causes if _is_chance(model, cause)]
+    for note in [*by_chance, *describe_notes(model), *(flow.end.notes if flow.end else ())]:
         statistics.setdefault("note", []).append(f"{name}: {note}")

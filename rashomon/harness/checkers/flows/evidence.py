@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-import json
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 
+from rashomon.harness.checkers.flows.fields import EQUALITIES, FieldPath
 from rashomon.harness.checkers.flows.jobs import job_states
-from rashomon.harness.checkers.flows.serial import AnsweredRequest, SerialModel, is_success, responses_of
-from rashomon.harness.history.flow_trials import FlowTrial, Overlap
+from rashomon.harness.checkers.flows.noise import FieldRule
+from rashomon.harness.checkers.flows.observers import blind_observers, observers_without_data, unobserved_trials
+from rashomon.harness.checkers.flows.refusals import describe_exchange, is_success, refusal_in
+from rashomon.harness.checkers.flows.serial import Deviation, SerialModel
+from rashomon.harness.history.flow_trials import ActionResponse, FlowTrial, Overlap
 from rashomon.harness.text import join_names, shorten
 
 READING_METHODS = ("GET", "HEAD", "OPTIONS")
@@ -28,37 +31,77 @@ _ADVICE_BY_OVERLAP: dict[Overlap | None, str] = {
 
 def problems_of_serial_trials(model: SerialModel) -> Iterator[str]:
     """Yield the reasons why the serial trials could not reveal a race. Nothing else is worth trying then."""
-    trials = [trial for trials in model.serial.values() for trial in trials]
-    responses = list(responses_of(trials))
-    for action in dict.fromkeys(response.action for response in responses):
-        if failure := _describe_if_all_failed([response for response in responses if response.action == action]):
+    responses_by_action = defaultdict[str, list[ActionResponse]](list)
+    responses_by_replica = defaultdict[str, list[ActionResponse]](list)
+    for trial in model.trials_of(model.serial):
+        for request, response in zip(trial.schedule.requests, trial.result.responses, strict=True):
+            responses_by_action[request.action].append(response)
+            responses_by_replica[request.replica].append(response)
+    for action, responses in responses_by_action.items():
+        if failure := _describe_if_all_failed(model, responses):
             yield f"{action} never succeeded ({failure}): fix the action or `setup`"
-    for replica in dict.fromkeys(response.replica for response in responses):
-        if failure := _describe_if_all_failed([response for response in responses if response.replica == replica]):
+    for replica, responses in responses_by_replica.items():
+        if failure := _describe_if_all_failed(model, responses):
             yield (
                 f"no action succeeded on {replica} ({failure}): if the replicas do not share their "
                 "data, use a campaign with `replicas: 1`"
             )
-    for name, first in trials[0].result.state.items() if trials else ():
-        if first.status and not any(is_success(trial.result.state[name].status) for trial in trials):
-            yield f"the observer {name} never succeeded ({describe_response(first.status, first.body)}): fix its request"
+    yield from _unreliable_actions(model)
+    yield from observers_without_data(model)
 
 
-def _describe_if_all_failed(responses: Sequence[AnsweredRequest]) -> str | None:
+def _describe_if_all_failed(model: SerialModel, responses: Sequence[ActionResponse]) -> str | None:
     """Describe the first response, unless one of the requests succeeded."""
-    if any(is_success(response.status) for response in responses):
+    if any(is_success(response.status) and not refusal_in(response, model.plan) for response in responses):
         return None
-    return describe_response(responses[0].status, responses[0].body) or "no response"
+    return describe_exchange(responses[0])
+
+
+def _unreliable_actions(model: SerialModel) -> Iterator[str]:
+    """Describe the actions that fail in only some repetitions of a serial order. Their effects would pass for noise."""
+    for trials in model.serial.values():
+        for position, action in enumerate(trials[0].schedule.actions):
+            failed = [trial for trial in trials if not model.kinds.of(trial)[position].is_success]
+            if 0 < len(failed) < len(trials):
+                yield (
+                    f"{action} failed in {len(failed)} of {len(trials)} equal serial trials "
+                    f"({describe_exchange(failed[0].result.responses[position])}): lift any limit for the test, "
+                    "and let `setup` create everything that the action uses up"
+                )
+
+
+def _rate_limits(model: SerialModel) -> Iterator[str]:
+    """Describe the schedules in whose trials a request always got status 429."""
+    trials = [trial for trial in model.trials if trial.schedule.kind not in ("serial", "warm-up")]
+    competed = {trial.schedule for trial in trials if not any(kind.is_rate_limited for kind in model.kinds.of(trial))}
+    for trial in trials:
+        if trial.schedule not in competed:
+            yield (
+                f"a rate limit (status 429) kept {join_names(trial.schedule.actions)} from being tested: lift the limit "
+                "for the test, or add `refused: [{status: 429}]` to `http` if this limit is what the flow tests"
+            )
+
+
+def is_coincidence(model: SerialModel, deviation: Deviation) -> bool:
+    """Return whether a trial differs only in equalities, among values that also recur in unrelated trials."""
+
+    def recurs(path: FieldPath) -> bool:
+        values = [set(model.noise.under_rule(path, FieldRule.VALUES, seen)) for seen in model.snapshots.values()]
+        trials_by_value = Counter(value for distinct in values for value in distinct if value not in (None, ""))
+        return sum(count > 1 for count in trials_by_value.values()) > 1
+
+    return bool(deviation.fields) and all(path[-1] in EQUALITIES and recurs(path[:-1]) for path in deviation.fields)
 
 
 def problems_of_flow(model: SerialModel) -> Iterator[str]:
     """Yield the reasons why the trials do not show that the flow has no race."""
+    yield from _rate_limits(model)
     yield from problems_of_serial_trials(model)
+    yield from blind_observers(model)
+    yield from unobserved_trials(model)
     for action in model.plan.actions:
         if model.plan.methods[action] not in READING_METHODS and not has_visible_effect(model, action):
-            ignored = shorten(", ".join(model.noise.ignored), 150)
-            noise = f" (ignored as noise: {ignored})" if ignored else ""
-            yield f"the observers see no effect of {action}{noise}: add an observer that shows what it changes"
+            yield _describe_invisible(model, action)
     jobs = {job for trial in model.trials_of(model.serial) for job in job_states(model.plan, trial)}
     for observer in model.plan.until:
         if not any(job.is_final and job.observer == observer for job in jobs):
@@ -66,6 +109,9 @@ def problems_of_flow(model: SerialModel) -> Iterator[str]:
             yield f"the observer {observer} never showed a final state (its `until` selected {seen}): fix its `until`"
     for pair in model.plan.pairs:
         trials = [trial for trial in model.trials if sorted(trial.schedule.actions) == sorted(pair)]
+        held = [trial for trial in trials if trial.schedule.kind == "hold"]
+        if any(message.writes for trial in held for message in trial.result.messages):
+            trials = held  # nothing shows whether requests that were sent at once have overlapped
         if not any(trial.is_concurrent for trial in trials):
             yield _describe_untested(pair, trials)
 
@@ -79,6 +125,17 @@ def has_visible_effect(model: SerialModel, action: str) -> bool:
     )
 
 
+def _describe_invisible(model: SerialModel, action: str) -> str:
+    ignored = shorten(", ".join(model.noise.ignored), 150)
+    sentence = f"the observers see no effect of {action}" + (f" (ignored as noise: {ignored})" if ignored else "")
+    advice = "add an observer that shows what it changes"
+    for trial in model.trials_of(model.serial):
+        if trial.schedule.actions == (action,):
+            response = describe_exchange(trial.result.responses[0])
+            return f"{sentence}: if its response ({response}) means success, {advice}"
+    return f"{sentence}: {advice}"
+
+
 def _describe_untested(pair: tuple[str, ...], trials: list[FlowTrial]) -> str:
     overlaps = Counter(trial.result.overlap for trial in trials if trial.result.overlap)
     untested = f"no schedule of {join_names(pair)} could be tested"
@@ -86,8 +143,3 @@ def _describe_untested(pair: tuple[str, ...], trials: list[FlowTrial]) -> str:
         advice = f": {_ADVICE_BY_OVERLAP[overlap]}" if overlap in _ADVICE_BY_OVERLAP else ""
         return f"{untested}, because {REASON_BY_OVERLAP[overlap]}{advice}"
     return untested
-
-
-def describe_response(status: int | None, body: object) -> str:
-    text = shorten(" ".join((body if isinstance(body, str) else json.dumps(body, ensure_ascii=False)).split()), 120)
-    return text if status is None else f"status {status}: {text}".removesuffix(": ")

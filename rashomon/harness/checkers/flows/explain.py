@@ -1,37 +1,56 @@
-"""The wording of the `flows` checker: findings, notes, and the summary of a valid run."""
+"""The wording of the `flows` checker: findings, and the summary of a valid run."""
 
 from __future__ import annotations
 
-from collections import Counter
+import math
 from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 from itertools import takewhile
+
+import yaml
 
 from rashomon.faults.cluster import CLIENT
 from rashomon.harness.checkers.flows.causes import RaceCause, held_message
 from rashomon.harness.checkers.flows.details import ComparedField, RaceDetails
-from rashomon.harness.checkers.flows.serial import REPETITIONS, Deviation, SerialModel
+from rashomon.harness.checkers.flows.evidence import READING_METHODS
+from rashomon.harness.checkers.flows.fields import template_of, varies
+from rashomon.harness.checkers.flows.notes import listed
+from rashomon.harness.checkers.flows.refusals import as_text, describe_response
+from rashomon.harness.checkers.flows.serial import (
+    REPETITIONS,
+    SERVER_ERROR,
+    WRONG_STATUS,
+    Deviation,
+    SerialModel,
+    orders_of,
+)
 from rashomon.harness.checkers.flows.tables import SERIAL, rows_of_deviation
 from rashomon.harness.history.flow_trials import FlowTrial, RecordedFlow, TrialMessage
-from rashomon.harness.history.values import single_line
-from rashomon.harness.text import counted, join_names, list_first, shorten
+from rashomon.harness.text import counted, join_names
 
 _MAX_ROWS = 6
-_MAX_LISTED = 3
-_MAX_LISTED_FIELDS = 20
+_REMARK_BY_ANOMALY: dict[str | None, str] = {
+    WRONG_STATUS: ": a wrong status, but a correct state",
+    SERVER_ERROR: ": a server error, but a correct state",
+}
 
 
-def describe_finding(cause: RaceCause, trial: FlowTrial, details: RaceDetails) -> str:
+def describe_finding(model: SerialModel, cause: RaceCause, proof: Deviation, details: RaceDetails) -> str:
     """Explain a confirmed cause by the trial that proves it."""
+    trial = proof.trial
     action, *others = details.pair
     if trial.schedule.fault:
         lines = [f"Half-done request: {action}.", _describe_fault(trial)]
     else:
         other = others[0] if others else "its background work"
-        lines = [f"Race between {action} and {other}.", _describe_schedule(cause, trial)]
+        remark = _REMARK_BY_ANOMALY.get(proof.anomaly, "")
+        lines = [f"Race between {action} and {other}{remark}.", _describe_schedule(cause, trial)]
     lines += _format_table(details.rows)
     if details.tried > REPETITIONS:  # every finding has been repeated, so only other counts are news
         lines.append(f"This schedule showed it in {details.shown} of {counted(details.tried, 'trial')}.")
+    lines += _describe_new_bodies(model, trial)
     lines += _describe_merged(cause, trial)
+    lines.append(f"To accept it, add this to the flow: {_accepting_entry(model, cause)}")
     return "\n".join(lines)
 
 
@@ -39,23 +58,14 @@ def describe_unconfirmed(model: SerialModel, deviation: Deviation) -> str:
     actions = join_names(deviation.trial.schedule.actions)
     row = rows_of_deviation(model, deviation)[-1]
     return (
-        f"{actions} once left {row.name} at {row.seen} instead of {row.allowed[SERIAL]}, but did not do so again: "
+        f"{actions} left {row.name} at {row.seen} instead of {row.allowed[SERIAL]}, but too rarely to rule out chance: "
         "run it again, or add the field to `ignore` if it is noise"
     )
 
 
-def describe_notes(model: SerialModel) -> Iterator[str]:
-    """Describe the harmless differences of a flow, and the fields that were ignored."""
-    deviations = (model.compare(trial) for trial in model.trials if trial.is_concurrent)
-    harmless = (deviation for deviation in deviations if deviation and deviation.note)
-    counts = Counter((join_names(sorted(deviation.trial.schedule.actions)), deviation.note) for deviation in harmless)
-    for (pair, note), count in counts.items():
-        yield f"in {counted(count, 'trial')} of {pair}, {note}, but the state was that of a serial order"
-    if model.noise.ignored:
-        yield f"these fields are noise, and were ignored: {_listed(model.noise.ignored, _MAX_LISTED_FIELDS)}"
-
-
-def describe_valid(flows: Sequence[RecordedFlow], tested: int, left_out: Mapping[str, Sequence[str]]) -> str:
+def describe_valid(
+    flows: Sequence[RecordedFlow], tested: int, left_out: Mapping[str, Sequence[str]], accepted: int
+) -> str:
     """Say what a valid run has covered. `tested` counts its schedules, and `left_out` has the other holds by reason."""
     pairs = sum(len(flow.plan.pairs) for flow in flows)
     schedules = [trial.schedule for flow in flows for trial in flow.trials]
@@ -65,20 +75,55 @@ def describe_valid(flows: Sequence[RecordedFlow], tested: int, left_out: Mapping
             parts.append("no message between services could be held, so no fault struck within a request")
     else:
         parts = [f"{counted(tested, 'schedule')} of {counted(pairs, 'pair')} ended like a serial order"]
-    if at_once := [" and ".join(schedule.actions) for schedule in schedules if schedule.kind == "at once"]:
-        names = _listed(list(dict.fromkeys(at_once)))
-        times = counted(len(at_once), "time")
+    if accepted:
+        parts[0] += f", apart from {counted(accepted, 'accepted finding')}"
+    if unheld := [pair for flow in flows for pair in _pairs_without_held_write(flow)]:
         parts.append(
-            f"no write could be held for {names}, so the requests were sent at once ({times}), which can miss a race"
+            f"no write could be held for {listed(unheld)}, so the requests were sent at once, which can miss a race"
         )
     for reason, holds in left_out.items():
         distinct = list(dict.fromkeys(holds))
-        parts.append(f"{counted(len(distinct), 'hold')} left out because {reason} ({_listed(distinct)})")
+        parts.append(f"{counted(len(distinct), 'hold')} left out because {reason} ({listed(distinct)})")
     return "; ".join(parts)
 
 
-def _listed(names: Sequence[str], limit: int = _MAX_LISTED) -> str:
-    return list_first([shorten(single_line(name), 80) for name in names], limit)
+def _pairs_without_held_write(flow: RecordedFlow) -> Iterator[str]:
+    for pair in flow.plan.pairs:
+        trials = [trial for trial in flow.trials if sorted(trial.schedule.actions) == sorted(pair)]
+        held = [message for trial in trials if trial.is_concurrent and (message := held_message(trial))]
+        is_read = all(flow.plan.methods[action] in READING_METHODS for action in pair)
+        if len(pair) > 1 and not any(message.writes or is_read for message in held):
+            yield " and ".join(pair)
+
+
+def _accepting_entry(model: SerialModel, cause: RaceCause) -> str:
+    schedules = [deviation.trial.schedule for deviation in cause.deviations]
+    entry: dict[str, object] = {}
+    if schedules[0].fault:
+        entry["interrupted"] = schedules[0].actions[0]
+    else:
+        entry["pairs"] = sorted({tuple(sorted(schedule.actions)) for schedule in schedules})
+    entry["damage"] = sorted({name for deviation in cause.deviations for name in model.damage(deviation)})
+    entry["reason"] = "known bug"
+    text = yaml.safe_dump([entry], default_flow_style=True, sort_keys=False, allow_unicode=True, width=math.inf)
+    return f"accept: {text.strip()}"
+
+
+def _describe_new_bodies(model: SerialModel, trial: FlowTrial) -> Iterator[str]:
+    """Show each successful response whose wording no serial order has, because it may be a refusal."""
+
+    def wordings(action: str, compared: FlowTrial) -> set[str]:
+        responses = zip(compared.schedule.actions, compared.result.responses, strict=True)
+        return {template_of(as_text(response.body)) for name, response in responses if name == action}
+
+    orders = [model.serial[order] for order in orders_of(trial.schedule.requests)]
+    for kind, response in zip(model.kinds.of(trial), trial.result.responses, strict=True):
+        usual = {wording for order in orders for wording in wordings(kind.action, order[0])}
+        is_new = template_of(as_text(response.body)) not in usual
+        if kind.is_success and is_new and not varies(orders, partial(wordings, kind.action)):
+            body = describe_response(None, response.body)
+            yield f"If this response to {kind.action} is a refusal, describe it in `refused`: {body}"
+            return
 
 
 def _format_table(rows: Sequence[ComparedField]) -> Iterator[str]:
@@ -98,15 +143,15 @@ def _describe_merged(cause: RaceCause, trial: FlowTrial) -> Iterator[str]:
     pairs = dict.fromkeys(tuple(sorted(schedule.actions)) for schedule in schedules)
     own_pair = tuple(sorted(trial.schedule.actions))
     if others := [" with ".join(pair) for pair in pairs if pair != own_pair]:
-        yield f"The same hold also showed an anomaly for {_listed(others)}: search again after the fix."
+        yield f"The same hold also showed an anomaly for {listed(others)}: search again after the fix."
     if faults := [schedule.fault_name for schedule in schedules if schedule.fault and schedule != trial.schedule]:
-        yield f"Other faults left a similar state: {_listed(faults)}."
+        yield f"Other faults left a similar state: {listed(faults)}."
 
 
 def _describe_schedule(cause: RaceCause, trial: FlowTrial) -> str:
     hold = trial.schedule.hold
     if hold is None:
-        return "No write could be held, so both requests were sent at once."
+        return "Both requests were sent at once."
     held, *others = trial.schedule.actions
     if others == [held]:
         subject = f"The second {held}"

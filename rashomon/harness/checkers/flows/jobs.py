@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import json
-from typing import Any, NamedTuple
+from collections.abc import Sequence
+from typing import NamedTuple
 
-from rashomon.harness.checkers.flows.fields import fields_of
+from rashomon.harness.checkers.flows.fields import FieldPath, own_data
+from rashomon.harness.checkers.flows.refusals import as_text, values_at
 from rashomon.harness.history.flow_trials import FlowPlan, FlowTrial
 
 
@@ -19,18 +20,33 @@ class JobState(NamedTuple):
 def job_states(plan: FlowPlan, trial: FlowTrial) -> set[JobState]:
     """Return the states of the jobs that exist in a trial. Those of earlier trials are left out."""
     jobs = set()
-    for observer, values_by_path in plan.until.items():
-        seen = trial.result.state[observer]
+    for observer, seen in ((name, seen) for name in plan.until for seen in trial.result.state[name].responses):
         if seen.status is not None and seen.status >= 400:
             continue
         body = seen.body.strip().splitlines() if isinstance(seen.body, str) else seen.body
-        fields = fields_of(observer, None, body, trial.result.unique, plan.prefix)
-        for path, finals in values_by_path.items():
-            wanted = (observer, *("*" if part.lstrip("-").isdecimal() else part for part in path.split(".") if part))
-            for value in map(_text, [*fields.get(wanted, ()), *fields.get((*wanted, "*"), ())]):
-                jobs.add(JobState(observer, path, value, value in map(_text, finals)))
+        data = own_data(body, trial.result.unique, plan.prefix)
+        for path, finals in plan.until[observer].items():
+            for value in map(as_text, values_at(data, _parts(path))):
+                jobs.add(JobState(observer, path, value, value in map(as_text, finals)))
     return jobs
 
 
-def _text(value: Any) -> str:
-    return value if isinstance(value, str) else json.dumps(value)
+def job_fields(plan: FlowPlan, fields: Sequence[FieldPath]) -> set[FieldPath]:
+    """Return the fields of the records that contain the jobs' states, or only the states if there are no other fields."""
+    states = [(observer, *_parts(path)) for observer, paths in plan.until.items() for path in paths]
+    records = [state[:-1] or state for state in states]
+    in_records = {field for field in fields if any(_is_within(field, record) for record in records)}
+    if len(in_records) < len(fields):
+        return in_records
+    return {field for field in fields if any(_is_within(field, state) for state in states)}
+
+
+def _is_within(field: FieldPath, path: FieldPath) -> bool:
+    """Return whether a field begins with a path of `until`, in which an array's index also stands for its length."""
+    if field[1:2] == ("*",) and path[1:] and path[1].isidentifier():  # the array of an observer's lookups
+        field = (field[0], *field[2:])
+    return all(part in (name, "*") or part.lstrip("-").isdecimal() for name, part in zip(field, path, strict=False))
+
+
+def _parts(path: str) -> list[str]:
+    return [part for part in path.split(".") if part]

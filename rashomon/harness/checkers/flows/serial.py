@@ -3,18 +3,35 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import replace
 from functools import cached_property
 from itertools import permutations
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from rashomon.harness.checkers.flows.fields import FieldPath, Fields, Noise, SeenFields, fields_of
-from rashomon.harness.checkers.flows.jobs import job_states
-from rashomon.harness.history.flow_trials import FlowPlan, FlowTrial, PlannedRequest
+from rashomon.harness.checkers.flows.database_rules import error_logs, has_deleted_rows
+from rashomon.harness.checkers.flows.fields import (
+    LOCATION,
+    STATUS,
+    FieldPath,
+    Fields,
+    differing_fields,
+    name_of_field,
+    own_data,
+    without_repeated_elements,
+)
+from rashomon.harness.checkers.flows.jobs import job_fields, job_states
+from rashomon.harness.checkers.flows.layout import TrialSnapshot
+from rashomon.harness.checkers.flows.lookups import incomplete_observers, partial_views, row_of, with_lookups
+from rashomon.harness.checkers.flows.noise import Noise
+from rashomon.harness.checkers.flows.refusals import ResponseKind, ResponseKinds
+from rashomon.harness.checkers.flows.times import TrialSpan
+from rashomon.harness.history.flow_trials import AcceptedFinding, FlowPlan, FlowTrial, PlannedRequest
 
 WRONG_STATE = "wrong state"
 WRONG_STATUS = "wrong status"
 HALF_DONE = "half-done request"
+SERVER_ERROR = "server error"
 REPETITIONS = 2
 """How often a serial order or a schedule must have run before a finding rests on it."""
 
@@ -25,21 +42,13 @@ class Deviation(NamedTuple):
     """The way in which a trial differs from every serial order."""
 
     anomaly: str | None
-    """None if the difference is harmless, and only a note."""
+    """None if the difference is harmless or accepted."""
     trial: FlowTrial
     closest: FlowTrial
     """The most similar serial trial."""
     fields: tuple[FieldPath, ...] = ()
     note: str = ""
-
-
-class AnsweredRequest(NamedTuple):
-    """A request of a trial, with its response."""
-
-    action: str
-    replica: str
-    status: int | None
-    body: object
+    accepted_by: tuple[AcceptedFinding, ...] = ()
 
 
 class SerialModel:
@@ -49,145 +58,203 @@ class SerialModel:
         self.plan = plan
         self.trials: list[FlowTrial] = []
         self.serial: dict[Order, list[FlowTrial]] = {}
-        self._seen: dict[int, SeenFields] = {}
-        self._responses: dict[int, SeenFields] = {}
+        self.snapshots: dict[int, TrialSnapshot] = {}
         self._states: dict[int, Fields] = {}
         self._deviations: dict[int, Deviation | None] = {}
         for trial in trials:
             self.add(trial)
 
     def add(self, trial: FlowTrial) -> None:
-        self._seen[trial.index] = self._read_state(trial)
+        self.snapshots[trial.index] = self._take_snapshot(trial)
         self.trials.append(trial)
         if trial.schedule.kind == "serial":
             self.serial.setdefault(trial.schedule.requests, []).append(trial)
             self._states.clear()
             self._deviations.clear()
-            for learned in ("noise", "_response_noise"):
+            for learned in ("noise", "kinds"):
                 vars(self).pop(learned, None)
 
     @cached_property
     def noise(self) -> Noise:
-        orders = [[self._seen[trial.index] for trial in trials] for trials in self.serial.values()]
-        return Noise(orders, self.plan.ignore)
+        return Noise([[self.snapshots[trial.index] for trial in trials] for trials in self.serial.values()], self.plan)
+
+    @cached_property
+    def kinds(self) -> ResponseKinds:
+        return ResponseKinds(self.plan, list(self.serial.values()))
 
     def state(self, trial: FlowTrial) -> Fields:
         """Return what the observers saw, without noise. The trial may also be the next one, which is not added yet."""
-        if trial.index not in self._seen:
-            return self.noise.comparable(self._read_state(trial))
-        if trial.index not in self._states:
-            self._states[trial.index] = self.noise.comparable(self._seen[trial.index])
-        return self._states[trial.index]
+        if trial.index in self._states:
+            return self._states[trial.index]
+        snapshot = self.snapshots.get(trial.index) or self._take_snapshot(trial)
+        for observer, log in self.error_logs(trial):
+            tables = {table: rows for table, rows in snapshot.data[observer,].items() if table != log}
+            snapshot = replace(snapshot, data=snapshot.data | {(observer,): tables}, reading=None)
+        state = self.noise.comparable(with_lookups(snapshot, self.incomplete_observers(trial)))
+        if trial.index in self.snapshots:
+            self._states[trial.index] = state
+        return state
+
+    def incomplete_observers(self, trial: FlowTrial) -> dict[str, list[int]]:
+        """Return the observers that may lack a value of the actions, each with the positions of its reliable lookups."""
+        has_lookups = any(seen.saved_by for seen in trial.result.state.values())
+        return incomplete_observers(trial, self.aborted(trial)) if has_lookups and trial.is_concurrent else {}
+
+    def _expected_states(self, trial: FlowTrial, serial: FlowTrial) -> list[Fields]:
+        """Return the states that a trial can show if it had the effect of a serial trial."""
+        if not (incomplete := self.incomplete_observers(trial)):
+            return [self.state(serial)]
+        return [self.noise.comparable(view) for view in partial_views(self.snapshots[serial.index], incomplete)]
+
+    def error_logs(self, trial: FlowTrial) -> list[FieldPath]:
+        """Return the tables that are left out of a trial's state, because they only record its error."""
+        if self.plan.databases and trial.is_concurrent and (trial.schedule.fault or self.aborted(trial)):
+            return error_logs(self.plan, trial, self.trials_of(self.serial))
+        return []
 
     def relevant_orders(self, trial: FlowTrial) -> list[Order]:
         """Return the serial orders that `compare` needs for a trial."""
         if trial.schedule.fault:
             return [trial.schedule.requests, ()]
-        failed = {index for index, response in enumerate(trial.result.responses) if not is_success(response.status)}
-        return orders_of(trial.schedule.requests, optional=failed)
+        failed = {index for index, kind in enumerate(self.kinds.of(trial)) if not kind.is_success}
+        return orders_of(trial.schedule.requests, optional=failed | self.aborted(trial).keys())
 
     def compare(self, trial: FlowTrial) -> Deviation | None:
         """Return how a trial differs from the serial orders of its requests, or None if it looks like one of them."""
-        if trial.index not in self._seen:
-            return self._compare(trial)
-        if trial.index not in self._deviations:
-            self._deviations[trial.index] = self._compare(trial)
-        return self._deviations[trial.index]
+        if trial.index in self._deviations:
+            return self._deviations[trial.index]
+        deviation = self._compare_interrupted(trial) if trial.schedule.fault else self._compare_overlapping(trial)
+        if deviation and deviation.anomaly and trial.is_concurrent:
+            deviation = self._without_accepted_damage(deviation)
+        if trial.index in self.snapshots:
+            self._deviations[trial.index] = deviation
+        return deviation
 
     def has_anomaly(self, trial: FlowTrial) -> bool:
         return bool(trial.is_concurrent and (deviation := self.compare(trial)) and deviation.anomaly)
 
-    def _compare(self, trial: FlowTrial) -> Deviation | None:
-        if trial.schedule.fault:
-            return self._compare_interrupted(trial)
+    def _compare_overlapping(self, trial: FlowTrial) -> Deviation | None:
         state = self.state(trial)
-        aborted = self._aborted(trial)
+        aborted = self.aborted(trial)
         candidates = self.trials_of(orders_of(trial.schedule.requests, optional=aborted))
-        statuses = _statuses(trial, without=aborted)
-        same_state = [serial for serial in candidates if self.state(serial) == state]
+        outcomes = self._outcomes(trial) - Counter(aborted.values())
+        same_state = [serial for serial in candidates if state in self._expected_states(trial, serial)]
         if not same_state and state in map(self.state, self.trials_of(self.relevant_orders(trial))):
             return Deviation(WRONG_STATUS, trial, candidates[0])  # a request was refused without a reason
         if not same_state:
-            differences = [Deviation(None, trial, serial, self.differences(trial, serial)) for serial in candidates]
-            closest = min(differences, key=lambda found: (len(found.fields), not statuses <= _statuses(found.closest)))
-            return closest._replace(anomaly=HALF_DONE if aborted else WRONG_STATE)
-        matching = [serial for serial in same_state if statuses <= _statuses(serial)]
-        if not matching:
-            succeeded = all(is_success(response.status) for response in trial.result.responses)
-            if succeeded and {self.plan.methods[action] for action in trial.schedule.actions} == {"DELETE"}:
-                return Deviation(None, trial, same_state[0], note="both deletions succeeded")
+            matching_first = sorted(candidates, key=lambda serial: not outcomes <= self._outcomes(serial))
+            return self._closest(HALF_DONE if aborted else WRONG_STATE, trial, matching_first)
+        if not any(outcomes <= self._outcomes(serial) for serial in same_state):
+            if self._is_double_deletion(trial, same_state[0]):
+                note = "both deletions succeeded, but the state was that of a serial order"
+                return Deviation(None, trial, same_state[0], note=note)
             return Deviation(WRONG_STATUS, trial, same_state[0])
-        if aborted and all(_statuses(trial) != _statuses(serial) for serial in matching):
-            index = min(aborted)
-            got = trial.result.responses[index].status or "no response"
-            return Deviation(None, trial, matching[0], note=f"{trial.schedule.actions[index]} got {got}")
-        if not aborted and self._bodies(trial) not in map(self._bodies, matching):
-            return Deviation(None, trial, matching[0], note="the body of a response differed")
+        if self.plan.fail_on_errors and any(kind.is_error for kind in self.unusual_responses(trial)):
+            return Deviation(SERVER_ERROR, trial, candidates[0])
         return None
+
+    def _is_double_deletion(self, trial: FlowTrial, serial: FlowTrial) -> bool:
+        if not all(kind.is_success for kind in self.kinds.of(trial)):
+            return False
+        methods = {self.plan.methods[action] for action in trial.schedule.actions}
+        is_gone = any(response.status == 404 for response in serial.result.responses)
+        if methods == {"POST"} and is_gone and () in self.serial:
+            return has_deleted_rows(self.plan, trial, self.serial[()][-1])
+        return methods == {"DELETE"}
 
     def allowed_orders(self, trial: FlowTrial) -> list[Order]:
         """Return the orders "once" and "not at all", as far as the responses to an interrupted request allow them."""
         once = trial.schedule.requests
-        (last,) = trial.result.responses
+        (last,) = self.kinds.of(trial)
         if last.status in self.plan.not_done:
             is_refused = all(attempt.status in self.plan.not_done for attempt in trial.result.earlier_attempts)
             return [()] if is_refused else [once, ()]
-        # A redirect can also lead to an error page.
-        successes = {*range(200, 300), *(response.status for response in responses_of(self.trials_of([once])))}
-        return [once] if is_success(last.status) and last.status in successes else [once, ()]
+        return [once] if last.is_success and not self.aborted(trial) else [once, ()]
 
     def _compare_interrupted(self, trial: FlowTrial) -> Deviation | None:
-        state = self.state(trial)
         candidates = self.trials_of(self.allowed_orders(trial))
-        if state in map(self.state, candidates):
+        if self.state(trial) in (state for serial in candidates for state in self._expected_states(trial, serial)):
             return None
         jobs = job_states(self.plan, trial)
         usual = {job for serial in self.trials_of(self.relevant_orders(trial)) for job in job_states(self.plan, serial)}
-        if jobs - usual and all(job.is_final for job in jobs):
-            return None  # no serial trial shows what a job leaves behind when it ends in this way
-        differences = (Deviation(HALF_DONE, trial, serial, self.differences(trial, serial)) for serial in candidates)
-        return min(differences, key=lambda found: len(found.fields))
+        if not (jobs - usual and all(job.is_final for job in jobs)):
+            return self._closest(HALF_DONE, trial, candidates)
+        # No serial trial shows what a job leaves behind when it ends in this way.
+        once = self.serial[trial.schedule.requests][-1]
+        effects = self.differences(once, self.serial[()][-1])
+        work = set(effects) - job_fields(self.plan, effects)
+        is_done = bool(work) and work.isdisjoint(self.differences(trial, once))
+        remark = " although its work was done" if is_done else ", so the other fields were not compared"
+        note = f"a job ended as {min(jobs - usual).value}{remark}"
+        return Deviation(None, trial, once, note=note)
+
+    def _closest(self, anomaly: str, trial: FlowTrial, candidates: Sequence[FlowTrial]) -> Deviation:
+        deviations = (Deviation(anomaly, trial, serial, self.differences(trial, serial)) for serial in candidates)
+        return min(deviations, key=lambda deviation: len(deviation.fields))
+
+    def damage(self, deviation: Deviation) -> dict[str, FieldPath | None]:
+        """Return the fields of an anomaly by the names that `accept` uses. An anomaly without fields has its own name."""
+        paths = without_repeated_elements(deviation.fields, self.state(deviation.trial), self.state(deviation.closest))
+        return {name_of_field(path): path for path in paths} or {str(deviation.anomaly): None}
+
+    def _without_accepted_damage(self, deviation: Deviation) -> Deviation:
+        entries = [entry for entry in self.plan.accept if entry.covers(deviation.trial.schedule)]
+        damage = self.damage(deviation) if entries else {}
+        used = tuple(entry for entry in entries if damage.keys() & set(entry.damage))
+        if not used:
+            return deviation
+        other = tuple(path for name, path in damage.items() if path and not any(name in entry.damage for entry in used))
+        return deviation._replace(anomaly=deviation.anomaly if other else None, fields=other, accepted_by=used)
 
     def differences(self, trial: FlowTrial, serial: FlowTrial) -> tuple[FieldPath, ...]:
-        first = self.state(trial)
-        second = self.state(serial)
-        return tuple(path for path in first | second if first.get(path) != second.get(path))
+        state = self.state(trial)
+        return min((differing_fields(state, expected) for expected in self._expected_states(trial, serial)), key=len)
 
     def trials_of(self, orders: Iterable[Order]) -> list[FlowTrial]:
         return [trial for order in orders for trial in self.serial.get(order, ())]
 
-    def _aborted(self, trial: FlowTrial) -> set[int]:
-        """Return the requests that got no response, a 5xx, or a 4xx that they get in no serial order."""
-        usual = {key for serial in self.trials_of(orders_of(trial.schedule.requests)) for key in _statuses(serial)}
-        aborted = set()
-        for index, response in enumerate(responses_of([trial])):
-            status = response.status
-            is_unusual_error = not is_success(status) and (response.action, status) not in usual
-            if status is None or status >= 500 or is_unusual_error:
-                aborted.add(index)
+    def unusual_responses(self, trial: FlowTrial) -> list[ResponseKind]:
+        """Return the responses that no serial order of the same requests gave."""
+        usual = self._usual_responses(trial)
+        return [kind for kind in self.kinds.of(trial) if kind not in usual]
+
+    def aborted(self, trial: FlowTrial) -> dict[int, ResponseKind]:
+        """Return the responses that leave open whether their request has happened, by index."""
+        usual = self._usual_responses(trial)
+        aborted = {}
+        for index, kind in enumerate(self.kinds.of(trial)):
+            # The replay of an idempotent request often has 200 instead of 201.
+            is_replay = trial.result.earlier_attempts and all(
+                response.status in range(200, 300) for response in (kind, *usual)
+            )
+            may_be_refusal = not kind.is_success or not (is_replay or self.plan.describes_refusals)
+            if kind.is_error or kind.is_rate_limited or (kind not in usual and may_be_refusal):
+                aborted[index] = kind
         return aborted
 
-    def _read_state(self, trial: FlowTrial) -> SeenFields:
-        fields: Fields = {}
-        for name, seen in trial.result.state.items():
-            fields |= fields_of(name, seen.status, seen.body, trial.result.unique, self.plan.prefix)
-        return SeenFields(fields, self._seen[self.trials[-1].index].now if self.trials else {})
+    def _usual_responses(self, trial: FlowTrial) -> set[ResponseKind]:
+        return {kind for serial in self.trials_of(orders_of(trial.schedule.requests)) for kind in self.kinds.of(serial)}
 
-    @cached_property
-    def _response_noise(self) -> Noise:
-        return Noise([list(map(self._read_bodies, trials)) for trials in self.serial.values()], self.plan.ignore)
+    def _outcomes(self, trial: FlowTrial) -> Counter[ResponseKind]:
+        """Count the responses. Two requests of the same action are interchangeable."""
+        return Counter(self.kinds.of(trial))
 
-    def _bodies(self, trial: FlowTrial) -> Fields:
-        return self._response_noise.comparable(self._read_bodies(trial))
-
-    def _read_bodies(self, trial: FlowTrial) -> SeenFields:
-        if trial.index in self._responses:
-            return self._responses[trial.index]
-        bodies: dict[str, list[object]] = {action: [] for action in trial.schedule.actions}
-        for action, response in zip(trial.schedule.actions, trial.result.responses, strict=True):
-            bodies[action].append(response.body)
-        fields = fields_of("responses", None, bodies, trial.result.unique, self.plan.prefix)
-        return self._responses.setdefault(trial.index, SeenFields(fields, {}))
+    def _take_snapshot(self, trial: FlowTrial) -> TrialSnapshot:
+        result = trial.result
+        data: dict[FieldPath, Any] = {}
+        for name, seen in result.state.items():
+            if seen.status is not None:
+                data[name, STATUS] = seen.status
+            if seen.location:
+                data[name, LOCATION] = own_data(seen.location, result.unique, self.plan.prefix)
+            if seen.saved_by:
+                data[name,] = [row_of(response, result.unique, self.plan.prefix) for response in seen.responses]
+            else:
+                data[name,] = own_data(seen.body, result.unique, self.plan.prefix)
+        first = self.trials[0] if self.trials else trial
+        observed = max((seen.unix_time for seen in result.state.values()), default=0.0)
+        span = TrialSpan(result.unix_time, observed, first.result.unix_time)
+        return TrialSnapshot(data, span, self.snapshots[self.trials[-1].index] if self.trials else None)
 
 
 def orders_of(requests: Order, optional: Collection[int] = ()) -> list[Order]:
@@ -196,19 +263,3 @@ def orders_of(requests: Order, optional: Collection[int] = ()) -> list[Order]:
     orders = (order for size in range(len(requests), -1, -1) for order in permutations(indexes, size))
     complete = (order for order in orders if all(index in order or index in optional for index in indexes))
     return list(dict.fromkeys(tuple(requests[index] for index in order) for order in complete))
-
-
-def is_success(status: int | None) -> bool:
-    return status is not None and status < 400
-
-
-def responses_of(trials: Iterable[FlowTrial]) -> Iterator[AnsweredRequest]:
-    for trial in trials:
-        for request, response in zip(trial.schedule.requests, trial.result.responses, strict=True):
-            yield AnsweredRequest(request.action, request.replica, response.status, response.body)
-
-
-def _statuses(trial: FlowTrial, without: Collection[int] = ()) -> Counter[tuple[str, int | None]]:
-    """Count the statuses by action. Two requests of the same action are interchangeable."""
-    responses = enumerate(responses_of([trial]))
-    return Counter((response.action, response.status) for index, response in responses if index not in without)

@@ -4,9 +4,20 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
 
 from rashomon.harness.checkers.flows.details import ComparedField
-from rashomon.harness.checkers.flows.fields import LENGTH, STATUS, FieldPath, name_of_field
+from rashomon.harness.checkers.flows.fields import (
+    EQUAL_TO,
+    EQUALITIES,
+    LENGTH,
+    LINKED_ROWS,
+    LOCATION,
+    ROWS,
+    STATUS,
+    FieldPath,
+    name_of_field,
+)
 from rashomon.harness.checkers.flows.serial import Deviation, SerialModel
 from rashomon.harness.history.flow_trials import FlowTrial
 from rashomon.harness.history.values import single_line
@@ -20,40 +31,33 @@ _MAX_LISTED = 3
 def rows_of_proof(model: SerialModel, proof: Deviation) -> list[ComparedField]:
     if proof.trial.schedule.fault:
         return _rows_of_allowed_states(model, proof)
-    return rows_of_deviation(model, _without_repeated_elements(model, proof))
+    fields = tuple(path for path in model.damage(proof).values() if path)
+    return rows_of_deviation(model, proof._replace(fields=fields))
 
 
 def rows_of_deviation(model: SerialModel, deviation: Deviation) -> list[ComparedField]:
     """Return the statuses of the responses, and then the fields that differ from the closest serial trial."""
     trial = deviation.trial
     actions = trial.schedule.actions
-    responses = ComparedField("responses", _statuses(trial, actions), {SERIAL: _statuses(deviation.closest, actions)})
+    usual = _statuses(model, deviation.closest, actions)
+    responses = ComparedField("responses", _statuses(model, trial, actions), {SERIAL: usual})
     return [responses, *_rows_of_fields(model, trial, {SERIAL: deviation.closest}, deviation.fields)]
-
-
-def _without_repeated_elements(model: SerialModel, deviation: Deviation) -> Deviation:
-    """Leave out the fields whose values are only repeated more or less often, because their array has another length."""
-    arrays = {(*path[:-1], "*") for path in deviation.fields if path[-1] == LENGTH}
-
-    def distinct_values(trial: FlowTrial, path: FieldPath) -> set[str]:
-        return {repr(value) for value in model.state(trial).get(path, ())}
-
-    def is_implied(path: FieldPath) -> bool:
-        is_in_array = any(path[: len(array)] == array for array in arrays)
-        return is_in_array and distinct_values(deviation.trial, path) == distinct_values(deviation.closest, path)
-
-    return deviation._replace(fields=tuple(path for path in deviation.fields if not is_implied(path)))
 
 
 def _rows_of_allowed_states(model: SerialModel, deviation: Deviation) -> list[ComparedField]:
     """Return the rows of an interrupted request, with the values of each allowed state."""
     trial = deviation.trial
     serials = {"once" if order else "not at all": model.serial[order][-1] for order in model.allowed_orders(trial)}
-    others = (path for serial in serials.values() for path in model.differences(trial, serial)[:_MAX_LISTED])
-    fields = tuple(dict.fromkeys([*deviation.fields, *others]))
-    attempts = [*trial.result.earlier_attempts[:_MAX_LISTED], *trial.result.responses]
-    statuses = ", ".join(str(attempt.status or "none") for attempt in attempts)
-    usual = _statuses(model.serial[trial.schedule.requests][-1], trial.schedule.actions)
+    others = (
+        deviation._replace(closest=serial, fields=model.differences(trial, serial)) for serial in serials.values()
+    )
+    paths = list(model.damage(deviation).values())
+    for other in others:
+        paths += list(model.damage(other).values())[:_MAX_LISTED]
+    fields = [path for path in dict.fromkeys(paths) if path]
+    earlier = [str(attempt.status or "none") for attempt in trial.result.earlier_attempts[:_MAX_LISTED]]
+    statuses = ", ".join([*earlier, _statuses(model, trial, trial.schedule.actions)])
+    usual = _statuses(model, model.serial[trial.schedule.requests][-1], trial.schedule.actions)
     return [ComparedField("responses", statuses, {"once": usual}), *_rows_of_fields(model, trial, serials, fields)]
 
 
@@ -67,21 +71,21 @@ def _rows_of_fields(
         observer = path[0]
         bodies = [compared.result.state[observer].body for compared in trials]
         is_short_text = all(isinstance(body, str) and len(body) <= _MAX_VALUE_LENGTH for body in bodies)
-        if is_short_text and path[-1] != STATUS and path not in model.noise.counters:
+        if is_short_text and path[-1] not in (STATUS, LOCATION, *EQUALITIES) and path not in model.noise.counters:
             name = observer
             seen, *allowed = [json.dumps(body, ensure_ascii=False) for body in bodies]
         else:
-            name = shorten(single_line(name_of_field(path)), 60)
-            seen, *allowed = [_value(model, compared, path) for compared in trials]
+            name = shorten(single_line(name_of_field(path)), 60, end=30)
+            seen, *allowed = _format_values(model, path, [model.state(compared).get(path) for compared in trials])
         row_by_name[name] = ComparedField(name, seen, dict(zip(serial_by_label, allowed, strict=True)))
     return list(row_by_name.values())
 
 
-def _statuses(trial: FlowTrial, actions: Sequence[str]) -> str:
+def _statuses(model: SerialModel, trial: FlowTrial, actions: Sequence[str]) -> str:
     """List the statuses of a trial's responses, in the order of `actions`."""
     statuses_by_action: dict[str, list[str]] = {}
-    for action, response in zip(trial.schedule.actions, trial.result.responses, strict=True):
-        statuses_by_action.setdefault(action, []).append(str(response.status or "none"))
+    for kind in model.kinds.of(trial):
+        statuses_by_action.setdefault(kind.action, []).append(str(kind))
     statuses = []
     for action in actions:
         remaining = statuses_by_action.get(action)
@@ -89,10 +93,30 @@ def _statuses(trial: FlowTrial, actions: Sequence[str]) -> str:
     return ", ".join(statuses)
 
 
-def _value(model: SerialModel, trial: FlowTrial, path: FieldPath) -> str:
-    values = model.state(trial).get(path)
-    if values is None:
-        return "absent"
-    if path in model.noise.counters and values[0] is not None:
-        return f"{values[0]:+g}"
-    return shorten(", ".join(json.dumps(value, ensure_ascii=False) for value in values), _MAX_VALUE_LENGTH)
+def _format_values(model: SerialModel, path: FieldPath, values_by_trial: Sequence[list[Any] | None]) -> list[str]:
+    if path[-1] in (ROWS, LINKED_ROWS):
+        return _format_rows([rows or [] for rows in values_by_trial])
+    texts = []
+    for values in values_by_trial:
+        if path[-1] == EQUAL_TO:
+            texts.append(", ".join(values or ["nothing"]))
+        elif values is None:
+            texts.append("0" if path[-1] == LENGTH and path[0] in model.plan.databases else "absent")
+        elif path in model.noise.counters and values[0] is not None:
+            texts.append(", ".join(f"{change:+.12g}" for change in values))
+        else:
+            texts.append(", ".join(json.dumps(value, ensure_ascii=False) for value in values))
+    return [shorten(text, _MAX_VALUE_LENGTH) for text in texts]
+
+
+def _format_rows(rows_by_trial: Sequence[Sequence[tuple[str, ...]]]) -> list[str]:
+    """Show the rows that not all trials have, without the cells that these rows have in common."""
+    shared_rows = set.intersection(*map(set, rows_by_trial))
+    differing = [[row for row in rows if row not in shared_rows] or rows for rows in rows_by_trial]
+    all_rows = [set(row) for rows in differing for row in rows]
+    shared_cells = set.intersection(*all_rows) if len(all_rows) > 1 else set()
+    texts = []
+    for rows in differing:
+        shown = [" ".join(cell for cell in row if cell not in shared_cells) for row in rows]
+        texts.append(shorten(single_line(", ".join(f"({row})" for row in shown)), 2 * _MAX_VALUE_LENGTH) or "absent")
+    return texts

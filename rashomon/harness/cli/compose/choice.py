@@ -7,9 +7,9 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from itertools import takewhile
 
-from rashomon.harness.cli.compose import images
-from rashomon.harness.cli.compose.roles import Role, database_of, role_of, words_of
+from rashomon.harness.systems.compose import images
 from rashomon.harness.systems.compose.format import ComposeService, as_list, as_mapping
+from rashomon.harness.systems.compose.roles import Role, database_of, role_of, words_of
 
 Group = list[ComposeService]
 """Services that run the same server."""

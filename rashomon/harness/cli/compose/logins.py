@@ -8,8 +8,8 @@ import re
 import shlex
 from dataclasses import dataclass
 
-from rashomon.harness.cli.compose.roles import database_of
 from rashomon.harness.systems.compose.format import ComposeService, Project
+from rashomon.harness.systems.compose.roles import database_of
 
 _MYSQL = (
     "MARIADB_ROOT_PASSWORD MYSQL_ROOT_PASSWORD",

@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterator
 
 from rashomon.harness.cli.compose.choice import Group, Guess, size_of
-from rashomon.harness.cli.compose.roles import Role, database_of
 from rashomon.harness.systems.compose.format import ComposeService, Project
+from rashomon.harness.systems.compose.roles import Role, database_of
 from rashomon.harness.text import counted, join_names, list_names
 
 _REPLICATION = re.compile(r"repl|slave|standby|primary|master|cluster|patroni|wsrep|basebackup|\.(conf|cnf|sh)\b", re.I)

@@ -8,18 +8,21 @@ from pathlib import Path
 from rich.console import Console
 from rich.markup import escape
 
+from rashomon.harness.checkers.flows.finding_keys import FindingKey
+from rashomon.harness.cli.output.early_findings import EarlyFindings
 from rashomon.harness.cli.output.terminal import print_indented, print_plain
+from rashomon.harness.explore.real.races import key_of, number_of_finding
 from rashomon.harness.explore.real.resume import campaign_path
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.subject import load_entry
-from rashomon.harness.explore.real.trials import Trial
+from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.sources import source_of
 from rashomon.harness.text import counted
 from rashomon.harness.workloads import WORKLOADS
 
 
 class FindingPrinter:
-    """Prints each finding once: those of flows right after their run, and the others when the search has reduced them."""
+    """Prints each finding and note once: findings of flows when they are confirmed, and the others when they are reduced."""
 
     def __init__(self, out: Console, search: Search, directory: Path, campaign: Path) -> None:
         self._out = out
@@ -27,28 +30,71 @@ class FindingPrinter:
         self._directory = directory
         self._campaign = campaign
         self._printed: set[int] = set()
+        self._number_by_key: dict[FindingKey, int] = {}
+        """The index under which each finding of the current run was printed."""
+        self.early = EarlyFindings(out)
+        self.notes: list[str] = []
 
-    def print_newest(self, count: int) -> None:
-        total = len(self._search.state.findings)
-        for number in range(total - count, total):
-            if number not in self._printed:
-                self._printed.add(number)
-                self._print(number)
+    def announce(self, subject: int, key: FindingKey, sentence: str) -> None:
+        """Print a finding of the run that is in progress."""
+        state = self._search.state
+        number = number_of_finding(state, subject, key)
+        if number is None:
+            number = max([len(state.findings) - 1, *self._number_by_key.values()]) + 1
+        if number not in self._printed:
+            self._number_by_key[key] = number
+            self.early.sentence_by_key[key] = sentence
+            self._print_flow_finding(number, sentence)
+            self._out.print()
+
+    def finish_flow(self, trial: Trial, outcome: RunOutcome) -> None:
+        """Print the new notes of a flow's run, its report, and what has not been said yet about its findings."""
+        plans = self._search.plans
+        system = f"{plans[trial.subject].subject.name}: " if len(plans) > 1 else ""
+        for note in (f"note: {system}{note}" for note in outcome.notes):
+            if note not in self.notes:
+                self.notes.append(note)
+                print_indented(self._out, f"    {escape(note)}", "      ")
+        if (report := Path(outcome.folder) / "report.html").exists():
+            print_plain(self._out, f"    report: {report}")
+        findings = enumerate(self._search.state.findings)
+        finding_by_number = {number: finding for number, finding in findings if finding.folder == outcome.folder}
+        if outcome.verdict != "failed":
+            self.early.print_withdrawn([key_of(finding) for finding in finding_by_number.values()])
+        for number, finding in finding_by_number.items():
+            if (shown_as := self._number_by_key.pop(key_of(finding), None)) is None:
+                continue
+            self._printed.add(number)
+            name = f"finding {number + 1}" if shown_as == number else f"finding {number + 1} ({shown_as + 1} above)"
+            command = repeat_command(self._search, number, self._directory, self._campaign)
+            print_plain(self._out, f"    repeat {name}: {command}")
+            for line in self.early.additions(key_of(finding), finding.sentence):
+                print_indented(self._out, f"      {escape(line)}", "        ")
+        for number in finding_by_number:
+            self._print(number)
+        self._number_by_key.clear()
+        self.early.sentence_by_key.clear()
 
     def print_remaining(self) -> None:
-        self.print_newest(len(self._search.state.findings))
+        for number in range(len(self._search.state.findings)):
+            self._print(number)
+
+    def _print_flow_finding(self, number: int, sentence: str) -> None:
+        headline, _, details = sentence.partition("\n")
+        self._out.print(f"{_title(number)}: {escape(headline[:1].lower() + headline[1:].rstrip('.'))}")
+        print_indented(self._out, f"  {escape(details)}", "  ")
 
     def _print(self, number: int) -> None:
+        if number in self._printed:
+            return
+        self._printed.add(number)
         out = self._out
         finding = self._search.state.findings[number]
-        title = f"\n[bold red]finding {number + 1}[/]"
         anomalies = ", ".join(finding.anomalies)
         if finding.is_final:
-            headline, _, details = finding.sentence.partition("\n")
-            out.print(f"{title}: {escape(headline[:1].lower() + headline[1:].rstrip('.'))}")
-            print_indented(out, f"  {escape(details)}", "  ")
+            self._print_flow_finding(number, finding.sentence)
         else:
-            out.print(f"{title}: {escape(anomalies)}")
+            out.print(f"{_title(number)}: {escape(anomalies)}")
             print_indented(out, f"  {escape(finding.sentence)}", "    ")
             print_indented(
                 out, f"  in {escape(describe_trial(Trial('shape', finding.subject, finding.best.entry)))}", "    "
@@ -60,6 +106,10 @@ class FindingPrinter:
         if (report := Path(finding.folder) / "report.html").exists():
             print_plain(out, f"  report: {report}")
         print_plain(out, f"  repeat: {repeat_command(self._search, number, self._directory, self._campaign)}")
+
+
+def _title(number: int) -> str:
+    return f"\n[bold red]finding {number + 1}[/]"
 
 
 def repeat_command(search: Search, number: int, directory: Path, campaign: Path) -> str:
@@ -76,7 +126,8 @@ def describe_trial(trial: Trial) -> str:
     (case,) = load_entry(trial.entry)
     if WORKLOADS[case.workload.name].runs_flows:
         faults = " with faults at each step" if case.nemesis.streams else ""
-        return f"the flow {case.workload.options['flow']}{faults} ({counted(case.replicas, 'replica')})"
+        rest = "" if trial.settled is None else "the rest of "
+        return f"{rest}the flow {case.workload.options['flow']}{faults} ({counted(case.replicas, 'replica')})"
     size = f"{counted(case.replicas, 'replica')}, {counted(case.clients.concurrency, 'client')}"
     length = counted(len(case.nemesis.streams), "step") if case.has_request_steps else f"{case.duration_seconds:g} s"
     size = f"({size}, {length})"

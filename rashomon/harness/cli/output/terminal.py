@@ -107,7 +107,7 @@ class LiveDisplay:
         is printed there.
         """
         self._out, self._line, self._delay_seconds = out, line, delay_seconds
-        self._line_seconds = line_seconds or _LINE_EVERY_SECONDS
+        self.line_seconds = line_seconds or _LINE_EVERY_SECONDS
         self._live = (
             Live(get_renderable=view, console=out, refresh_per_second=4, transient=True) if out.is_terminal else None
         )
@@ -129,7 +129,7 @@ class LiveDisplay:
         if self._live:
             if not self._live.is_started and now - self._began >= self._delay_seconds:
                 self._live.start(refresh=True)
-        elif self._line and now - self._printed >= self._line_seconds:
+        elif self._line and now - self._printed >= self.line_seconds:
             self._printed = now
             self._out.print(f"  {self._line()}", markup=False)
 

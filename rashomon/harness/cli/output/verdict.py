@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 import shlex
 from collections import Counter
+from collections.abc import Sequence
 from dataclasses import replace
 
 from rich.console import Console
@@ -55,16 +56,22 @@ _MISS_BY_PROOF: dict[Proof, str] = {
 
 
 def print_verdict(
-    out: Console, result: RunResult, story: Story | None = None, whole_story: bool = False, verbose: bool = False
+    out: Console,
+    result: RunResult,
+    story: Story | None = None,
+    whole_story: bool = False,
+    verbose: bool = False,
+    printed: Sequence[Finding] = (),
 ) -> None:
     """Print the verdict of a run with its reason, its first finding and the path of its report.
 
     `story` is the story of the run's scenario. Unless `whole_story` is set, only the events of its point are printed.
+    The findings in `printed` were shown during the run, and are not repeated.
     """
     proof_lines = None
-    if result.findings and not (verbose or story):
+    if result.findings and not (verbose or story or printed):
         result, proof_lines = _shorten_to_fit(out, result)
-    _print_all(out, result, proof_lines, story, whole_story, verbose)
+    _print_all(out, result, proof_lines, story, whole_story, verbose, printed)
 
 
 def _shorten_to_fit(out: Console, result: RunResult) -> tuple[RunResult, int | None]:
@@ -90,12 +97,15 @@ def _print_all(
     story: Story | None = None,
     whole_story: bool = False,
     verbose: bool = False,
+    printed: Sequence[Finding] = (),
 ) -> None:
     point = story.point if story else None
     _print_reason(out, result, point, whole_story, verbose)
     if result.kept and (verbose or story):
         _print_line(out, result.kept.sentence)
-    _print_findings(out, result, proof_lines, verbose, with_messages=verbose and not (story and whole_story))
+    _print_findings(
+        out, result, proof_lines, verbose, with_messages=verbose and not (story and whole_story), printed=printed
+    )
     if point and result.findings:  # a violation always comes first
         print_point(out, point, result.headline, with_steps=not whole_story)
     limits = limits_sentence(result)
@@ -164,10 +174,15 @@ def _print_reason(
 
 
 def _print_findings(
-    out: Console, result: RunResult, proof_lines: int | None, verbose: bool, with_messages: bool
+    out: Console,
+    result: RunResult,
+    proof_lines: int | None,
+    verbose: bool,
+    with_messages: bool,
+    printed: Sequence[Finding],
 ) -> None:
     """Print the first finding, and name the other kinds. With `verbose`, print several findings."""
-    findings = result.findings
+    findings = [finding for finding in result.findings if finding not in printed]
     shown = _findings_to_print(_first_of_each_anomaly(findings) if result.system.command else findings)
     shown = shown if verbose else shown[:1]
     for index, finding in enumerate(shown):
@@ -177,7 +192,7 @@ def _print_findings(
         print_finding(out, f"[red]{escape(lines.label)}[/]", lines, _INDENT, after="" if index else result.headline)
         print_explanation(out, finding, with_messages=with_messages and not index)
     labels = dict.fromkeys(split_finding(finding.checker, finding.anomaly, "").label for finding in findings)
-    if verbose and (more := result.findings_total - len(shown)) > 0:
+    if verbose and (more := result.findings_total - len(printed) - len(shown)) > 0:
         _print_line(out, f"and {more} more in the report")
     elif not verbose and len(labels) > 1:
         _print_line(out, f"also found: {', '.join([*labels][1:])}")

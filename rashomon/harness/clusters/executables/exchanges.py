@@ -3,7 +3,10 @@
 No knowledge of the protocol is needed. A request begins when the side that opened the connection sends new data, first
 or after data from the other side. The other side's next data is the response. Together, they are an exchange.
 
-This file imports only the standard library and `statements.py`.
+A publish may get no response. A request therefore also begins with a connection's first data in a recording, and with each
+command to a message broker.
+
+This file imports only the standard library and its neighbors.
 """
 
 from __future__ import annotations
@@ -13,13 +16,14 @@ import random
 import struct
 import time
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Literal
 
 if TYPE_CHECKING or __package__:
-    from rashomon.harness.clusters.executables import statements
+    from rashomon.harness.clusters.executables import redis_commands, statements
 else:
+    import redis_commands
     import statements
 
 _FIN = 0x01
@@ -51,6 +55,12 @@ class RecordedExchange:
     """Whether either side closed the connection while data was withheld."""
     hold: str | None = None
     """The name of the hold that has caught the request or the response."""
+    number: int | None = None
+    """The index in `ExchangeRecorder.exchanges`, or None if the exchange is not listed there."""
+
+    def brief(self) -> dict[str, Any]:
+        """Return the fields without the whole statement, which is too long to be fetched every few milliseconds."""
+        return {**vars(self), "statement": self.statement[:-1]}
 
 
 @dataclass
@@ -72,6 +82,8 @@ class TrackedConnection:
     reader: statements.StatementReader = field(default_factory=statements.StatementReader)
     exchange: RecordedExchange | None = None
     """The newest request that an `ExchangeRecorder` has seen."""
+    idle_shapes: set[int] = field(default_factory=set)
+    """The shapes of the polls that the connection has carried."""
 
 
 @dataclass
@@ -91,12 +103,34 @@ class ExchangeTracker:
         self.connections: dict[bytes, TrackedConnection] = {}
         """The connections by their addresses and ports, with the connecting side first."""
         self.recorder: ExchangeRecorder | None = None
+        self.follows_always = False
+        """Whether connections are also followed without a recorder, so that their prepared statements are known."""
+        self._redis = redis_commands.RedisReader()
         self._numbers = itertools.count(1)
+
+    def respond(self, request: dict[str, Any]) -> dict[str, Any]:
+        """Execute a request of `ExchangeWatch`, and return the fields of the response."""
+        recorder = self.recorder or ExchangeRecorder({}, None)
+        if "exchanges" in request:
+            if request["disarm"]:
+                recorder.disarm()
+            return {"exchanges": [exchange.brief() for exchange in recorder.exchanges]}
+        if "details" in request:
+            return recorder.details()
+        if "release" in request:
+            return {"bytes": self.release(*request["release"])}
+        if "follow" in request:
+            self.follows_always = True
+        else:
+            self.watch(request["watch"] and ExchangeRecorder(**request["watch"]))
+        return {}
 
     def watch(self, recorder: ExchangeRecorder | None) -> None:
         """Deliver all held messages, and replace the recorder."""
         for name in self.recorder.holds if self.recorder else ():
             self.release(name, "deliver")
+        if self.recorder and recorder:
+            recorder.mark_polling_connections(self.recorder, self.connections.values())
         self.recorder = recorder
         self.keep_only(lambda connection: recorder is not None and not connection.hangs)
 
@@ -104,9 +138,12 @@ class ExchangeTracker:
         self, key: bytes, link: str, part: Part, packet: bytes, loss: dict[str, Any] | None, *, is_measurement: bool
     ) -> bool:
         """Return whether a TCP packet belongs to a message that is held back, or to a response that the rule `loss` loses."""
-        connection, begins = self.follow(key, link, part, packet)
-        recorder = None if is_measurement or link.startswith(_FROM_HARNESS) else self.recorder
-        if begins and recorder and recorder.should_hold(connection, part, payload(packet)):
+        connection, data = self.follow(key, link, part, packet)
+        begins = bool(data) and connection.turn != part and connection.withheld_part is None
+        is_watched = not is_measurement and not link.startswith(_FROM_HARNESS)
+        if data:
+            connection.turn = part
+        if data and is_watched and self._should_hold(connection, part, data, begins):
             self.withhold(connection, part, packet)
         elif begins and part == "response" and loss and random.random() < loss["share"]:
             if not is_measurement:
@@ -119,6 +156,17 @@ class ExchangeTracker:
             connection.exchange.is_abandoned = True
         # Bare acknowledgments always pass.
         return connection.withheld_part == part and bool(payload(packet) or _flags(packet) & (_FIN | _RST))
+
+    def _should_hold(self, connection: TrackedConnection, part: Part, data: bytes, changes_turn: bool) -> bool:
+        """Read new data, record it, and return whether it begins a message that is to be held back."""
+        if not (self.recorder or self.follows_always):
+            return False
+        recorder = self.recorder if connection.withheld_part is None else None
+        if part == "response":
+            connection.reader.read_response(data)
+            return recorder is not None and changes_turn and recorder.holds_response(connection)
+        statement = connection.reader.read_request(data)
+        return recorder is not None and recorder.holds_request(connection, statement, changes_turn)
 
     def release(self, name: str, how: str) -> int:
         """`deliver` the message that the named hold has caught, or lose it with a `reset` or a `hang`. Returns its size."""
@@ -140,27 +188,23 @@ class ExchangeTracker:
             self.reset_when_quiet(connection)
         return size
 
-    def follow(self, key: bytes, link: str, part: Part, packet: bytes) -> tuple[TrackedConnection, bool]:
-        """Update a connection's state with a packet. Returns the connection, and whether the packet begins a request or
-        a response.
-        """
+    def follow(self, key: bytes, link: str, part: Part, packet: bytes) -> tuple[TrackedConnection, bytes]:
+        """Update a connection's state with a packet. Returns the connection, and the new data of a request or a response."""
         connection = self.connections.get(key)
         if connection is None or (part == "request" and _flags(packet) & _SYN):
-            connection = self.connections[key] = TrackedConnection(link, next(self._numbers))
+            reader = statements.StatementReader(self._redis)
+            connection = self.connections[key] = TrackedConnection(link, next(self._numbers), reader=reader)
             if len(self.connections) > _MAX_CONNECTIONS:
                 del self.connections[next(iter(self.connections))]
-        size = len(payload(packet))
-        end = (struct.unpack_from("!I", packet, _start(packet) + 4)[0] + size) & 0xFFFFFFFF
-        if not size or not 0 < (end - connection.next_sequence.get(part, end - 1)) & 0xFFFFFFFF < 2**31:
-            return connection, False
+        data = payload(packet)
+        end = (struct.unpack_from("!I", packet, _start(packet) + 4)[0] + len(data)) & 0xFFFFFFFF
+        new_bytes = (end - connection.next_sequence.get(part, end - len(data))) & 0xFFFFFFFF
+        if not data or not 0 < new_bytes < 2**31:
+            return connection, b""
         connection.next_sequence[part] = end
         if connection.withheld_part == part:
             self.withhold(connection, part, packet)
-        if part == "request" and statements.gets_no_response(payload(packet)):
-            return connection, False
-        begins = connection.turn != part
-        connection.turn = part
-        return connection, begins and connection.withheld_part is None
+        return connection, b"" if statements.gets_no_response(data) else data[-new_bytes:]
 
     def withhold(self, connection: TrackedConnection, part: Part, packet: bytes) -> None:
         """Withhold this packet, and all later data in its direction."""
@@ -184,11 +228,11 @@ class ExchangeTracker:
     def keep_only(self, is_kept: Callable[[TrackedConnection], bool]) -> None:
         """Reset the connections with a lost response, except for those for which `is_kept` is true.
 
-        TCP would otherwise retransmit the response as soon as the link is healed. Other connections are forgotten,
-        because their next packets may not be followed.
+        TCP would otherwise retransmit the response as soon as the link is healed. Other connections are forgotten
+        if their next packets may not be followed.
         """
         for key, connection in list(self.connections.items()):
-            if not is_kept(connection):
+            if not is_kept(connection) and (connection.withheld or connection.hangs or not self.follows_always):
                 self._end(connection)
                 del self.connections[key]
 
@@ -232,15 +276,23 @@ class ArmedHold:
 class ExchangeRecorder:
     """Lists the exchanges that begin on any link, and holds back the requests or responses that `holds` select.
 
-    `background` has the link and the shape of each statement that is also sent while the system is idle. Such a statement
-    counts only on a connection that has carried another one. Unless `background` is None, routine messages never count.
+    `background` has the link and the shape of each statement that the idle system repeats. Such a statement is a poll, and is
+    listed in `polls` instead, except in two cases:
+
+    - Its connection has carried another statement in this recording.
+    - It touches data, its sender is handling a request, and its connection has never carried this poll.
+
+    Unless `background` is None, routine messages are never listed.
     """
 
     def __init__(self, holds: dict[str, dict[str, Any]], background: list[list[Any]] | None) -> None:
         self.exchanges: list[RecordedExchange] = []
+        self.polls: list[RecordedExchange] = []
         self.holds = {name: ArmedHold(**fields) for name, fields in holds.items()}
         self._background = None if background is None else {(link, shape) for link, shape in background}
         self._used_connections: set[int] = set()
+        self._seen_connections: set[int] = set()
+        self._unanswered_by_connection: dict[int, list[RecordedExchange]] = {}
         self._began = time.monotonic()
 
     def disarm(self) -> None:
@@ -248,33 +300,82 @@ class ExchangeRecorder:
         for hold in self.holds.values():
             hold.part = None
 
-    def should_hold(self, connection: TrackedConnection, part: Part, data: bytes) -> bool:
-        """Record that a request or a response begins with `data`, and return whether it is to be held back."""
-        if part == "request":
-            statement = connection.reader.read_request(data)
-            seconds = time.monotonic() - self._began
-            connection.exchange = RecordedExchange(connection.link, connection.number, statement, seconds)
-            if len(self.exchanges) < MAX_EXCHANGES and self._counts(connection, statement):
-                self._add(connection.exchange)
-        elif connection.exchange:
-            connection.reader.read_response(data)
-            connection.exchange.has_response = True
+    def mark_polling_connections(self, previous: ExchangeRecorder, connections: Iterable[TrackedConnection]) -> None:
+        """Note which connections have carried each poll, if `previous` is the recording in which the polls were identified."""
+        if previous._background or not self._background:
+            return
+        connection_by_number = {connection.number: connection for connection in connections}
+        for exchange in previous.exchanges:
+            if connection := connection_by_number.get(exchange.connection):
+                connection.idle_shapes.add(exchange.statement.shape)
+
+    def details(self) -> dict[str, Any]:
+        """Return the whole statements of the exchanges, and the polls."""
+        wholes = [exchange.statement.whole for exchange in self.exchanges]
+        return {"statements": wholes, "polls": [poll.brief() for poll in self.polls]}
+
+    def holds_request(self, connection: TrackedConnection, statement: statements.Statement, changes_turn: bool) -> bool:
+        """Record the request that a packet begins, if any, and return whether it is to be held back."""
+        if not changes_turn and not self._is_new_request(connection, statement):
+            return False
+        self._seen_connections.add(connection.number)
+        exchange = RecordedExchange(connection.link, connection.number, statement, time.monotonic() - self._began)
+        connection.exchange = exchange
+        if statement.is_routine and self._background is not None:
+            return False
+        if self._is_poll(connection, statement):
+            connection.idle_shapes.add(statement.shape)
+            if len(self.polls) < MAX_EXCHANGES:
+                self.polls.append(exchange)
+        elif len(self.exchanges) < MAX_EXCHANGES:
+            self._add(exchange)
+        return self._catches(connection, "request", exchange)
+
+    def holds_response(self, connection: TrackedConnection) -> bool:
+        """Record that a response begins, and return whether it is to be held back."""
+        answered = self._unanswered_by_connection.pop(connection.number, [])
+        for exchange in answered:
+            exchange.has_response = True
+        return any(self._catches(connection, "response", exchange) for exchange in answered)
+
+    def _is_new_request(self, connection: TrackedConnection, statement: statements.Statement) -> bool:
+        """Return whether a packet begins a request although the previous request has no response."""
+        previous = connection.exchange
+        if statement.is_routine:
+            return False
+        if previous is None or connection.number not in self._seen_connections:
+            return True
+        if statement.text:  # it must not be omitted as a part of a poll or a handshake
+            return connection.reader.is_broker or previous.number is None
+        return statement.is_encrypted and previous.statement.is_routine and previous.number is None
+
+    def _catches(self, connection: TrackedConnection, part: Part, exchange: RecordedExchange) -> bool:
         for name, hold in self.holds.items():
-            if hold.part == part and hold.chosen is not None and hold.chosen is connection.exchange:
+            if hold.part == part and hold.chosen is exchange:
                 hold.connection = connection
                 hold.part = None
-                hold.chosen.hold = name
+                exchange.hold = name
+                connection.exchange = exchange
                 return True
         return False
 
-    def _counts(self, connection: TrackedConnection, statement: statements.Statement) -> bool:
-        if self._background is None:
+    def _is_background(self, link: str, statement: statements.Statement) -> bool:
+        return (link, statement.shape) in (self._background or ())
+
+    def _is_poll(self, connection: TrackedConnection, statement: statements.Statement) -> bool:
+        if not self._is_background(connection.link, statement) or connection.number in self._used_connections:
+            return False
+        if not statement.tables or statement.shape in connection.idle_shapes:
             return True
-        is_background = (connection.link, statement.shape) in self._background
-        return not statement.is_routine and (not is_background or connection.number in self._used_connections)
+        to_sender = f"->{connection.link.partition('->')[0]}"
+        return not any(waiting[0].link.endswith(to_sender) for waiting in self._unanswered_by_connection.values())
 
     def _add(self, exchange: RecordedExchange) -> None:
-        self._used_connections.add(exchange.connection)
+        if not self._is_background(exchange.link, exchange.statement):
+            self._used_connections.add(exchange.connection)
+        if not exchange.statement.is_one_way:
+            self._unanswered_by_connection.setdefault(exchange.connection, []).append(exchange)
+        exchange.number = len(self.exchanges)
         self.exchanges.append(exchange)
         for hold in self.holds.values():
             if exchange.link in hold.links and exchange.statement.text == hold.text:

@@ -31,6 +31,9 @@ namespace of n1. Each input line is then a request, and gets a response line wit
                                                               response line, the socket and the id (8 bytes) are sent over
                                                               standard input, which must be a Unix socket
     {"id": 6, "watch": {...}}, "exchanges" or "release"       list exchanges, and hold some back (`ExchangeWatch`)
+    {"id": 7, "details": true}                                list the whole statements, and the omitted polls
+    {"id": 8, "follow": true}                                 from now on, read all connections, also between watches
+    {"id": 9, "refusals": true}                               list the links with new refused connections, while watching
 """
 
 from __future__ import annotations
@@ -112,6 +115,8 @@ class PacketForwarder:
         """The number of data packets that the client has sent to each address. This is an upper bound on the number of
         requests.
         """
+        self.refusals: set[tuple[Address, Address]] = set()
+        """The links whose target has refused a connection."""
         self.is_measurement = False
         """Whether the packet being forwarded belongs to a ping or a probe."""
         self.probe_ports: set[bytes] = set()
@@ -167,7 +172,7 @@ class PacketForwarder:
                 self.open_connection(packet[12:20], packet[start : start + 4])
                 if self.forwarder:
                     self.open_port(packet[16:20], packet[start + 2 : start + 4], self.forwarder)
-            if rules or self.tracker.recorder:
+            if rules or self.tracker.recorder or self.tracker.follows_always:
                 self.forward_by_rules(packet, start, target)
             else:
                 with suppress(OSError):  # as in `_write`
@@ -200,11 +205,13 @@ class PacketForwarder:
         addresses, ports = packet[12:20], packet[start : start + 4]
         is_response = _reversed(addresses, ports) in self.opened
         link = (addresses[4:], addresses[:4]) if is_response else (addresses[:4], addresses[4:])
+        if is_response and packet[9] == _TCP and packet[start + 13] & _RST and not any(packet[start + 4 : start + 8]):
+            self.refusals.add(link)  # a closed port answers with the sequence number 0 (RFC 9293, section 3.10.7.1)
         rule = self.rules.get(link)
         is_probe = packet[9] == _UDP and ports[2:] in self.probe_ports
         self.is_measurement = is_probe or _ECHO in (ports[:2], ports[2:])
         loses_responses = rule if rule and rule["mode"] in _LOSES_RESPONSES else None
-        if packet[9] == _TCP and (loses_responses or self.tracker.recorder):
+        if packet[9] == _TCP and (loses_responses or self.tracker.recorder or self.tracker.follows_always):
             key = _reversed(addresses, ports) if is_response else addresses + ports
             part: exchanges.Part = "response" if is_response else "request"
             name = self.link_name(link)
@@ -451,16 +458,11 @@ class PacketForwarder:
         elif "probe" in request:
             source, target, messages, late_seconds = request["probe"]
             self.probe(source, target, messages, late_seconds, lambda counts: reply(counts=counts))
-        elif "watch" in request:
-            self.tracker.watch(request["watch"] and exchanges.ExchangeRecorder(**request["watch"]))
-            reply()
-        elif "exchanges" in request:
-            recorder = self.tracker.recorder
-            if recorder and request["disarm"]:
-                recorder.disarm()
-            reply(exchanges=[vars(exchange) for exchange in recorder.exchanges] if recorder else [])
-        elif "release" in request:
-            reply(bytes=self.tracker.release(*request["release"]))
+        elif request.keys() & {"follow", "watch", "exchanges", "details", "release"}:
+            reply(**self.tracker.respond(request))
+        elif "refusals" in request:
+            reply(refusals=list(map(self.link_name, self.refusals)))
+            self.refusals.clear()
         elif "socket" in request:
             self.send_socket(request["socket"], request["id"])
         else:

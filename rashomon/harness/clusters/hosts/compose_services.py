@@ -119,6 +119,7 @@ class Services(Host):
         file = self._system.read_compose_file(self.place(Place("n1", "", 0, 0)).shared)
         if (count := file.replica_count) < self._replica_count:
             raise ClusterError(f"{self._system.path} has {count} replicas, not {self._replica_count}")
+        self.compose_file = file
         self.instances = file.instances(self._replica_count, self._system.leader_role)
         self.services = file.service_map(self._replica_count, self._system.leader_role)
         record = self._children.record

@@ -25,10 +25,17 @@ class SeenExchange(NamedTuple):
     """Whether either side closed the connection while the message was held."""
     hold: str | None
     """The name of the hold that has caught the message or its response, if any."""
+    number: int | None = None
+    """The position in the list of exchanges, or None for a poll."""
 
     @property
     def text(self) -> str:
         return self.statement.text
+
+    @property
+    def is_one_way(self) -> bool:
+        """Whether the protocol has no response to the message, or is unknown and has not sent a response."""
+        return self.statement.is_one_way or not (self.text or self.has_response)
 
     @property
     def is_held(self) -> bool:
@@ -52,6 +59,10 @@ class ExchangeWatch:
         self._request = request
         self._unredacted: dict[str, str] = {}
 
+    def follow_connections(self) -> None:
+        """Read all connections from now on, also after `close`. A prepared statement has a name only if its text was read."""
+        self._request(follow=True)
+
     def restart(self, *holds: Hold, background: Collection[tuple[Link, int]] | None = None) -> None:
         """Deliver all held messages, begin a new list, and wait for the messages that `holds` select.
 
@@ -71,17 +82,31 @@ class ExchangeWatch:
 
     def exchanges(self, disarm: bool = False) -> list[SeenExchange]:
         """Return the exchanges since `restart`. With `disarm`, no message that has not arrived yet will be held."""
-        seen = []
-        for fields in self._request(exchanges=True, disarm=disarm)["exchanges"]:
-            statement = Statement(*fields["statement"])
-            self._unredacted[text := redact(statement.text)] = statement.text
-            fields |= {"link": Link(*fields["link"].split("->")), "statement": statement._replace(text=text)}
-            seen.append(SeenExchange(**fields))
-        return seen
+        return list(map(self._exchange, self._request(exchanges=True, disarm=disarm)["exchanges"]))
+
+    def polls(self) -> list[SeenExchange]:
+        """Return the messages since `restart` that `exchanges` omits because of `background`."""
+        return list(map(self._exchange, self._request(details=True)["polls"]))
+
+    def whole_statements(self) -> dict[int | None, str]:
+        """Return `Statement.whole`, which `exchanges` leaves empty, by the number of each exchange."""
+        statements = self._request(details=True)["statements"]
+        redacted = {statement: redact(statement) for statement in set(statements)}
+        return {number: redacted[statement] for number, statement in enumerate(statements)}
+
+    def _exchange(self, fields: dict[str, Any]) -> SeenExchange:
+        statement = Statement(*fields["statement"])
+        self._unredacted[text := redact(statement.text)] = statement.text
+        fields |= {"link": Link(*fields["link"].split("->")), "statement": statement._replace(text=text)}
+        return SeenExchange(**fields)
 
     def release(self, how: Literal["deliver", "reset", "hang"], name: str = "") -> int:
         """Deliver the message that the named hold has caught, or lose it. Returns its size in bytes, or else 0."""
         return int(self._request(release=[name, how])["bytes"])
+
+    def take_refusals(self) -> list[Link]:
+        """Return the links whose target has refused a connection since the previous call."""
+        return [Link(*name.split("->")) for name in self._request(refusals=True)["refusals"]]
 
     def close(self) -> None:
         with suppress(NetworkError):

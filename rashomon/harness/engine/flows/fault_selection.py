@@ -16,6 +16,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from enum import IntEnum
+from itertools import chain, zip_longest
 from typing import NamedTuple
 
 from rashomon.harness.clusters.executables.statements import TRANSACTION_ENDS, TRANSACTION_STARTS
@@ -68,7 +69,9 @@ class RequestProfile:
         for message, rank in zip(self._messages, rank_messages(self._messages), strict=True):
             sender = message.point.source
             is_background = message.request is None or sender in self._workers
-            for step in steps_at_message(name, sender, is_commit=rank is StepRank.COMMIT):
+            for step in steps_at_message(
+                name, sender, has_response=not message.is_one_way, is_commit=rank is StepRank.COMMIT
+            ):
                 yield FaultCandidate(StepFault(name, step, sender, is_background, power), message.point, rank)
         if lost_part == "response" and self._client_request:
             fault = StepFault(name, "response", self._client_request.source)
@@ -80,6 +83,43 @@ class RequestProfile:
     def is_in_loop(self, candidate: FaultCandidate) -> bool:
         points = self._in_loop_of_commits if candidate.rank is StepRank.COMMIT else self._in_loop
         return candidate.point in points
+
+
+def first_pass(candidates: Sequence[FaultCandidate]) -> list[FaultCandidate]:
+    """Choose one fault for each commit, and one kill for each service. The two kinds take turns, and workers die first."""
+    faults_by_commit = defaultdict[HoldPoint, list[FaultCandidate]](list)
+    kills_by_service = defaultdict[str, list[FaultCandidate]](list)
+    for candidate in candidates:
+        if candidate.rank is not StepRank.COMMIT:
+            continue
+        if candidate.point:
+            faults_by_commit[candidate.point].append(candidate)
+        if needs_restart(candidate.fault):
+            kills_by_service[candidate.fault.service].append(candidate)
+    # After a lost response, the commit has happened although its sender sees an error.
+    at_commits = [
+        min(faults, key=lambda candidate: (needs_restart(candidate.fault), candidate.fault.step != "response"))
+        for faults in faults_by_commit.values()
+    ]
+    # A request reaches its queue after its database, and a queue is more likely to lose data.
+    kills = [_most_harmful_kill(kills) for kills in reversed(kills_by_service.values())]
+    kills.sort(key=lambda candidate: not candidate.fault.is_background)
+    return list(dict.fromkeys(filter(None, chain(*zip_longest(at_commits, kills)))))
+
+
+def needs_restart(fault: StepFault) -> bool:
+    return not fault_traits(fault.name).loses_step
+
+
+def _most_harmful_kill(kills: Sequence[FaultCandidate]) -> FaultCandidate:
+    """Return the kill before a service's last commit, or after the acknowledgment if the service commits nothing.
+
+    A worker ends by reporting to its queue, so its commits to other services are preferred.
+    """
+    target_by_kill = {kill: kill.point.target for kill in kills if kill.point and kill.fault.step == "request"}
+    last_target = next(reversed(target_by_kill.values()), None)
+    elsewhere = [kill for kill, target in target_by_kill.items() if kill.fault.is_background and target != last_target]
+    return (elsewhere or list(target_by_kill) or kills)[-1]
 
 
 def rank_messages(messages: Sequence[TrialMessage]) -> list[StepRank]:

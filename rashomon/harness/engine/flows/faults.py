@@ -15,7 +15,7 @@ from functools import partial
 from itertools import repeat
 
 from rashomon.faults.cluster import CLIENT
-from rashomon.harness.checkers.flows.serial import is_success
+from rashomon.harness.checkers.flows.refusals import is_success
 from rashomon.harness.clusters.networks.exchange_watch import SeenExchange
 from rashomon.harness.engine.exchanges import between, by_service
 from rashomon.harness.engine.flows.steps import StepSender, TrialSteps

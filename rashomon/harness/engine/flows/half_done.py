@@ -1,8 +1,10 @@
 """Chooses the trials that search a flow for half-done requests. `fault_selection.py` lists and ranks the faults.
 
 1. Each action runs alone, to learn its messages and those of its workers, its effect, and which fields are noise.
-2. The faults at commits are tried, and then those at other writes.
-3. The faults at reads are tried, unless the flow has a finding.
+2. The first pass tries one fault for each commit and each service. The actions take turns. Its anomalies are confirmed
+   afterwards, or earlier if the time is running out.
+3. The other faults at commits are tried, and then those at other writes.
+4. The faults at reads are tried, unless the flow has a finding.
 
 Within a rank, lost messages come before kills, because a kill needs a slow restart. The order of the campaign's faults,
 and then that of the messages, decides the rest. If the option `hold` names a fault, that fault is tried first, and any finding
@@ -11,23 +13,32 @@ ends the search.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import time
+from collections.abc import Collection, Iterator
+from itertools import chain, zip_longest
 from typing import NamedTuple
 
 from rashomon.faults.cluster import CLIENT, Link
+from rashomon.harness.checkers.flows.causes import find_causes
 from rashomon.harness.checkers.flows.evidence import problems_of_serial_trials
 from rashomon.harness.checkers.flows.serial import Order
 from rashomon.harness.engine.exchanges import ends_of
 from rashomon.harness.engine.flows.examiner import FlowExaminer
-from rashomon.harness.engine.flows.fault_selection import FaultCandidate, RequestProfile, StepRank
+from rashomon.harness.engine.flows.fault_selection import (
+    FaultCandidate,
+    RequestProfile,
+    StepRank,
+    first_pass,
+    needs_restart,
+)
+from rashomon.harness.engine.flows.finder import FlowFinder
 from rashomon.harness.engine.flows.messages import IN_LOOP, common_messages, renumbered
-from rashomon.harness.engine.flows.steps import StepFailed
-from rashomon.harness.engine.flows.trials import OutOfTime
-from rashomon.harness.fault_catalog import fault_traits
-from rashomon.harness.history.flow_trials import FlowEnd, Schedule
+from rashomon.harness.history.flow_trials import Schedule
 from rashomon.harness.workloads.flows import FlowsOptions
 
 _NO_TIME = "the time was up, and the message changes no data"
+_CONFIRMATION_SECONDS = 60.0
+"""The time that the first pass leaves for confirming each of its causes."""
 
 
 class _Priority(NamedTuple):
@@ -37,63 +48,71 @@ class _Priority(NamedTuple):
     needs_restart: bool
 
 
-class HalfDoneFinder:
+class HalfDoneFinder(FlowFinder):
     """Searches one flow in a case with faults."""
 
-    def __init__(self, examiner: FlowExaminer, options: FlowsOptions) -> None:
-        self._examiner = examiner
-        self._model = examiner.model
-        self._options = options
+    def __init__(self, examiner: FlowExaminer, options: FlowsOptions, settled: Collection[Schedule] = ()) -> None:
+        super().__init__(examiner, options, settled)
         self._interrupter = examiner.runner.context.interrupter
         self._untried: dict[Schedule, _Priority] = {}
-        self._left_out: dict[str, list[str]] = {}
+        self._has_required_trials = False
 
-    def run(self) -> FlowEnd:
-        problem = ""
-        try:
-            self._search()
-        except StepFailed as error:
-            problem = str(error)
-        except OutOfTime as error:
-            untried_ranks = {priority.rank for priority in self._untried.values()}
-            if str(error) or untried_ranks != {StepRank.READ}:
-                untested = str(error) or "every write"
-                problem = f"the time was up before {untested} had been tested: allow more time"
-            else:
-                self._left_out[_NO_TIME] = [schedule.hold_name for schedule in self._ranked()]
-        return FlowEnd(self._model.plan.flow, problem, self._left_out)
-
-    def _search(self) -> None:
+    def _search(self) -> Iterator[None]:
         examiner = self._examiner
         examiner.learn_actions()
         if any(problems_of_serial_trials(self._model)):
             return
-        for action in self._model.plan.actions:
-            self._add_schedules(examiner.requests_for([action]))
+        orders = [examiner.requests_for([action]) for action in self._model.plan.actions]
+        for order in orders:  # a value that follows the clock must not cause a wait for recovery
+            examiner.learn_with_gap(order)
+        passes = [self._add_schedules(order) for order in orders]
+        first = list(filter(None, chain(*zip_longest(*passes))))
         ranked = self._ranked()
         named = [schedule for schedule in ranked if schedule.hold_name == self._options.hold]
-        others = [schedule for schedule in ranked if schedule not in named]
-        for schedule in [*named, *others]:
-            is_read = self._untried[schedule].rank is StepRank.READ
-            if examiner.confirms_finding() and (named or is_read):
+        yield
+        for schedule in dict.fromkeys([*named, *first, *ranked]):
+            if named or schedule not in first or self._is_time_short():
+                examiner.confirm()
+            if not self._has_required_trials and all(rank is StepRank.READ for rank, _ in self._untried.values()):
+                examiner.revisit_actions()
+                self._has_required_trials = True
+            if (named or self._has_required_trials) and examiner.confirms_finding():
                 return
-            examiner.try_schedules([schedule])
-            examiner.confirm()
+            self._take_step(schedule, examiner.try_schedule)
             del self._untried[schedule]
+            yield
+
+    def _is_time_short(self) -> bool:
+        """Return whether another wait for recovery could leave too little time to confirm the anomalies so far."""
+        unconfirmed = sum(cause.proof is None for cause in find_causes(self._model))
+        needed = self._examiner.runner.context.recovery_seconds + (unconfirmed + 1) * _CONFIRMATION_SECONDS
+        return self._turn_ends - time.monotonic() < needed
+
+    def _steps_left(self) -> int:
+        return len(self._untried)
+
+    def _give_up(self, undecided: str) -> str:
+        if undecided or not self._has_required_trials:
+            return f"the time was up before {undecided or 'every write'} had been tested: allow more time"
+        if self._untried:
+            self._left_out[_NO_TIME] = [schedule.hold_name for schedule in self._ranked()]
+        return ""
 
     def _ranked(self) -> list[Schedule]:
         return sorted(self._untried, key=lambda schedule: self._untried[schedule])
 
-    def _add_schedules(self, order: Order) -> None:
-        """Note the schedules of one request as untried, or as left out."""
+    def _add_schedules(self, order: Order) -> list[Schedule]:
+        """Note the schedules of one request as untried, or as left out. Returns those of the first pass."""
         profile = self._profile(order)
+        schedule_by_candidate = {}
         for candidate in self._allowed_candidates(profile):
             schedule = Schedule("fault", order, candidate.point, candidate.fault)
             if profile.is_in_loop(candidate):
                 self._left_out.setdefault(IN_LOOP, []).append(schedule.hold_name)
             else:
-                needs_restart = not fault_traits(candidate.fault.name).loses_step
-                self._untried[schedule] = _Priority(candidate.rank, needs_restart)
+                self._untried[schedule] = _Priority(candidate.rank, needs_restart(candidate.fault))
+                schedule_by_candidate[candidate] = schedule
+        return [schedule_by_candidate[candidate] for candidate in first_pass(list(schedule_by_candidate))]
 
     def _profile(self, order: Order) -> RequestProfile:
         (request,) = order

@@ -48,12 +48,12 @@ def hold_request(
         seconds = quiet_seconds if others else max(quiet_seconds, _MIN_QUIET_SECONDS)
         traffic.wait_for_silence(seconds, deadline, skipped=range(len(before)))
     during = traffic.seen()
-    has_ended = first.done()
+    has_given_up = first.done() and not before[-1].statement.is_one_way
     result.released = traffic.now()
     traffic.watch.release("deliver")
     result.responses = [future.result() for future in (first, *others)]
     seen = traffic.wait_for_silence(quiet_seconds, skipped=range(len(before), len(during)))
-    if has_ended or any(exchange.is_abandoned for exchange in seen if exchange.is_held):
+    if has_given_up or any(exchange.is_abandoned for exchange in seen if exchange.is_held):
         result.overlap = "abandoned"
     elif any(expiry < result.responses[0].ended for expiry in _expiries(traffic, during)):
         result.overlap = "lease expired"
@@ -78,7 +78,7 @@ def _wait_for_other(
         if len(sent) != progress and not is_retrying:
             progress = len(sent)
             progressed = now
-        is_waiting = is_retrying or (bool(sent) and not sent[-1].has_response)
+        is_waiting = is_retrying or (bool(sent) and not sent[-1].has_response and not sent[-1].statement.is_one_way)
         seconds = (_BLOCKED_SECONDS if is_waiting else _SILENT_SECONDS) + 2 * _request_seconds(usual)
         if now > min(deadline, progressed + seconds * 1e9):
             return "blocked" if sent else "never started"

@@ -5,23 +5,37 @@ from __future__ import annotations
 import math
 import threading
 import time
+from collections.abc import Collection
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from typing import Any, cast
 
+import msgspec
+
+from rashomon.harness.checkers.flows.causes import MAX_CHANCE
 from rashomon.harness.checkers.flows.serial import SerialModel
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.engine.flows.examiner import FlowExaminer
 from rashomon.harness.engine.flows.faults import RequestInterrupter
+from rashomon.harness.engine.flows.finder import FlowFinder, share_time
 from rashomon.harness.engine.flows.half_done import HalfDoneFinder
+from rashomon.harness.engine.flows.progress import FlowProgress
 from rashomon.harness.engine.flows.races import RaceFinder
+from rashomon.harness.engine.flows.readiness import wait_until_ready
 from rashomon.harness.engine.flows.steps import StepSender
 from rashomon.harness.engine.flows.survey import rules_out_late_work
 from rashomon.harness.engine.flows.trials import OutOfTime, TrialContext, TrialRunner, TrialsStopped
 from rashomon.harness.engine.phases import Phases, show_phase
 from rashomon.harness.engine.step_injector import StepInjector
 from rashomon.harness.engine.traffic import RequestTraffic
-from rashomon.harness.history.flow_trials import FlowPlan, flow_event
+from rashomon.harness.history.flow_trials import (
+    AcceptedFinding,
+    FlowEnd,
+    FlowPlan,
+    RefusalPattern,
+    Schedule,
+    flow_event,
+)
 from rashomon.harness.systems.http.description import HttpDescription
 from rashomon.harness.workloads.flows import FlowsOptions
 
@@ -31,11 +45,22 @@ class FlowPhases(Phases):
 
     _cluster: RealCluster
 
-    def __init__(self, *arguments: Any, deadline: float = math.inf, **options: Any) -> None:
-        """Take the arguments of `Phases`. The trials end at `deadline`, which is a time of `time.monotonic`."""
+    def __init__(
+        self, *arguments: Any, deadline: float = math.inf, settled: Collection[Schedule] = (), **options: Any
+    ) -> None:
+        """Take the arguments of `Phases`. The trials end at `deadline`, which is a time of `time.monotonic`.
+
+        `settled` has the schedules that an earlier run of the same flow has decided.
+        """
         super().__init__(*arguments, **options)
         self._deadline = deadline
         self._stopped = threading.Event()
+        self._settled = settled
+        self._news = FlowProgress(self._progress, self._history)
+
+    def _tick(self, seconds_left: float) -> bool:
+        self._news.show()
+        return super()._tick(seconds_left)
 
     def _work(self) -> None:
         show_phase(self._progress, "working")
@@ -48,6 +73,7 @@ class FlowPhases(Phases):
             finally:
                 self._stopped.set()
         self.seconds["work"] = round(time.monotonic() - began, 3)
+        self._news.show()
         trials.result()
 
     def _run_flows(self, pool: ThreadPoolExecutor) -> None:
@@ -65,30 +91,48 @@ class FlowPhases(Phases):
         outcomes = self.clients.outcomes
         context = TrialContext(sender, traffic, history, outcomes, pool, interrupter, spec.recovery_seconds)
         names = [options.flow] if options.flow else http.flows
-        plans = [_plan(name, http, options, sender.prefix, bool(faults)) for name in names]
+        plans = [_plan(name, http, options, sender, bool(faults)) for name in names]
         for plan in plans:
             self._history.append(flow_event(plan))
         with suppress(TrialsStopped), closing(sender), closing(traffic.watch):
             with suppress(OutOfTime):  # each flow reports it
                 traffic.learn_background()
-                traffic.is_synchronous = not faults and rules_out_late_work(sender, traffic, plans)
-            for number, plan in enumerate(plans):
-                end = time.monotonic() + (self._deadline - time.monotonic()) / (len(plans) - number)
-                runner = TrialRunner(http.flows[plan.flow], SerialModel(plan), context, end)
-                examiner = FlowExaminer(runner, replicas, options.repetitions)
-                finder = HalfDoneFinder(examiner, options) if faults else RaceFinder(examiner, options)
-                history.append(flow_event(finder.run()))
+                if problem := wait_until_ready(sender, traffic, plans[0], self._deadline):
+                    history.append(flow_event(FlowEnd(plans.pop(0).flow, problem)))
+                traffic.is_synchronous = bool(plans) and not faults and rules_out_late_work(sender, traffic, plans)
+            finders: list[FlowFinder] = []
+            runners = {plan.flow: TrialRunner(http.flows[plan.flow], SerialModel(plan), context, self._deadline) for plan in plans}
+            for runner in runners.values():
+                examiner = FlowExaminer(runner, replicas, options.repetitions, self._news.collect_findings)
+                finders.append((HalfDoneFinder if faults else RaceFinder)(examiner, options, self._settled))
+            for end in share_time(finders, self._deadline, self._news.set_steps):
+                runner = runners[end.flow]
+                end.notes.extend(sender.databases.notes(http.flows[end.flow], runner.model.trials))
+                history.append(flow_event(runner.blind_spots.added_to(end)))
 
     def _sleep(self, seconds: float) -> None:
         if self._stopped.wait(seconds):
             raise OutOfTime if time.monotonic() >= self._deadline else TrialsStopped
 
 
-def _plan(name: str, http: HttpDescription, options: FlowsOptions, prefix: str, has_faults: bool) -> FlowPlan:
+def _plan(name: str, http: HttpDescription, options: FlowsOptions, sender: StepSender, has_faults: bool) -> FlowPlan:
     flow = http.flows[name]
     pairs = (tuple(options.pair),) if options.pair else flow.all_pairs
     methods = {action: request.method for action, request in flow.actions.items()}
     if has_faults:
         pairs = tuple((action,) for action in dict.fromkeys(options.pair or flow.actions))
     until = {observer: step.until for observer, step in flow.observe.items() if step.until}
-    return FlowPlan(name, prefix, pairs, methods, tuple(flow.ignore), tuple(http.not_done), until)
+    return FlowPlan(
+        name,
+        sender.prefix,
+        pairs,
+        methods,
+        tuple(flow.ignore),
+        tuple(http.not_done),
+        until,
+        databases=tuple(sender.databases.services_of(flow)),
+        refused=msgspec.convert(http.refused, tuple[RefusalPattern, ...], from_attributes=True),
+        accept=msgspec.convert(flow.accept, tuple[AcceptedFinding, ...], from_attributes=True),
+        fail_on_errors=flow.fail_on_errors,
+        max_chance=MAX_CHANCE,
+    )

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from itertools import pairwise
 
+from rashomon.faults.cluster import Link
 from rashomon.harness.clusters.networks.exchange_watch import SeenExchange
 from rashomon.harness.engine.traffic import MIN_QUIET_SECONDS, RequestTraffic
 
@@ -12,6 +14,8 @@ _WORKER_QUIET_SECONDS = 0.25
 _MAX_QUIET_SECONDS = 2.0
 _MAX_QUIET_SECONDS_FOR_READS = 0.4
 """Work that only reads, such as that of a search indexer, is not worth a long wait in every trial."""
+_MAX_QUIET_SECONDS_IF_IRREGULAR = 0.6
+"""A heartbeat that is not known as a poll falls into some waits. A period as long as its interval would never end."""
 
 
 class QuietPeriod:
@@ -23,6 +27,8 @@ class QuietPeriod:
         """Whether a message with data has ever followed the response."""
         self._traffic = traffic
         self._is_first = True
+        self._regular: set[tuple[Link, int]] | None = None
+        """The link and the shape of each statement that has followed every response."""
 
     def wait(self, responded: int) -> list[SeenExchange]:
         """Wait for silence after a response at the time `responded`. Returns all messages. The first wait is longer."""
@@ -36,15 +42,25 @@ class QuietPeriod:
         work = [
             sent for sent in traffic.foreground(seen) if sent.statement.tables and traffic.time_of(sent) > responded
         ]
-        gaps = [(b - a) / 1e9 for a, b in pairwise([responded, *map(traffic.time_of, work)])]
+        gaps = self._gaps_with_margin(responded, work)
         # A sender that nobody has called is a worker. It may have been faster than the response, but only this time.
         links = [exchange.link for exchange in traffic.foreground(seen)]
         if gaps or len({link.source for link in links} - {link.target for link in links}) > 1:
             limit = _MAX_QUIET_SECONDS if any(sent.statement.writes for sent in work) else _MAX_QUIET_SECONDS_FOR_READS
-            needed = max(_WORKER_QUIET_SECONDS + polling_seconds, min(1.5 * max(gaps, default=0.0), limit))
+            needed = max(_WORKER_QUIET_SECONDS + polling_seconds, min(max(gaps, default=0.0), limit))
             was_too_short = max(self.seconds, first_seconds) < needed
             self.has_work = True
             self.seconds = max(self.seconds, needed)
             if was_too_short:
                 return traffic.wait_for_silence(self.seconds)
         return seen
+
+    def _gaps_with_margin(self, responded: int, work: Sequence[SeenExchange]) -> list[float]:
+        """Return the period that each late message calls for, and note which statements are regular."""
+        statements = [(sent.link, sent.statement.shape) for sent in work]
+        self._regular = set(statements) if self._regular is None else self._regular.intersection(statements)
+        gaps = [1.5 * (b - a) / 1e9 for a, b in pairwise([responded, *map(self._traffic.time_of, work)])]
+        return [
+            gap if statement in self._regular else min(gap, _MAX_QUIET_SECONDS_IF_IRREGULAR)
+            for statement, gap in zip(statements, gaps, strict=True)
+        ]

@@ -2,98 +2,121 @@
 
 1. Each action runs alone, to learn its messages, its effect, and which fields are noise.
 2. The likely holds are tried: for each action against its own background work, and then for each pair in both orders.
-   If a pair has a write that cannot be held, as with SQLite, its requests are also sent at once.
-3. The possible holds are tried.
-4. The unlikely holds are tried, unless the flow has a finding.
+3. The requests of each pair are sent at once. No hold reaches a race in memory, in SQLite, or between two workers.
+4. The possible holds are tried.
+5. The unlikely holds are tried, unless the flow has a finding.
 
 A saved finding sets the options `pair` and `hold`. Only that pair is then tested, and a finding at that hold ends the search.
 """
 
 from __future__ import annotations
 
+from collections.abc import Collection, Iterator
+
 from rashomon.harness.checkers.flows.evidence import READING_METHODS
 from rashomon.harness.checkers.flows.serial import Order, orders_of
 from rashomon.harness.engine.flows.examiner import FlowExaminer
+from rashomon.harness.engine.flows.finder import FlowFinder
 from rashomon.harness.engine.flows.hold_selection import Chance, holds_against_request, holds_against_workers
 from rashomon.harness.engine.flows.messages import IN_LOOP, common_messages, middle_rounds
-from rashomon.harness.engine.flows.steps import StepFailed
-from rashomon.harness.engine.flows.trials import OutOfTime
-from rashomon.harness.history.flow_trials import FlowEnd, Schedule, TrialMessage
+from rashomon.harness.history.flow_trials import Schedule, TrialMessage
 from rashomon.harness.text import list_first
 from rashomon.harness.workloads.flows import FlowsOptions
 
 _MAX_LISTED = 5
+_AT_ONCE_SECONDS = 5.0
+"""The time for sending a pair at once, if its writes can also be held."""
 _NO_TIME = "the time was up, and the requests share no data there"
 
 
-class RaceFinder:
+class RaceFinder(FlowFinder):
     """Searches one flow in a case without faults."""
 
-    def __init__(self, examiner: FlowExaminer, options: FlowsOptions) -> None:
-        self._examiner = examiner
-        self._model = examiner.model
-        self._options = options
+    def __init__(self, examiner: FlowExaminer, options: FlowsOptions, settled: Collection[Schedule] = ()) -> None:
+        super().__init__(examiner, options, settled)
         plan = self._model.plan
         single_actions = [] if options.pair else [(action,) for action in plan.actions]
         # An item stays in its list until it has been tried, so that the lists show what a deadline has cut off.
         self._untested = [*single_actions, *plan.pairs]
+        self._likely: list[Schedule] = []
+        self._at_once = [Schedule("at once", examiner.requests_for(pair)) for pair in plan.pairs if len(pair) > 1]
         self._possible: list[Schedule] = []
         self._unlikely: list[Schedule] = []
-        self._left_out: dict[str, list[str]] = {}
+        self._has_required_trials = False
 
-    def run(self) -> FlowEnd:
-        problem = ""
-        try:
-            self._search()
-        except StepFailed as error:
-            problem = str(error)
-        except OutOfTime:
-            if pairs := self._unfinished_pairs():
-                names = list_first(pairs, _MAX_LISTED)
-                problem = f"the time was up before {names} had been tested: allow more time, or list fewer `pairs`"
-            elif self._unlikely:
-                self._left_out[_NO_TIME] = [schedule.hold_name for schedule in self._unlikely]
-        return FlowEnd(self._model.plan.flow, problem, self._left_out)
-
-    def _search(self) -> None:
+    def _search(self) -> Iterator[None]:
         examiner = self._examiner
         examiner.learn_actions()
         while self._untested:
-            self._try_likely_holds(examiner.requests_for(self._untested[0]))
+            yield
+            named = self._plan_holds(examiner.requests_for(self._untested[0]))
+            for schedule in named:
+                self._take_step(schedule, examiner.try_schedule)
+            if named and examiner.confirms_finding():
+                return
             del self._untested[0]
-        examiner.run(Schedule("serial", ()))  # a field that has changed slowly meanwhile is no effect of an action
-        while self._possible:
-            examiner.try_schedules([self._possible[0]])
-            del self._possible[0]
+            while self._likely:
+                yield from self._try_first(self._likely)
+            examiner.confirm(may_postpone=True)
+        examiner.confirm()
+        for schedules in (self._at_once, self._possible):
+            while schedules:
+                yield from self._try_first(schedules)
+                examiner.confirm(may_postpone=True)
+        examiner.revisit_actions()
+        self._has_required_trials = True
         while not examiner.confirms_finding() and self._unlikely:
-            examiner.try_schedules([self._unlikely[0]])
-            del self._unlikely[0]
+            yield from self._try_first(self._unlikely)
+
+    def _try_first(self, schedules: list[Schedule]) -> Iterator[None]:
+        self._take_step(schedules[0], self._examiner.try_schedule if schedules[0].hold else self._try_at_once)
+        del schedules[0]
+        yield
+
+    def _try_at_once(self, schedule: Schedule) -> None:
+        if any(map(self._writes_unseen, orders_of(schedule.requests))):
+            self._examiner.try_at_once(schedule)
+        else:
+            self._examiner.try_at_once(schedule, _AT_ONCE_SECONDS)
+
+    def _steps_left(self) -> int:
+        """Count the planned schedules, and estimate the holds of the other pairs from the messages of their actions."""
+        steps = sum(map(len, (self._likely, self._at_once, self._possible, self._unlikely)))
+        for actions in self._untested:
+            for action in set(actions):
+                messages = self._usual_messages(self._examiner.requests_for([action]))
+                points = {message.point for message in messages}
+                if len(actions) == 1:
+                    points = {hold.point for hold in holds_against_workers(messages, has_late_work=True)}
+                steps += len(points - middle_rounds(messages))
+        return steps
+
+    def _give_up(self, undecided: str) -> str:
+        if not self._has_required_trials:
+            names = list_first(self._unfinished_pairs(), _MAX_LISTED) or "the observers"
+            return f"the time was up before {names} had been tested: allow more time, or list fewer `pairs`"
+        if self._unlikely:
+            self._left_out[_NO_TIME] = [schedule.hold_name for schedule in self._unlikely]
+        return ""
 
     def _unfinished_pairs(self) -> list[str]:
-        remaining = [*self._untested, *(schedule.actions for schedule in self._possible)]
+        schedules = [*self._likely, *self._at_once, *self._possible]
+        remaining = [*self._untested, *(schedule.actions for schedule in schedules)]
         pairs = [pair for pair in self._model.plan.pairs if any(set(actions) <= set(pair) for actions in remaining)]
         return [" with ".join(pair) for pair in pairs]
 
-    def _try_likely_holds(self, requests: Order) -> None:
-        """Try the likely holds of a pair, or of an action alone, and note the other holds for later."""
-        examiner = self._examiner
-        orders = orders_of(requests)
-        examiner.learn(orders)
+    def _plan_holds(self, requests: Order) -> list[Schedule]:
+        """Queue the holds of a pair, or of an action alone. Those that the option `hold` names are returned instead."""
+        self._examiner.learn(orders_of(requests))
         chance_by_hold = self._holds(requests)
         if requests[0].action != requests[-1].action:
             chance_by_hold |= self._holds(requests[::-1])
-
         named = [schedule for schedule in chance_by_hold if schedule.hold_name == self._options.hold]
-        examiner.try_schedules(named)
-        if named and examiner.confirms_finding():
-            return
-
-        others = [schedule for schedule in chance_by_hold if schedule not in named]
-        self._possible += [schedule for schedule in others if chance_by_hold[schedule] is Chance.POSSIBLE]
-        self._unlikely += [schedule for schedule in others if chance_by_hold[schedule] is Chance.UNLIKELY]
-        examiner.try_schedules([schedule for schedule in others if chance_by_hold[schedule] is Chance.LIKELY])
-        if len(requests) > 1 and (not chance_by_hold or any(map(self._writes_unseen, orders))):
-            examiner.try_at_once(requests)
+        queues = {Chance.LIKELY: self._likely, Chance.POSSIBLE: self._possible, Chance.UNLIKELY: self._unlikely}
+        for schedule, chance in chance_by_hold.items():
+            if schedule not in named:
+                queues[chance].append(schedule)
+        return named
 
     def _holds(self, order: Order) -> dict[Schedule, Chance]:
         """Return the schedules that hold the first request of an order, and record those that are left out."""

@@ -29,7 +29,7 @@ def rules_out_late_work(sender: StepSender, traffic: RequestTraffic, plans: Sequ
     steps: list[_SurveyStep] = []
     for plan in plans:
         flow = sender.http.flows[plan.flow]
-        if traffic.background or flow.quiet_seconds or plan.until:
+        if not traffic.is_silent_when_idle or flow.quiet_seconds or plan.until:
             return False
         if flow.setup:
             steps.append(_SurveyStep(plan.flow, None))

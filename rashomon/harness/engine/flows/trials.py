@@ -14,15 +14,17 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from rashomon.harness.checkers.flows.causes import are_related, find_causes
+from rashomon.harness.checkers.flows.causes import are_related
 from rashomon.harness.checkers.flows.jobs import job_states
-from rashomon.harness.checkers.flows.serial import SerialModel, is_success
+from rashomon.harness.checkers.flows.serial import Deviation, SerialModel
+from rashomon.harness.engine.flows.blind_spots import BlindSpots
 from rashomon.harness.engine.flows.faults import RequestInterrupter
 from rashomon.harness.engine.flows.holds import hold_request
 from rashomon.harness.engine.flows.quiet_period import QuietPeriod
 from rashomon.harness.engine.flows.steps import StepFailed, StepSender, TrialSteps
 from rashomon.harness.engine.runtime import History
 from rashomon.harness.engine.traffic import RequestTraffic
+from rashomon.harness.history.flow_statements import StatementAbbreviator
 from rashomon.harness.history.flow_trials import TRIAL, FlowTrial, HoldPoint, Schedule, TrialResult, as_json
 from rashomon.harness.systems.http.flows import Flow
 from rashomon.harness.text import join_names, shorten
@@ -35,6 +37,8 @@ _PENDING_SECONDS = 3.0
 _NEW_JOB_SECONDS = 3.0
 """How long a job may take to appear after the response."""
 _MAX_JOB_QUIET_SECONDS = 10.0
+_REPEATED_DAMAGE_SECONDS = 3.0
+"""How long a state is observed if the same fault has already left it behind for all of `recovery_seconds`."""
 
 
 class TrialsStopped(Exception):
@@ -77,19 +81,23 @@ class TrialRunner:
         self.context = context
         self.client_requests: dict[str, HoldPoint | None] = {}
         """The client's own message, for each action that uses `{request_id}` and can therefore be sent again."""
+        self.unrecovered: dict[Schedule, FlowTrial] = {}
+        """For each fault, the latest trial whose state was still wrong after `recovery_seconds`."""
         self._deadline = deadline
         self._has_job: dict[str, bool] = {}
         """Whether each action, when sent alone, leads to a final state of `until`."""
         self.quiet_by_action = defaultdict[str, QuietPeriod](lambda: QuietPeriod(context.traffic, flow.quiet_seconds))
         self._setup_quiet = QuietPeriod(context.traffic, flow.quiet_seconds)
         self._flow = flow
+        self.blind_spots = BlindSpots(context.traffic)
+        self._statements = StatementAbbreviator()
         self._finished_by_index: dict[int, _FinishedTrial] = {}
 
-    def run(self, schedule: Schedule, patience_seconds: float = 0.0) -> FlowTrial:
+    def run(self, schedule: Schedule, patience_seconds: float = 0.0, gap_seconds: float = 0.0) -> FlowTrial:
         """Run a trial. Raises `StepFailed` if `setup`, an observer or a serial request fails.
 
         With `patience_seconds`, a serial trial waits that long before it observes. Any other trial repeats its observers for
-        that long while the state is not allowed.
+        that long while the state is not allowed. A serial trial waits for `gap_seconds` before its last request.
         """
         context = self.context
         self.pause(0.0)
@@ -101,7 +109,8 @@ class TrialRunner:
         try:
             steps = TrialSteps(context.sender, self._flow)
             self._set_up(steps)
-            trial = FlowTrial(invoked["index"], schedule, self._send(schedule, steps))
+            trial = FlowTrial(invoked["index"], schedule, self._send(schedule, steps, gap_seconds))
+            trial.result.unix_time = steps.began
             if trial.result.overlap == "interrupted":
                 self._observe_recovery(trial, steps)
             else:
@@ -110,7 +119,7 @@ class TrialRunner:
             context.history.append({"type": "info", **event, "error": str(error) or "the run ended"})
             context.process += 1
             raise
-        context.history.append({"type": "ok", **event, "result": as_json(trial.result)})
+        context.history.append({"type": "ok", **event, "result": as_json(self._statements.abbreviate(trial.result))})
         context.outcomes.add(Outcome.ok(None), invoked["time"], context.history.now())
         self.model.add(trial)
         self._finished_by_index[trial.index] = _FinishedTrial(steps, time.monotonic())
@@ -121,7 +130,7 @@ class TrialRunner:
 
     def has_lasted(self, trial: FlowTrial, seconds: float) -> bool:
         """Return whether the observers still see the state of an earlier trial when it is at least `seconds` old."""
-        if self.model.noise.counters:  # later trials have changed them
+        if self.model.noise.depends_on_previous_trial or self.model.plan.databases:  # each trial clears the journal
             return False
         self.pause(seconds - self.seconds_since(trial))
         try:
@@ -143,10 +152,10 @@ class TrialRunner:
         if self._flow.setup:
             self._setup_quiet.wait(self.context.history.now())
 
-    def _send(self, schedule: Schedule, steps: TrialSteps) -> TrialResult:
+    def _send(self, schedule: Schedule, steps: TrialSteps, gap_seconds: float) -> TrialResult:
         """Send the requests, and wait for the work that follows them."""
         if schedule.kind in ("warm-up", "serial"):
-            return self._send_serially(schedule, steps)
+            return self._send_serially(schedule, steps, gap_seconds)
         context = self.context
         traffic = context.traffic
         quiet_seconds = max(self.quiet_by_action[action].seconds for action in schedule.actions)
@@ -166,10 +175,12 @@ class TrialRunner:
             hold_request(traffic, schedule.hold, starts, usual, quiet_seconds, result)
         return result
 
-    def _send_serially(self, schedule: Schedule, steps: TrialSteps) -> TrialResult:
+    def _send_serially(self, schedule: Schedule, steps: TrialSteps, gap_seconds: float) -> TrialResult:
         traffic = self.context.traffic
         result = TrialResult(steps.unique, [], [], {})
         for index, request in enumerate(schedule.requests):
+            if gap_seconds and index == len(schedule.requests) - 1:
+                self.pause(gap_seconds)
             traffic.restart()
             response = steps.act(request)
             if response.status is None:
@@ -180,6 +191,8 @@ class TrialRunner:
                 self.client_requests[request.action] = traffic.client_request()
             seen = self.quiet_by_action[request.action].wait(response.ended)
             result.messages += traffic.messages(seen, repeat(index), result.responses)
+            if index == 0:
+                self.blind_spots.add_request(request, response, seen)
         return result
 
     def _observe(self, trial: FlowTrial, steps: TrialSteps, patience_seconds: float) -> None:
@@ -192,7 +205,7 @@ class TrialRunner:
         trial.result.state = steps.observe()
         if self.model.plan.until:
             self._wait_for_jobs(trial, steps)
-        while context.history.now() < deadline and (deviation := self.model.compare(trial)) and deviation.fields:
+        while context.history.now() < deadline and self._damage(trial):
             context.traffic.sleep(min(_OBSERVE_AGAIN_SECONDS, (deadline - context.history.now()) / 1e9))
             trial.result.state = steps.observe()
 
@@ -200,8 +213,7 @@ class TrialRunner:
         """Repeat the observers until the jobs that the actions have started are in a final state."""
         context = self.context
         schedule = trial.schedule
-        responses = trial.result.responses
-        done = [action for action, sent in zip(schedule.actions, responses, strict=True) if is_success(sent.status)]
+        done = [kind.action for kind in self.model.kinds.of(trial) if kind.is_success]
         if not any(self._has_job.get(action, True) for action in done):
             return
         began = context.history.now()
@@ -224,15 +236,10 @@ class TrialRunner:
                 self.quiet_by_action[done[0]].seconds += min(waited, _MAX_JOB_QUIET_SECONDS)
 
     def _observe_recovery(self, trial: FlowTrial, steps: TrialSteps) -> None:
-        """Repeat the observers until the state is allowed and stable, or `recovery_seconds` are over.
-
-        A state that another schedule has already confirmed as a finding only has to be stable.
-        """
+        """Repeat the observers until the state is allowed and stable, or `recovery_seconds` are over."""
         context = self.context
         model = self.model
         result = trial.result
-        proofs = (cause.proof for cause in find_causes(model) if cause.proof)
-        known = [proof for proof in proofs if proof.trial.schedule != trial.schedule]
         seconds = max(_OBSERVE_AGAIN_SECONDS, self.quiet_by_action[trial.schedule.actions[0]].seconds)
         deadline = context.history.now() + context.recovery_seconds * 1e9
         previous = None
@@ -251,7 +258,25 @@ class TrialRunner:
                 previous = state
                 if not is_stable:
                     result.settled = context.history.now()
-                found = model.compare(trial)
-                if is_last or (is_stable and (not found or any(are_related(model, found, proof) for proof in known))):
+                damage = self._damage(trial)
+                if is_last and damage:
+                    self.unrecovered[trial.schedule] = trial
+                if is_last or (is_stable and (damage is None or self._is_known_to_last(damage))):
                     return
             self.pause(seconds, f"the recovery from `{trial.schedule.hold_name}`")
+
+    def _damage(self, trial: FlowTrial) -> Deviation | None:
+        """Return how a trial's state is wrong, or None if it is allowed or accepted."""
+        deviation = self.model.compare(trial)
+        return deviation if deviation and deviation.anomaly and deviation.fields else None
+
+    def _is_known_to_last(self, damage: Deviation) -> bool:
+        """Return whether an earlier trial has already waited in vain for the recovery from such damage."""
+        trial = damage.trial
+        if earlier := self.unrecovered.get(trial.schedule):
+            seconds = (self.context.history.now() - trial.result.settled) / 1e9
+            return seconds >= _REPEATED_DAMAGE_SECONDS and not self.model.differences(trial, earlier)
+        if any(known.is_concurrent and known.schedule == trial.schedule for known in self.model.trials):
+            return False  # a fault that is repeated may become a proof, which needs one full wait
+        lasting = filter(None, map(self._damage, self.unrecovered.values()))
+        return any(are_related(self.model, damage, known) for known in lasting)

@@ -2,13 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 from itertools import product
 
+import msgspec
+
+from rashomon.harness.checkers.flows.causes import find_causes
 from rashomon.harness.checkers.flows.details import details_of
-from rashomon.harness.explore.real.state import Purpose, RealFinding, SearchState, Version
+from rashomon.harness.checkers.flows.evidence import problems_of_flow
+from rashomon.harness.checkers.flows.finding_keys import FindingKey, keyed_findings
+from rashomon.harness.checkers.flows.serial import SerialModel
+from rashomon.harness.explore.real.state import Purpose, RealFinding, Run, SearchState, Version
 from rashomon.harness.explore.real.subject import Subject
-from rashomon.harness.explore.real.trials import FlowFinding, RunOutcome, Trial
+from rashomon.harness.explore.real.trials import FlowFinding, RunOutcome, Trial, UnfinishedFlow
+from rashomon.harness.history.events import Event
+from rashomon.harness.history.flow_trials import Schedule, find_flows
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.workloads.flows import FlowsWorkload
 
@@ -17,17 +26,33 @@ _MAX_SECONDS = 3600
 
 
 class RaceSearch:
-    """The `TargetedSearch` for races and half-done requests. A run confirms its findings itself."""
+    """The `TargetedSearch` for races and half-done requests. A run confirms its findings itself.
+
+    The application may have changed unnoticed, so each invocation runs every flow, beginning with those that have waited
+    longest for a verdict. A run that needed more than its share of the time is continued after all the others.
+    """
 
     purposes: tuple[Purpose, ...] = ("flow",)
 
     def __init__(self, subjects: Sequence[Subject], state: SearchState) -> None:
         self._subjects = subjects
         self._state = state
-        self._undecided: set[str] = set()
-        """The runs without a verdict, which the next invocation tries again."""
+        self._started: set[str] = set()
+        self._continuations: dict[str, Trial] = {}
+        self._decided: set[str] = set()
+        self._lacked_only_time: dict[str, Run] = {}
 
     def trials(self) -> Iterator[Trial]:
+        position_by_key = {key: position for position, key in enumerate(self._state.flow_runs)}
+        waiting = (trial for trial in self._all_trials() if trial.shape_key not in self._started)
+        yield from sorted(waiting, key=lambda trial: position_by_key.get(trial.shape_key, -1))
+        yield from self._continuations.values()
+
+    def skip_earlier_runs(self) -> None:
+        """Leave out the runs that had a verdict in an earlier invocation."""
+        self._started.update(self._state.flow_runs)
+
+    def _all_trials(self) -> Iterator[Trial]:
         for has_faults, (number, subject) in product((False, True), enumerate(self._subjects)):
             for options in subject.flow_options:
                 faults = subject.step_faults(options) if has_faults else []
@@ -37,15 +62,28 @@ class RaceSearch:
                 words = ["the flow", options["flow"], *options.get("pair", ())]
                 if has_faults:
                     words.append("with faults")
-                trial = Trial("flow", number, entry, " ".join(words))
-                if trial.shape_key not in (*self._state.flow_runs, *self._undecided):
-                    yield trial
+                yield Trial("flow", number, entry, " ".join(words))
 
     def record(self, trial: Trial, outcome: RunOutcome) -> RealFinding | None:
-        if outcome.verdict == "unknown":
-            self._undecided.add(trial.shape_key)
-            return None
-        self._state.flow_runs.append(trial.shape_key)
+        state = self._state
+        key = trial.shape_key
+        self._started.add(key)
+        self._continuations.pop(key, None)
+        unfinished = outcome.unfinished_flow
+        if unfinished and trial.settled is None:
+            self._continuations[key] = replace(trial, settled=unfinished.settled)
+        if outcome.verdict != "unknown":
+            self._decided.add(key)
+            state.flow_runs = [*(other for other in state.flow_runs if other != key), key]
+        elif unfinished and not unfinished.has_anomaly:
+            self._lacked_only_time[key] = state.runs[-1]
+        if key in self._decided and key in self._lacked_only_time:
+            self._lacked_only_time[key].set_aside = "time"
+        return self._add_findings(trial, outcome)
+
+    def _add_findings(self, trial: Trial, outcome: RunOutcome) -> RealFinding | None:
+        """Add the findings of a run. Those that an earlier run has shown keep their numbers."""
+        findings = self._state.findings
         subject = self._subjects[trial.subject]
         finding = None
         for found in outcome.flow_findings:
@@ -59,19 +97,56 @@ class RaceSearch:
                 best=best,
                 is_final=True,
             )
-            self._state.findings.append(finding)
+            number = number_of_finding(self._state, trial.subject, key_of(finding))
+            if number is None or findings[number].folder == outcome.folder:
+                findings.append(finding)
+            else:
+                findings[number] = finding
         return finding
 
 
-def flow_findings(result: RunResult) -> list[FlowFinding]:
-    """Return each race of a run, and the first finding of each other anomaly, such as a crash."""
+def key_of(finding: RealFinding) -> FindingKey:
+    """Return the key of a finding that the run of a flow has shown."""
+    options = finding.best.entry["workloads"][FlowsWorkload.name]
+    return FindingKey(options["flow"], tuple(options.get("pair", ())), options.get("hold", ""), finding.anomalies[0])
+
+
+def number_of_finding(state: SearchState, subject: int, key: FindingKey) -> int | None:
+    """Return the index of a flow's finding, or None if the search does not have it yet."""
+    for number, finding in enumerate(state.findings):
+        if finding.is_final and finding.subject == subject and key_of(finding) == key:
+            return number
+    return None
+
+
+def unfinished_flow(history: Iterable[Event]) -> UnfinishedFlow | None:
+    """Return what the run of one flow has achieved, or None unless its time was up."""
+    flow = next(iter(find_flows(history)), None)
+    if flow is None or flow.end is None or not flow.end.is_cut_short:
+        return None
+    # A trial counts only if later serial trials have shown that the observers still work.
+    revisited = max((trial.index for trial in flow.trials if trial.schedule == Schedule("serial", ())), default=0)
+    tried = {trial.schedule for trial in flow.trials if trial.is_concurrent and trial.index < revisited}
+    tested = [sorted(schedule.actions) for schedule in tried]
+    pairs = tuple(pair for pair in flow.plan.pairs if sorted(pair) in tested)
+    model = SerialModel(msgspec.structs.replace(flow.plan, pairs=pairs), flow.trials)
+    causes = find_causes(model)
+    unconfirmed = {found.trial.schedule for cause in causes if cause.proof is None for found in cause.deviations}
+    settled = set() if any(problems_of_flow(model)) else tried - unconfirmed
+    return UnfinishedFlow(frozenset(settled), bool(causes))
+
+
+def flow_findings(result: RunResult, printed: Sequence[FindingKey] = ()) -> list[FlowFinding]:
+    """Return each race of a run, and the first finding of each other anomaly, such as a crash. `printed` come first."""
     if result.verdict != "violation":
         return []
-    races = []
+    position_by_key = {key: position for position, key in enumerate(printed)}
+    keyed = sorted(keyed_findings(result.checks), key=lambda item: position_by_key.get(item[0], len(printed)))
+    races = [
+        FlowFinding(key.anomaly, found.sentence, {"pair": list(key.pair), "hold": key.hold}) for key, found in keyed
+    ]
     others_by_anomaly: dict[str, FlowFinding] = {}
     for finding in result.findings:
-        if details := details_of(finding, result.checks):
-            races.append(FlowFinding(finding.anomaly, finding.sentence, {"pair": details.pair, "hold": details.hold}))
-        else:
+        if not details_of(finding, result.checks):
             others_by_anomaly.setdefault(finding.anomaly, FlowFinding(finding.anomaly, finding.sentence, {}))
     return [*races, *others_by_anomaly.values()]

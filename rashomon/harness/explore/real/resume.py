@@ -16,6 +16,8 @@ from pathlib import Path
 import yaml
 
 from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.harness.explore.real.relative_paths import relative_system
+from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import RealFinding, SearchState
 from rashomon.harness.explore.real.stored_entries import rebuild_entry, system_of
 from rashomon.harness.explore.real.subject import Entry, Subject, why_impossible
@@ -62,16 +64,17 @@ def campaign_path(directory: Path, number: int) -> Path:
 def save_state(directory: Path, state: SearchState) -> None:
     """Write the search state and a campaign file for each finding. Raises `RunFailed` if a file cannot be written."""
     for number, finding in enumerate(state.findings):
-        write_search_file(campaign_path(directory, number), _campaign_text(finding))
+        write_search_file(campaign_path(directory, number), _campaign_text(finding, directory))
     write_search_file(directory / STATE, state.model_dump_json(indent=1) + "\n")
 
 
-def _campaign_text(finding: RealFinding) -> str:
+def _campaign_text(finding: RealFinding, directory: Path) -> str:
     best = finding.best
     campaign = {
         "name": best.entry["name"],
         "description": f"{', '.join(finding.anomalies)}: {finding.reproduction}",
         **best.entry,
+        "systems": relative_system(best.entry["systems"], directory),
         "seeds": best.showed or best.entry["seeds"],
         "expect": {"violation": finding.anomalies}
         | ({"tolerate": finding.accompanying} if finding.accompanying else {}),
@@ -165,6 +168,8 @@ def find_resumption(subjects: Sequence[Subject], results: Path) -> Resumption:
         if reason:
             notes.append(f"cannot resume from {directory / STATE}: {reason}")
     _add_regressions(resumption, [state for _, state in searches], subjects, fingerprints)
+    if resumption.directory and not resumption.regressions and Search.is_finished(subjects, resumption.state):
+        return Resumption(fresh, notes=[*notes, f"the search in {resumption.directory} is finished"])
     return resumption
 
 

@@ -170,7 +170,7 @@ class SearchState(BaseModel):
     step_runs: list[str] = []
     """The finished runs of `steps.py`, with keys as in `shapes_with_findings`."""
     flow_runs: list[str] = []
-    """The runs of `races.py` that had a verdict, with keys as in `shapes_with_findings`."""
+    """The runs of `races.py` that had a verdict, oldest first, with keys as in `shapes_with_findings`."""
     expectations: list[Expectation] = []
     """The expected outcome for each system, for readers of the file. Earlier versions did not store it."""
 

@@ -10,6 +10,7 @@ from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.explore.real.state import Purpose, RealFinding
 from rashomon.harness.explore.real.subject import Entry
 from rashomon.harness.explore.real.trigger_events import TriggerKey
+from rashomon.harness.history.flow_trials import Schedule
 from rashomon.harness.history.request_steps import Exchange
 from rashomon.harness.outcome import SetAside
 from rashomon.harness.report.explanation.request_steps import StepFinding
@@ -33,6 +34,8 @@ class Trial:
     """Whether the run comes from `Plan.first_pass`, and therefore has no `number`."""
     absent_without_faults: Sequence[str] = ()
     """The anomalies that the same run without faults did not show, for the campaign key of this name."""
+    settled: frozenset[Schedule] | None = None
+    """If the run continues a flow whose time was up, the schedules that need no further trial."""
 
     @property
     def examines_finding(self) -> bool:
@@ -54,6 +57,13 @@ class FlowFinding(NamedTuple):
     """The workload's options that select the finding's schedule."""
 
 
+class UnfinishedFlow(NamedTuple):
+    """What the run of a flow had achieved when its time was up."""
+
+    settled: frozenset[Schedule]
+    has_anomaly: bool
+
+
 @dataclass(frozen=True)
 class RunOutcome:
     """The result of executing a `Trial`: its verdict, its anomalies, and the trigger events that were observed."""
@@ -69,6 +79,9 @@ class RunOutcome:
     step_findings: Mapping[str, StepFinding] = field(default_factory=dict)
     """The finding that represents each anomaly, if the run's faults had steps."""
     flow_findings: Sequence[FlowFinding] = ()
+    unfinished_flow: UnfinishedFlow | None = None
+    notes: Sequence[str] = ()
+    """The notes of the `flows` checker."""
     operations: int = 0
     has_doubts: bool = False
     """Whether a checker's verdict was `unknown`, so that an anomaly may have gone unnoticed."""

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -33,6 +34,20 @@ _FUNCTIONS = ("get", "put", "append")
 """The functions of Porcupine's key-value model. A numeric `Op` is an index into this tuple."""
 _MISSING_KEY = ("ErrNoKey", "key not found")
 _USE_TABLE_HINT = "write a table with the columns f, key, value, result, call and return instead"
+
+
+@dataclass
+class _NumberUse:
+    """Whether any operation with a certain numeric `Op` takes or returns a value other than the empty string."""
+
+    first_line: int
+    takes_value: bool = False
+    returns_value: bool = False
+
+    def add(self, operation: dict[str, Any]) -> None:
+        output = operation.get("Output")
+        self.takes_value |= bool(_lowercase_fields(operation["Input"]).get("value"))
+        self.returns_value |= bool(output if isinstance(output, str) else _lowercase_fields(output).get("value"))
 
 
 def has_operations(head: str) -> bool:
@@ -72,9 +87,12 @@ def _read_log(path: Path) -> Iterator[tuple[int, Event]]:
 def _read_json(path: Path) -> Iterator[tuple[int, HistoryOperation]]:
     busy_until: dict[Any, int] = {}
     """The latest return time so far for each client ID."""
+    use_by_number: dict[int, _NumberUse] = {}
     for line, item in json_objects(path):
         f, key, value = _read_input(item.get("Input"), line)
         outcome, result = _read_output(item.get("Output"), f, line)
+        if type(number := _lowercase_fields(item["Input"])["op"]) is int:
+            use_by_number.setdefault(number, _NumberUse(line)).add(item)
         client, call, returned = item.get("ClientId", item.get("ClientID", 0)), item.get("Call"), item.get("Return")
         if type(client) is not int or type(call) is not int or type(returned) is not int:
             raise BadLine(line, "ClientId, Call and Return must be integers, with the times in nanoseconds")
@@ -97,6 +115,24 @@ def _read_json(path: Path) -> Iterator[tuple[int, HistoryOperation]]:
                 replica=None,
             ),
         )
+    _check_numbering(use_by_number)
+
+
+def _check_numbering(use_by_number: dict[int, _NumberUse]) -> None:
+    """Raise `BadLine` if the values show that the Go program numbers its functions differently from Porcupine's model."""
+    for number, use in use_by_number.items():
+        f = _FUNCTIONS[number]
+        if f == "get" and use.takes_value and not use.returns_value:
+            evidence = "it has a Value in its Input, and never in its Output"
+        elif f != "get" and not use.takes_value:
+            evidence = "it never has a Value in its Input"
+        else:
+            continue
+        raise BadLine(
+            use.first_line,
+            f"Op {number} means {f} in Porcupine's key-value model, but here {evidence}: write each Op as "
+            '"get", "put", "append" or "delete"',
+        )
 
 
 def _read_input(given: Any, line: int) -> tuple[str, str, str | None]:
@@ -105,10 +141,13 @@ def _read_input(given: Any, line: int) -> tuple[str, str, str | None]:
     f = fields.pop("op", None)
     f = _FUNCTIONS[f] if type(f) is int and 0 <= f < len(_FUNCTIONS) else str(f).lower()
     key, value = fields.pop("key", None), fields.pop("value", None)
+    if f == "delete":  # a missing key holds the empty string
+        f = "put"
+        value = ""
     if f not in _FUNCTIONS or fields or not isinstance(key, str) or not (isinstance(value, str) or f == "get"):
         raise BadLine(
             line,
-            f"the Input {show(given)} must have only the fields Op (get, put or append), Key (a string) and "
+            f"the Input {show(given)} must have only the fields Op (get, put, append or delete), Key (a string) and "
             f"Value (a string): {_USE_TABLE_HINT}",
         )
     return f, key, None if f == "get" else value

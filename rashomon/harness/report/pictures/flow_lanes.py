@@ -16,6 +16,7 @@ from dataclasses import dataclass, replace
 from itertools import groupby
 from typing import Literal
 
+from rashomon.harness.clusters.executables.statements import MAX_WHOLE_LENGTH
 from rashomon.harness.history.flow_trials import ActionResponse, FlowTrial, TrialMessage
 from rashomon.harness.history.request_steps import name_of
 from rashomon.harness.report.text import plain_text, value_text
@@ -39,6 +40,8 @@ class LaneRow:
     """Whether the message touches the data of the held message."""
     is_contended: bool = False
     """Whether this is the first message of its kind that touches the data of the other request."""
+    detail: str = ""
+    """The line of a request, or the whole statement of a message."""
 
 
 @dataclass(frozen=True)
@@ -68,7 +71,8 @@ def lay_out_trial(trial: FlowTrial) -> TrialLanes:
 def _request_rows(trial: FlowTrial) -> Iterator[LaneRow]:
     for lane, last in enumerate(trial.result.responses):
         for attempt, response in enumerate([*trial.result.earlier_attempts, last]):
-            yield LaneRow(response.began, lane, "request", "sent again" if attempt else "sent")
+            line = plain_text(response.request, MAX_WHOLE_LENGTH)
+            yield LaneRow(response.began, lane, "request", "sent again" if attempt else "sent", detail=line)
             yield _response_row(lane, response)
 
 
@@ -109,6 +113,7 @@ def _message_rows(trial: FlowTrial) -> Iterator[LaneRow]:
         is_related = not held_tables.isdisjoint(message.tables)
         is_contended = point.occurrence == 1 and message.conflicts_with(competing[lane])
         row = LaneRow(message.time, lane, "message", plain_text(str(point), 200), ends, is_related, is_contended)
+        row = replace(row, detail=plain_text(message.statement, MAX_WHOLE_LENGTH))
         yield replace(row, kind="held") if message.is_held else row
         if message.is_held and trial.result.released is not None and trial.schedule.fault is None:
             yield LaneRow(max(row.time, trial.result.released), lane, "released", row.text)

@@ -20,7 +20,7 @@ from rashomon.harness.simulator.servers.machine import ServerMachine
 from rashomon.harness.simulator.servers.stack import HUNG_UP, READABLE, WRITABLE, FarEnd
 from rashomon.harness.systems.client import RequestId
 from rashomon.harness.systems.death import last_line
-from rashomon.harness.systems.executables import clients, shared_state
+from rashomon.harness.systems.executables import clients, http_requests, shared_state
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.external_client import OperationFormat, parse_response, response_seconds
 from rashomon.harness.systems.redact import redact
@@ -115,6 +115,8 @@ class ClientRunner:
         variables = {"REPLICAS": " ".join(replicas), **system.client_variables}
         if emulation == 1:
             variables[shared_state.FIRST_EMULATION] = "1"
+        if emulation < 3 and system.http:
+            variables[http_requests.ALWAYS_JSON] = "1"
         self._program = machine.start([python, clients.__file__, _SOCKET_NAME, *arguments], variables, self._add_output)
 
     def _add_output(self, data: bytes) -> None:

@@ -45,7 +45,7 @@ def inherited_variables(system: ExternalSystem) -> dict[str, str]:
 def needed_paths(system: ExternalSystem, variables: Mapping[str, str]) -> list[Path]:
     """Return the real files in temporary directories that programs need, although these directories are private."""
     here = system.path.parent
-    paths = [here, PACKAGE_DIRECTORY, Path(sys.prefix), Path(system.client_command[0])]
+    paths = [here, PACKAGE_DIRECTORY, Path(sys.prefix), Path(system.client_command[0]), *system.uploaded_files()]
     for text in (*variables.values(), *system.option_variables.values()):
         paths += (Path(part) for part in text.split(os.pathsep) if part.startswith("/") and os.access(part, os.F_OK))
     if str(here) in _PRIVATE_DIRECTORIES:

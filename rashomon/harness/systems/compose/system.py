@@ -7,15 +7,18 @@ import re
 import shutil
 import subprocess
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
 from typing import Any, Self
 
 from rashomon.faults.services import ServiceMap
+from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.compose.command import compose_error
 from rashomon.harness.systems.compose.file import ComposeFile, preview_compose_file, read_compose_file
-from rashomon.harness.systems.compose.format import ComposeService
+from rashomon.harness.systems.compose.format import ComposeService, Project
+from rashomon.harness.systems.compose.roles import Role, is_sql_database, role_of
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.place import Place
 from rashomon.harness.systems.upgrades import problem_of_changes
@@ -56,6 +59,17 @@ class ComposeSystem(ExternalSystem):
         file = read_compose_file(self.compose_path, self.description.replicas, variables)
         file.check_replicas()
         return file
+
+    def stores(self) -> dict[str, bool]:
+        """Return the services that store data, each with whether it is PostgreSQL, MySQL or MariaDB."""
+        services = {name: ComposeService(name, keys) for name, keys in self.preview().services.items()}
+        with suppress(BadInput):  # a project also knows the Dockerfiles
+            project = Project(self.compose_path, self.description.replicas, self.option_variables)
+            services |= {
+                name: known for name, known in project.services.items() if name in services and known.dockerfile
+            }
+        stores = (service for service in services.values() if role_of(service, services.values()) is Role.DATABASE)
+        return {store.name: is_sql_database(store) for store in stores}
 
     def services(self, replicas: int) -> ServiceMap:
         return self.preview().service_map(replicas, self.leader_role)

@@ -11,12 +11,15 @@ import socket
 import time
 import zlib
 from contextlib import suppress
+from functools import cache
 from http.client import HTTPConnection, HTTPMessage, HTTPResponse, IncompleteRead
 from typing import Any, NamedTuple
 
 MAX_BODY_BYTES = 64 * 2**20
 """The limit on the size of a response's body, before and after decompression."""
 _CHUNK_BYTES = 2**16
+_TICKET_MILLISECONDS = 50
+"""How long a request waits for the session ticket with which most servers follow a handshake of TLS 1.3."""
 
 
 class UnusableResponse(Exception):
@@ -55,21 +58,48 @@ class DeadlineConnection(HTTPConnection):
     response_class = _FinalResponse
     sock: Any
 
+    def __init__(self, host: str, port: int, tls_name: str = "") -> None:
+        """With `tls_name`, the connection uses TLS, and asks the server for that host name."""
+        super().__init__(host, port)
+        self._tls_name = tls_name
+        if tls_name:
+            self.default_port = 443
+
     def open(self, deadline: float) -> None:
         """Connect, unless the connection is still open. A server may close an idle connection at any time."""
         self.timeout = _seconds_until(deadline)
-        if self.sock is not None:
-            poll = select.poll()
-            poll.register(self.sock, select.POLLIN)
-            if poll.poll(0):
-                self.close()
-        if not self.sock:
+        if self.sock is not None and self._has_data(0):
+            self.close()
+        if not self.sock and self._tls_name:
+            # The packet forwarder tells messages apart by their direction. In TLS 1.3, the client has the last turn of the
+            # handshake, so that its request may count as a part of the handshake.
+            try:
+                self._connect_with_tls(deadline, "TLSv1_2")
+            except OSError:
+                self._connect_with_tls(deadline, "MAXIMUM_SUPPORTED")
+                self._has_data(_TICKET_MILLISECONDS)
+        elif not self.sock:
             self.connect()
             self.sock = _DeadlineSocket(self.sock.family, self.sock.type, self.sock.proto, self.sock.detach())
         self.sock.deadline = deadline
         self.sock.settimeout(self.timeout)
 
-    def exchange(self, method: str, path: str, body: str | None, headers: dict[str, bytes]) -> ServiceResponse:
+    def _has_data(self, milliseconds: int) -> bool:
+        poll = select.poll()
+        poll.register(self.sock, select.POLLIN)
+        return bool(poll.poll(milliseconds))
+
+    def _connect_with_tls(self, deadline: float, max_version: str) -> None:
+        self.timeout = _seconds_until(deadline)
+        self.connect()
+        try:
+            self.sock = _tls_context(max_version).wrap_socket(self.sock, server_hostname=self._tls_name)
+        except OSError as error:
+            self.close()
+            hint = f"; if port {self.port} serves plain HTTP, remove `tls`" if "WRONG_VERSION" in str(error) else ""
+            raise ConnectionError(f"the TLS handshake failed ({error}){hint}") from None
+
+    def exchange(self, method: str, path: str, body: bytes | None, headers: dict[str, bytes]) -> ServiceResponse:
         """Send a request on the open connection, and return the response with its body decompressed."""
         try:
             self.request(method, path, body, headers)
@@ -83,6 +113,19 @@ class DeadlineConnection(HTTPConnection):
         for encoding in reversed(response.headers.get("Content-Encoding", "").lower().split(",")) if data else ():
             data = _decompress(data, encoding.strip())
         return ServiceResponse(response.status, response.headers, data)
+
+
+@cache
+def _tls_context(max_version: str) -> Any:
+    """Return a context that accepts any certificate, because clients reach a replica as `n1`, and not by its public name."""
+    import ssl
+
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    context.maximum_version = ssl.TLSVersion[max_version]
+    context.sslsocket_class = type("DeadlineTlsSocket", (_DeadlineSocket, ssl.SSLSocket), {})
+    return context
 
 
 def _seconds_until(deadline: float) -> float:

@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 
 STEP = "http step"
 """The function of an operation that sends the request in its value. See `rashomon.harness.systems.http.steps`."""
+_responsive_hosts: set[str] = set()
+"""The replicas that have passed a health check."""
 
 
 class HttpOperations:
@@ -58,6 +60,17 @@ class HttpOperations:
 
         Otherwise send `GET /` as a health check, accept any response, and return None.
         """
+        host = self.sender.connection.host
+        try:
+            role = self._request_role()
+        except (ConnectionError, HTTPException) as error:
+            if self.options["tls"] or host in _responsive_hosts or isinstance(error, ConnectionRefusedError):
+                raise
+            raise ConnectionError(f"{error}; if the port serves HTTPS, add `tls: true`") from error
+        _responsive_hosts.add(host)
+        return role
+
+    def _request_role(self) -> Any:
         if "role" in self.options["operations"]:
             return self.perform("role", {})
         try:
@@ -159,6 +172,11 @@ class HttpOperations:
         else:
             response = self.sender.send_logged_in(request, state, values)
             result["status"] = response.status
+            result["location"] = response.headers.get("Location", "")
+            path = self.sender.path_of(request, state, values)
+            result["request"] = f"{request['method']} {path}"
+            result["asks_for_login"] = self.sender.asks_for_login(request, response)
+            result["error"] = self.sender.failure_of(request, path, response)
             try:
                 result["body"] = json.loads(response.body)
             except ValueError:
@@ -166,7 +184,8 @@ class HttpOperations:
             try:
                 result["saved"] = self.sender.save(request, state, response) if response.status < 400 else {}
             except UnusableResponse as error:
-                result["error"] = str(error)
+                advice = self.sender.redirect_advice(response)
+                result["error"] = result["error"] or f"{error}{advice and '; '}{advice}"
         result["changes"] = [
             {key: value for key, value in new.items() if user[part].get(key) != value} for part, new in enumerate(state)
         ]

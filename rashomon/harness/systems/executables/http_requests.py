@@ -15,7 +15,7 @@ import runpy
 import threading
 import time
 import uuid
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from email.utils import mktime_tz, parsedate_tz
 from http.client import HTTPException
@@ -47,7 +47,10 @@ if TYPE_CHECKING:
 _MAX_REDIRECTS = 10
 _SECRET_COOKIE = re.compile(r"\d|.{12}")
 """Matches the value of a cookie unless it is a short word such as `default`, which a log may contain anyway."""
+_LOGIN_PAGE = r"(?i)/(log|sign)[-_]?in(\.\w+)?/?$|/sessions?/new$"
 _LOGIN = "login ID"
+ALWAYS_JSON = "RASHOMON_ALWAYS_JSON"
+"""If this variable is set, a request without a body also has the type JSON. Stored runs in virtual time need these bytes."""
 _logins = itertools.count()
 
 
@@ -87,8 +90,17 @@ class UserRequests:
         self.secrets: set[str] = set()
         """The tokens and cookies that have arrived, which the harness must keep out of its files."""
         self._options, self._host = options, host
-        self.connection = DeadlineConnection(host, options["port"])
-        self._connection_by_host = {host: self.connection}
+        self._connection_by_host: dict[str, DeadlineConnection] = {}
+        self.connection = self._connection_to(host)
+
+    def _connection_to(self, host: str) -> DeadlineConnection:
+        if host not in self._connection_by_host:
+            tls_name = ""
+            if self._options["tls"]:
+                public = _header(self.headers({}, self._options["options"]), "host")
+                tls_name = urlsplit(f"//{public}").hostname or host
+            self._connection_by_host[host] = DeadlineConnection(host, self._options["port"], tls_name)
+        return self._connection_by_host[host]
 
     def close(self) -> None:
         for connection in self._connection_by_host.values():
@@ -110,7 +122,7 @@ class UserRequests:
                 break
             self.distrust_login(request["user"], user)
             user.values[_LOGIN] = ""
-            has_no_effect = response.status == 401 or request["method"] == "GET"
+            has_no_effect = not 300 <= response.status < 400 or request["method"] == "GET"
             if is_fresh or response.status in request["final"] or not has_no_effect:
                 break
             is_fresh = self.log_in(request["user"], user, values)
@@ -123,11 +135,46 @@ class UserRequests:
             shared.user = None
 
     def asks_for_login(self, request: RequestTemplate, response: ServiceResponse) -> bool:
-        """Return whether a response has the status 401, or redirects to a page to which the user's `login` posts."""
-        steps = self._options["login"].get(request["user"], ())
+        """Return whether a response has the status 401, or redirects to a page to which the user's `login` posts.
+
+        For a step of a flow, GraphQL's `UNAUTHENTICATED` and the usual names of a login page count too.
+        """
+        if not (steps := self._options["login"].get(request["user"])):
+            return False
         pages = {step["path"].partition("?")[0] for step in steps if step["method"] != "GET"} - {"/"}
         target = _redirect_target("/", response)
-        return bool(steps) and (response.status == 401 or (target is not None and target.path in pages))
+        if response.status == 401 or (target is not None and target.path in pages):
+            return True
+        if request["is_operation"]:
+            return False
+        if target is not None:
+            return re.search(_LOGIN_PAGE, target.path) is not None
+        code = templates.select_or_none(response.body, "errors.0.extensions.code")
+        return code == "UNAUTHENTICATED" and not any(templates.select_or_none(response.body, "data.*") or ())
+
+    def failure_of(self, request: RequestTemplate, path: str, response: ServiceResponse) -> str:
+        """Return why a request for `path` was not executed, as far as its status does not say so. Otherwise return ""."""
+        if response.status == 400 and not self._options["tls"] and re.search(rb"HTTPS|SSL|TLS", response.body):
+            return "if the port serves HTTPS, add `tls: true` to `http`"
+        if (target := _redirect_target(path, response)) is None:
+            return (
+                _graphql_failure(response) if isinstance(request["body"], dict) and "query" in request["body"] else ""
+            )
+        # A form may acknowledge with a redirect to its own page.
+        may_acknowledge = response.status in (302, 303) or "Set-Cookie" in response.headers
+        if may_acknowledge or target.path.rstrip("/") != path.partition("?")[0].rstrip("/"):
+            return ""
+        return (
+            self.redirect_advice(response) or "the request was only redirected: use the path and `Host` of its target"
+        )
+
+    def redirect_advice(self, response: ServiceResponse) -> str:
+        if self._options["tls"] or not (target := _redirect_target("/", response)) or target.scheme != "https":
+            return ""
+        return (
+            "if the application requires HTTPS, add `X-Forwarded-Proto: https` to `http.headers`, or set `tls: true` and "
+            "its HTTPS port"
+        )
 
     def log_in(self, name: str, user: HttpUser, values: Mapping[str, Any]) -> bool:
         """Give a user the cookies and tokens of `login`, unless the user has valid ones. Returns whether requests were sent."""
@@ -155,14 +202,25 @@ class UserRequests:
         user = HttpUser({}, {_LOGIN: str(uuid.uuid5(uuid.NAMESPACE_OID, seed))})
         for number, step in enumerate(self._options["login"][name]):
             request_id = str(uuid.uuid5(uuid.NAMESPACE_OID, f"{seed} {number}"))
+            values = {"request_id": request_id, "unique": unique_text(seed)}
+            advice = ""
             try:
-                response = self.send(step, user, {"request_id": request_id, "unique": unique_text(seed)})
-                if response.status >= 400:
+                response = self.send(step, user, values)
+                failure = self.failure_of(step, self.path_of(step, user, values), response)
+                if response.status >= 400 or failure:
                     start = operation_errors.unexpected_status(response.status, request=step["request"])
-                    raise NotDone(f"{start}: the login failed: {quote_body(response)}")
+                    details = [
+                        _describe_redirect(response),
+                        failure,
+                        quote_body(response) if response.status >= 400 else "",
+                    ]
+                    raise NotDone(f"{start}: the login failed: {'; '.join(filter(None, details))}")
+                advice = "".join(
+                    f"; {part}" for part in (_describe_redirect(response), self.redirect_advice(response)) if part
+                )
                 self.save(step, user, response)
             except (OSError, HTTPException, UnusableResponse) as error:
-                raise NotDone(f"the login failed at {step['request']}: {error}") from None
+                raise NotDone(f"the login failed at {step['request']}: {error}{advice}") from None
         return user
 
     def path_of(self, request: RequestTemplate, user: HttpUser, values: Mapping[str, Any]) -> str:
@@ -182,14 +240,13 @@ class UserRequests:
         path, values = path or self.path_of(request, user, values), self._all_values(request, user, values)
         if missing := [name for name in request["needs"] if name not in values]:
             raise NotDone(f"{request['request']} was not sent, because its user has not saved {{{missing[0]}}}")
-        headers, body = self.headers(request["headers"], values), None
-        if request["form"] is not None:
-            body = urlencode(templates.fill_form(request["form"], values))
-        elif request["body"] is not None:
-            body = json.dumps(templates.fill_body(request["body"], values, request["in_strings"], request["is_login"]))
+        headers = self.headers(request["headers"], values)
+        body = self._encode_body(request, values, headers)
         host, port = self._host, self._options["port"]
+        scheme = "https" if self._options["tls"] else "http"
+        schemes = (scheme, _header(headers, "x-forwarded-proto"))
         for _ in range(_MAX_REDIRECTS + 1):
-            connection = self._connection_by_host.setdefault(host, DeadlineConnection(host, port))
+            connection = self._connection_to(host)
             try:
                 connection.open(self.deadline)
             except OSError as error:
@@ -197,8 +254,12 @@ class UserRequests:
             sent = _with_cookies(headers, user) if request["sends_cookies"] else headers
             response = connection.exchange(request["method"], path, body, sent)
             self._keep_cookies(user, response)
-            target = _redirect_target(f"http://{host}:{port}{path}", response)
-            if target is None or not _may_follow(request, path, response.status, target):
+            target = _redirect_target(f"{scheme}://{host}:{port}{path}", response)
+            if (
+                target is None
+                or target.scheme not in schemes
+                or not _may_follow(request, path, response.status, target)
+            ):
                 break
             if not request["is_login"] and self.asks_for_login(request, response):
                 break
@@ -207,17 +268,63 @@ class UserRequests:
             path = path_and_query(target)
         return response
 
+    def _encode_body(
+        self, request: RequestTemplate, values: Mapping[str, Any], headers: dict[str, bytes]
+    ) -> bytes | None:
+        """Return the body of a request. The boundary of a multipart form is added to `headers`."""
+        if request["body_file"] is not None:
+            return self._read_file(request["body_file"])
+        if request["is_multipart"]:
+            boundary = uuid.uuid4().hex
+            name = next(name for name in headers if name.lower() == "content-type")
+            headers[name] = re.sub(rb"(?i);\s*boundary=[^;]*", b"", headers[name]) + f"; boundary={boundary}".encode()
+            parts = (f"--{boundary}\r\n".encode() + part + b"\r\n" for part in self._form_parts(request, values))
+            return b"".join([*parts, f"--{boundary}--\r\n".encode()])
+        if request["form"] is not None:
+            return urlencode(templates.fill_form(request["form"], values)).encode()
+        if request["body"] is None:
+            return None
+        body = templates.fill_body(request["body"], values, request["in_strings"], request["is_login"])
+        return (templates.as_text(body) if request["is_text"] else json.dumps(body)).encode()
+
+    def _form_parts(self, request: RequestTemplate, values: Mapping[str, Any]) -> Iterator[bytes]:
+        """Yield the headers and the content of each part of a multipart form (RFC 7578)."""
+
+        def fill(text: str) -> str:
+            return templates.fill_text(text, values, has_variables=False)
+
+        for name, text in templates.fill_form(request["form"] or {}, values):
+            yield f"Content-Disposition: form-data; name={_quoted(name)}\r\n\r\n{text}".encode()
+        for file in request["files"]:
+            head = f"Content-Disposition: form-data; name={_quoted(fill(file['field']))}"
+            if file["filename"]:
+                head += f"; filename={_quoted(fill(file['filename']))}"
+            content = self._read_file(file["path"]) if file["path"] else fill(file["content"] or "").encode()
+            yield f"{head}\r\nContent-Type: {file['type']}\r\n\r\n".encode() + content
+
+    def _read_file(self, path: str) -> bytes:
+        try:
+            return Path(self._options["directory"], path).read_bytes()
+        except OSError as error:
+            raise NotDone(f"cannot read the file {path} to upload it: {error.strerror}") from None
+
     def _replica_of(self, target: SplitResult, host: str, headers: Mapping[str, bytes]) -> str:
         """Return the replica to which `host` redirects, or "" if the target is somewhere else."""
         replicas = {f"{name}:{self._options['port']}": name for name in [host, *os.environ.get("REPLICAS", "").split()]}
         replicas.update({value.decode(): host for name, value in headers.items() if name.lower() == "host"})
-        return replicas.get(target.netloc) or replicas.get(f"{target.netloc}:80", "")
+        return replicas.get(target.netloc) or replicas.get(f"{target.netloc}:{self.connection.default_port}", "")
 
     def headers(self, own: Mapping[str, str], values: Mapping[str, Any]) -> dict[str, bytes]:
         """Return the headers of a request. A common header is left out while one of its values has not been saved."""
         common = self._options["headers"].items()
-        stated = {**{name: text for name, text in common if templates.placeholders_in(text) <= values.keys()}, **own}
-        if "content-type" not in map(str.lower, stated):
+        spellings = {name.lower(): name for name in own}
+        stated = {
+            spellings.get(name.lower(), name): text
+            for name, text in common
+            if templates.placeholders_in(text) <= values.keys()
+        }
+        stated.update(own)
+        if ALWAYS_JSON in os.environ and "content-type" not in map(str.lower, stated):
             stated["Content-Type"] = "application/json"
         return {name: templates.fill_text(text, values).encode() for name, text in stated.items()}
 
@@ -259,6 +366,30 @@ def path_and_query(url: SplitResult) -> str:
     return quote(url._replace(scheme="", netloc="", fragment="").geturl(), punctuation, "latin-1", "replace")
 
 
+def _header(headers: Mapping[str, bytes], wanted: str) -> str:
+    return next((value.decode() for name, value in headers.items() if name.lower() == wanted), "")
+
+
+def _quoted(name: str) -> str:
+    """Quote the name of a field or a file as browsers do."""
+    return '"' + name.replace('"', "%22").replace("\r", "%0D").replace("\n", "%0A") + '"'
+
+
+def _graphql_failure(response: ServiceResponse) -> str:
+    """Quote GraphQL's first error, unless every field of the query has a result."""
+    message = templates.select_or_none(response.body, "errors.0.message")
+    results = templates.select_or_none(response.body, "data.*") or [None]
+    return f"GraphQL reported an error: {message!s:.2000}" if message and None in results else ""
+
+
+def _describe_redirect(response: ServiceResponse) -> str:
+    """Say where a response redirects. Parameters and a password are left out, because they may be secrets."""
+    if (target := _redirect_target("", response)) is None:
+        return ""
+    place = SplitResult(target.scheme, target.netloc.rpartition("@")[2], target.path.partition(";")[0], "", "")
+    return f"it redirects to {place.geturl()}"
+
+
 def _redirect_target(url: str, response: ServiceResponse) -> SplitResult | None:
     if response.status in (301, 302, 303, 307, 308) and "Location" in response.headers:
         with suppress(ValueError):
@@ -272,7 +403,7 @@ def _may_follow(request: RequestTemplate, path: str, status: int, target: SplitR
     That needs the same method. If the status alone can decide the outcome, it also needs the same last part of the path.
     Otherwise a redirect to a login page would pass for an acknowledgment.
     """
-    if status in request["final"] or target.scheme != "http":
+    if status in request["final"]:
         return False
     is_same = Path(target.path).name == Path(path.partition("?")[0]).name
     if request["method"] in ("GET", "HEAD"):

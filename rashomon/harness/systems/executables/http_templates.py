@@ -8,6 +8,18 @@ from __future__ import annotations
 from typing import Any, TypedDict
 
 
+class UploadTemplate(TypedDict):
+    """A file of a multipart form."""
+
+    field: str
+    path: str | None
+    """Relative to the directory of the description."""
+    content: str | None
+    """The text that is sent if there is no `path`."""
+    filename: str
+    type: str
+
+
 class RequestTemplate(TypedDict):
     """A request whose placeholders have not been filled in. `http_requests.py` sends it."""
 
@@ -22,6 +34,12 @@ class RequestTemplate(TypedDict):
     """The JSON body, or None."""
     form: dict[str, Any] | None
     """The fields of a form, which is sent instead of `body`."""
+    files: list[UploadTemplate]
+    body_file: str | None
+    """The path of a file that is sent instead of `body`."""
+    is_multipart: bool
+    is_text: bool
+    """Whether `body` is a string that is sent as it is, and not as JSON."""
     user: str
     """The name of the user who sends the request. Empty for the default user."""
     save: dict[str, dict[str, str]]
@@ -38,6 +56,7 @@ class RequestTemplate(TypedDict):
     """Whether the outcome depends on the response's body. Only then may a GET follow a redirect to a different page."""
     is_login: bool
     """Whether the request is a step of `login`, whose path and body may contain environment variables."""
+    is_operation: bool
     logs_in_first: bool
     """Whether a user who is not logged in does so before the request."""
     sends_cookies: bool

@@ -14,8 +14,9 @@ from pydantic import BaseModel, ConfigDict, Field, field_validator, model_valida
 from rashomon.harness.systems.executables.http_pages import MAX_PAGES
 from rashomon.harness.systems.executables.http_templates import OperationTemplate, RequestTemplate
 from rashomon.harness.systems.executables.templates import placeholders_in
-from rashomon.harness.systems.http.flows import Flow
-from rashomon.harness.systems.http.request import Headers, HttpRequest
+from rashomon.harness.systems.http.flow_verdicts import RefusedResponse
+from rashomon.harness.systems.http.flows import CommandStep, Flow
+from rashomon.harness.systems.http.request import Headers, HttpRequest, media_type_of, stated_type
 from rashomon.harness.systems.redact import is_secret_name
 from rashomon.harness.workloads import workloads_with_operation
 from rashomon.harness.workloads.workload import OperationNeeds
@@ -97,12 +98,13 @@ class HttpOperation(HttpRequest):
 
     @property
     def placeholders(self) -> set[str]:
-        return self.certain_placeholders  # arguments within longer strings of the body are sent as they are
+        # Arguments within longer strings of the body are sent as they are.
+        return self.certain_placeholders | self._placeholders_in_files
 
     def unmet_need(self, needs: OperationNeeds) -> str | None:
         """Return what this request lacks for an operation with these needs, or None."""
         for argument in needs.arguments:
-            if argument in self._sent_arguments:
+            if argument in self._sent_arguments | self._placeholders_in_files:
                 continue
             if argument in placeholders_in(self.body):
                 return f"{{{argument}}}: a placeholder in `body` must be the entire string"
@@ -138,6 +140,11 @@ class HttpDescription(BaseModel):
     model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
     port: int = Field(ge=1, le=65535, description="The TCP port on which every replica serves HTTP.")
+    tls: bool = Field(
+        default=False,
+        description="Whether the port serves HTTPS. Certificates are not verified, so they can be self-signed. A `Host` in "
+        "`headers` is also the server name of the handshake.",
+    )
     operations: dict[str, HttpOperation] = Field(
         default={},
         description="Maps the name of each supported operation, such as `read`, `write` or `cas`, to its HTTP request. The "
@@ -153,6 +160,11 @@ class HttpDescription(BaseModel):
     )
     flows: dict[str, Flow] = Field(
         default={}, description="Groups of requests that are searched for races, by name. See [`flows`](#flows)."
+    )
+    refused: list[RefusedResponse] = Field(
+        default=[],
+        description="The responses with which the application refuses an action of a flow although their status does not "
+        "say so, such as `[{body: {ok: false}}, {location: /error}]`.",
     )
     not_done: list[int] = Field(
         default=[],
@@ -170,6 +182,11 @@ class HttpDescription(BaseModel):
         yield from self.login
         yield from self.operations.values()
         yield from (step for flow in self.flows.values() for _, step in flow.steps() if isinstance(step, HttpRequest))
+
+    @property
+    def file_paths(self) -> list[str]:
+        """The files that requests upload, relative to the description."""
+        return sorted({path for request in self.requests() for path in request.file_paths})
 
     @property
     def users_with_login(self) -> list[str]:
@@ -201,7 +218,7 @@ class HttpDescription(BaseModel):
         """Return the options of `executables/http_operations.py`, except for those of the system."""
         login = [{**self.request_for_client(step), "is_login": True} for step in self.login]
         return {
-            **self.model_dump(include={"port", "headers", "not_done"}),
+            **self.model_dump(include={"port", "tls", "headers", "not_done"}),
             "login": {user: [step for step in login if step["user"] == user] for user in self.users_with_login},
             "operations": {name: self._operation_for_client(name) for name in self.operations},
             "secret_names": sorted(self.secret_names),
@@ -209,18 +226,24 @@ class HttpDescription(BaseModel):
 
     def request_for_client(self, request: HttpRequest) -> RequestTemplate:
         """Return a request as `executables/http_requests.py` takes it."""
-        has_type = "content-type" in map(str.lower, request.headers)
-        type_header = next((name for name in self.headers if name.lower() == "content-type"), "Content-Type")
-        form_type = {} if request.form is None or has_type else {type_header: "application/x-www-form-urlencoded"}
+        headers = request.headers
+        if not stated_type(headers) and (default_type := self._default_type(request)):
+            name = next((name for name in self.headers if name.lower() == "content-type"), "Content-Type")
+            headers = {**headers, name: default_type}
+        media_type = stated_type(headers) or stated_type(self.headers)
         as_json = request.model_dump(mode="json", include={"body", "form"})
         return {
             "request": request.request,
             "body": as_json["body"],
             "form": as_json["form"],
+            "files": request.uploads,
+            "body_file": request.body_file,
+            "is_multipart": media_type.startswith("multipart/") and (request.form is not None or bool(request.files)),
+            "is_text": isinstance(request.body, str) and not media_type.endswith(("/json", "+json")),
             "user": request.user,
             "method": request.method,
-            "path": request.request.partition(" ")[2],
-            "headers": {**request.headers, **form_type},
+            "path": request.path,
+            "headers": headers,
             "save": {name: source.model_dump(exclude_none=True) for name, source in request.save.items()},
             "needs": sorted(self.saved_names & (request.placeholders | placeholders_in(request.body))),
             "in_strings": None,
@@ -228,9 +251,21 @@ class HttpDescription(BaseModel):
             "final": self.not_done,
             "needs_body": True,
             "is_login": False,
+            "is_operation": False,
             "logs_in_first": True,
             "sends_cookies": True,
         }
+
+    def _default_type(self, request: HttpRequest) -> str:
+        """Return the `Content-Type` for a request that states none, or "" to leave that to the common headers."""
+        common = stated_type(self.headers)
+        if request.files or (request.form is not None and common == "multipart/form-data"):
+            return "multipart/form-data"
+        if request.form is not None:
+            return "application/x-www-form-urlencoded"
+        if request.body_file:
+            return media_type_of(request.body_file)
+        return "" if common or request.body is None else "application/json"
 
     def _operation_for_client(self, name: str) -> OperationTemplate:
         operation = self.operations[name]
@@ -248,6 +283,8 @@ class HttpDescription(BaseModel):
             "in_strings": sorted(saved & placeholders_in(operation.body)),
             "final": [*self.not_done, *operation.results, *(range(300, 309) if is_role else ())],
             "needs_body": operation.result is not None and not operation.results,
+            "is_operation": True,
+            "is_text": False,  # a read must return the value that was written, with its type
             "logs_in_first": not is_role,
             "sends_cookies": bool(self.login),
         }
@@ -294,7 +331,10 @@ class HttpDescription(BaseModel):
     def _check_flow(self, name: str, flow: Flow, options: Collection[str]) -> None:
         """Reject a step that uses a value that neither `login` nor an earlier step saves."""
         saved: set[str] = set()
+        taken = self.credential_names.union(*(step.save for step in flow.setup))
         for place, step in flow.steps():
+            if place.section == "actions":
+                _check_action(step, taken, flow.saved_by_actions - taken, ("flows", name, *place))
             if isinstance(step, HttpRequest):
                 from_login = _saved_by(other for other in self.login if other.user == step.user)
                 _check_names(step, options, sorted(saved | from_login), ("flows", name, *place))
@@ -305,6 +345,18 @@ class HttpDescription(BaseModel):
 
 def _saved_by(requests: Iterable[HttpRequest]) -> set[str]:
     return {name for request in requests for name in request.save}
+
+
+def _check_action(
+    action: HttpRequest | CommandStep, taken: set[str], of_actions: set[str], place: Sequence[str | int]
+) -> None:
+    """Reject an action that would make the values of other requests depend on the schedule."""
+    for name in sorted(taken.intersection(action.save)):
+        sentence = f"{{{name}}} belongs to `setup`, `login` or `headers`: save the action's value under another name"
+        raise validation_error(sentence, "http", *place, "save")
+    for name in sorted(action.placeholders & of_actions):
+        sentence = f"only observers can use {{{name}}}, because actions run in any order: save it in `setup` instead"
+        raise validation_error(sentence, "http", *place)
 
 
 def _check_names(

@@ -11,6 +11,7 @@ from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, model_valida
 
 from rashomon.harness.systems.assertion import ServiceCommand
 from rashomon.harness.systems.executables.templates import select_or_none
+from rashomon.harness.systems.http.flow_verdicts import KnownFinding
 from rashomon.harness.systems.http.request import HttpRequest, ValueSource, check_saved_names
 from rashomon.harness.yaml_document import validation_error
 from rashomon.node.registry import unknown_name
@@ -54,6 +55,11 @@ class CommandStep(_Observer, ServiceCommand):
                 raise validation_error("a command has no headers or cookies: use a path or `regex`", "save", name)
         return self
 
+    @property
+    def placeholders(self) -> set[str]:
+        """The variables that the command names, as `$order` or `${order}`."""
+        return set(re.findall(r"\$\{?(\w+)", str(self.run)))
+
     def select(self, name: str, output: str) -> Any:
         """Return the value that `save` takes from an output under this name, or None."""
         source = self.save[name]
@@ -64,14 +70,45 @@ class CommandStep(_Observer, ServiceCommand):
         return value if source.path or type(value) is int else output or None
 
 
+class DatabaseStep(_Observer):
+    """An observer of the rows that a trial inserts, updates and deletes."""
+
+    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
+
+    database: str = Field(description="The service of the Compose project that runs PostgreSQL, MySQL or MariaDB.")
+    keep_ids: bool = Field(
+        default=False,
+        description="Leaves the sequences and `AUTO_INCREMENT` counters of this service unchanged, for an application that "
+        "cannot handle IDs of nine or ten digits. References between new rows are then not compared.",
+    )
+
+
 def _parse_step(step: Any) -> Any:
     if not isinstance(step, dict):
         raise validation_error("a step is a mapping with `request` or `run`, such as {request: GET /orders}")
+    if "database" in step:
+        raise validation_error(
+            "`database` is an observer of its own, as in `observe: {rows: {database: db}}`", "database"
+        )
     is_command = "request" not in step and bool({"run", "service"} & step.keys())
     return (CommandStep if is_command else RequestStep).model_validate(step)
 
 
+def _parse_observer(step: Any) -> Any:
+    is_database = isinstance(step, dict) and "database" in step and not {"request", "run"} & step.keys()
+    return DatabaseStep.model_validate(step) if is_database else _parse_step(step)
+
+
+def _name_database(observers: Any) -> Any:
+    """Expand `observe: {database: db}` to an observer that has the name of its service."""
+    if not isinstance(observers, dict) or not isinstance(service := observers.get("database"), str):
+        return observers
+    others = {name: step for name, step in observers.items() if name != "database"}
+    return others | {"database" if service in others else service: {"database": service}}
+
+
 FlowStep = Annotated[RequestStep | CommandStep, BeforeValidator(_parse_step)]
+_ObserverStep = Annotated[RequestStep | CommandStep | DatabaseStep, BeforeValidator(_parse_observer)]
 
 
 class StepPlace(NamedTuple):
@@ -90,8 +127,10 @@ class Flow(BaseModel):
         default=[], description="The requests or commands that create fresh data for a trial, usually with `{unique}`."
     )
     actions: dict[str, HttpRequest] = Field(min_length=1, description="The requests that run concurrently, by name.")
-    observe: dict[str, FlowStep] = Field(
-        min_length=1, description="The requests or commands that show the state after the actions, by name."
+    observe: Annotated[dict[str, _ObserverStep], BeforeValidator(_name_database)] = Field(
+        default={},
+        description="The requests, commands or databases that show the state after the actions, by name. The default is "
+        "every PostgreSQL, MySQL and MariaDB of a Compose project.",
     )
     pairs: list[list[str]] | None = Field(
         default=None,
@@ -102,7 +141,8 @@ class Flow(BaseModel):
     ignore: list[str] = Field(
         default=[],
         description="Fields that are not compared, in addition to the learned noise. Each is a key such as `etag`, or a path "
-        "that begins with an observer, such as `cart.items.*.rank`. `*` matches any text.",
+        "that begins with an observer, such as `cart.items.*.rank`. For a database, name a `table` or a `table.column`. "
+        "`*` matches any text.",
     )
     quiet_seconds: float = Field(
         default=0.0,
@@ -111,6 +151,17 @@ class Flow(BaseModel):
         description="How long the services must be silent before their background work counts as finished. Rashomon raises "
         "this value when it sees such work.",
     )
+    accept: list[KnownFinding] = Field(
+        default=[], description="Known findings, which are listed but do not fail the run."
+    )
+    fail_on_errors: bool = Field(
+        default=False,
+        description="Whether a 5xx or a missing response that only concurrent requests get is a finding, instead of a note.",
+    )
+
+    @property
+    def saved_by_actions(self) -> set[str]:
+        return {name for action in self.actions.values() for name in action.save}
 
     @property
     def all_pairs(self) -> tuple[tuple[str, ...], ...]:
@@ -121,11 +172,28 @@ class Flow(BaseModel):
     def commands(self) -> list[CommandStep]:
         return [step for _, step in self.steps() if isinstance(step, CommandStep)]
 
+    @property
+    def databases(self) -> dict[str, DatabaseStep]:
+        return {name: step for name, step in self.observe.items() if isinstance(step, DatabaseStep)}
+
+    @property
+    def written_observers(self) -> dict[str, RequestStep | CommandStep]:
+        """The observers that are requests or commands."""
+        return {name: step for name, step in self.observe.items() if not isinstance(step, DatabaseStep)}
+
     def steps(self) -> Iterator[tuple[StepPlace, HttpRequest | CommandStep]]:
-        """Yield each step with its place in the flow, in the order of a trial."""
+        """Yield each request and command with its place in the flow, in the order of a trial."""
         yield from ((StepPlace("setup", number), step) for number, step in enumerate(self.setup))
         yield from ((StepPlace("actions", name), step) for name, step in self.actions.items())
-        yield from ((StepPlace("observe", name), step) for name, step in self.observe.items())
+        yield from ((StepPlace("observe", name), step) for name, step in self.written_observers.items())
+
+    @model_validator(mode="after")
+    def _accepts_known_actions(self) -> Flow:
+        for number, finding in enumerate(self.accept):
+            for action in finding.actions:
+                if action not in self.actions:
+                    raise validation_error(unknown_name("action", action, self.actions), "accept", number)
+        return self
 
     @model_validator(mode="after")
     def _is_consistent(self) -> Flow:
@@ -140,11 +208,12 @@ class Flow(BaseModel):
                 raise validation_error(
                     "only an observer can have `until`: move it to `observe`", "setup", number, "until"
                 )
-        saved = {"unique", *(name for step in self.setup for name in step.save)}
+        saved = {"unique", *(name for step in self.setup for name in step.save), *self.saved_by_actions}
         for place, step in self.steps():
-            if step.save and place.section != "setup":
-                sentence = "only `setup` can save values, because not every trial sends every action: find the data by {unique}"
-                raise validation_error(sentence, *place, "save")
+            if step.save and place.section == "observe":
+                raise validation_error(
+                    "an observer cannot save values: move `save` to an action or to `setup`", *place, "save"
+                )
             script = str(step.run) if isinstance(step, CommandStep) else ""
             for name in saved.intersection(re.findall(r"(?<!\$)\{(\w+)\}", script)):
                 raise validation_error(

@@ -38,7 +38,7 @@ def problem_of_headers(description: Description) -> str | None:
 def _problem_of_variable(name: str, is_secret: bool) -> str | None:
     value = os.environ.get(name)
     if value is None:
-        return "is not set"
+        return f"is not set (for a literal dollar sign, write $${name})"
     if not value.isprintable():
         return "contains a line break or another character that is not allowed in a request"
     if is_secret and value in redact(value):

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import mimetypes
 import re
 from collections.abc import Iterable
+from pathlib import PurePath
 from typing import Annotated, Any
 
-from pydantic import AfterValidator, BaseModel, ConfigDict, Field, field_validator, model_validator
+from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, field_validator, model_validator
 
+from rashomon.harness.systems.executables.http_templates import UploadTemplate
 from rashomon.harness.systems.executables.templates import placeholders_in
 from rashomon.harness.yaml_document import validation_error
 
@@ -51,21 +54,78 @@ class ValueSource(BaseModel):
         return self
 
 
+_FilePath = Annotated[str, Field(min_length=1), AfterValidator(lambda path: re.sub(r"^\$(HERE|\{HERE\})/", "", path))]
+
+
+def media_type_of(filename: str) -> str:
+    media_type, compression = mimetypes.guess_type(filename)
+    return media_type if media_type and not compression else "application/octet-stream"
+
+
+class Upload(BaseModel):
+    """A file of a multipart form. A string is short for `path`."""
+
+    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
+
+    path: _FilePath | None = Field(default=None, description="The file to send, relative to the description.")
+    content: str | None = Field(default=None, description="Text to send instead of a file. It can have placeholders.")
+    filename: str | None = Field(
+        default=None,
+        description="The name that the server sees, with placeholders. The default is the name of the file, or else of the "
+        'field. `""` sends no name.',
+    )
+    type: str = Field(
+        default="",
+        pattern=r"^[ -~]*$",
+        description="The media type. By default, it follows from the extension of `filename`.",
+    )
+
+    @model_validator(mode="before")
+    @classmethod
+    def _is_mapping(cls, upload: Any) -> Any:
+        return upload if isinstance(upload, dict) else {"path": upload}
+
+    @model_validator(mode="after")
+    def _has_one_source(self) -> Upload:
+        if (self.path is None) == (self.content is None):
+            raise validation_error("a file has either `path` or `content`, as in `files: {photo: {path: cat.png}}`")
+        return self
+
+    def for_client(self, field: str) -> UploadTemplate:
+        filename = PurePath(self.path or field).name if self.filename is None else self.filename
+        media_type = self.type or media_type_of(filename)
+        return {"field": field, "path": self.path, "content": self.content, "filename": filename, "type": media_type}
+
+
+_Uploads = Annotated[list[Upload], BeforeValidator(lambda given: given if isinstance(given, list) else [given])]
+
+
 class HttpRequest(BaseModel):
     """A template of an HTTP request. `executables/templates.py` fills it in."""
 
     model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
     request: str = Field(
-        description="The HTTP method and the path, with an optional query string, such as `GET /kv/{key}`."
+        description="The HTTP method and the path, with an optional query string, such as `GET /kv/{key}`. The path "
+        "can begin with a saved URL, as in `POST {location}/pay`."
     )
     body: Any = Field(
         default=None,
         description='The body, which is sent as JSON. A string that is exactly one placeholder, such as `"{value}"`, is '
-        "replaced by that value, with its type. In `operations`, only saved values are replaced within longer strings.",
+        "replaced by that value, with its type. In `operations`, only saved values are replaced within longer strings. "
+        "Elsewhere, a string is sent as plain text if the header `Content-Type` names another type than JSON.",
     )
     form: dict[str, Any] | None = Field(
-        default=None, description="The fields of a URL-encoded form, instead of `body`. A list repeats its field."
+        default=None,
+        description="The fields of a form, instead of `body`. A list repeats its field. The form is URL-encoded, unless the "
+        "request has `files` or the header `Content-Type: multipart/form-data`.",
+    )
+    files: dict[str, _Uploads] = Field(
+        default={},
+        description="The [files](#files) of a multipart form, by field, such as `{photo: cat.png}`. A list repeats its field.",
+    )
+    body_file: _FilePath | None = Field(
+        default=None, description="A file that is sent as the whole body. Its path is relative to the description."
     )
     headers: Headers = Field(
         default={},
@@ -90,22 +150,40 @@ class HttpRequest(BaseModel):
         return self.request.partition(" ")[0]
 
     @property
+    def path(self) -> str:
+        return self.request.partition(" ")[2]
+
+    @property
+    def uploads(self) -> list[UploadTemplate]:
+        return [upload.for_client(field) for field, uploads in self.files.items() for upload in uploads]
+
+    @property
+    def file_paths(self) -> list[str]:
+        """The files that the request sends, relative to the description."""
+        return [path for path in (self.body_file, *(upload["path"] for upload in self.uploads)) if path]
+
+    @property
     def placeholders(self) -> set[str]:
         """The names in braces, including those within longer strings of the body, which may be ordinary text."""
-        return self.certain_placeholders | placeholders_in(self.body)
+        return self.certain_placeholders | placeholders_in(self.body) | self._placeholders_in_files
 
     @property
     def certain_placeholders(self) -> set[str]:
         return self._sent_arguments | placeholders_in(self.headers)
 
     @property
+    def _placeholders_in_files(self) -> set[str]:
+        return placeholders_in([upload["content"] for upload in self.uploads])
+
+    @property
     def _sent_arguments(self) -> set[str]:
-        return placeholders_in([self.request, self.form]) | placeholders_in(self.body, only_whole_strings=True)
+        names = [[upload["field"], upload["filename"]] for upload in self.uploads]
+        return placeholders_in([self.request, self.form, names]) | placeholders_in(self.body, only_whole_strings=True)
 
     @field_validator("request")
     @classmethod
     def _has_a_method(cls, request: str) -> str:
-        if not re.fullmatch(r"[A-Z]+ /\S*", request):
+        if not re.fullmatch(r"[A-Z]+ (/|\{\w+\})\S*", request):
             raise validation_error(
                 f"{request!r} is not a valid request: write a method and a path, as in `GET /kv/{{key}}`"
             )
@@ -115,12 +193,29 @@ class HttpRequest(BaseModel):
     def _is_consistent(self) -> HttpRequest:
         if self.form is not None and self.body is not None:
             raise validation_error("a request has either `body` (JSON) or `form`: remove one", "form")
+        if self.files and self.body is not None:
+            raise validation_error("`files` are part of a form: move the fields of `body` to `form`", "files")
+        if self.body_file and (self.files or self.form is not None or self.body is not None):
+            raise validation_error("`body_file` is the whole body: remove `body`, `form` and `files`", "body_file")
+        media_type = stated_type(self.headers)
+        if media_type.startswith("multipart/") and isinstance(self.body, dict):
+            raise validation_error("`body` is sent as JSON: write the fields of a multipart form as `form`", "body")
+        if self.files and media_type and not media_type.startswith("multipart/"):
+            raise validation_error(
+                "`files` are sent as a multipart form: remove `Content-Type`, or use `body_file`", "headers"
+            )
         for name, field in (self.form or {}).items():
             items = field if isinstance(field, list) else [field]
             if not all(isinstance(item, str | int | float) for item in items):
                 raise validation_error(f"the field {name!r} must be text or a list: put it in quotes", "form", name)
         check_saved_names(self.save)
         return self
+
+
+def stated_type(headers: dict[str, str]) -> str:
+    """Return the header `Content-Type` in lower case without its parameters, or ""."""
+    stated = next((text for name, text in headers.items() if name.lower() == "content-type"), "")
+    return stated.partition(";")[0].strip().lower()
 
 
 def check_saved_names(names: Iterable[str]) -> None:

@@ -9,19 +9,27 @@ The state travels with each operation, so any thread can send any step to any re
 
 from __future__ import annotations
 
+import re
 import threading
 from collections import defaultdict
 from collections.abc import Mapping
 from typing import Any, NamedTuple
+from urllib.parse import unquote
 
 from rashomon.harness.systems.executables.http_operations import STEP
 from rashomon.harness.systems.executables.http_requests import HttpUser
-from rashomon.harness.systems.executables.templates import as_text
+from rashomon.harness.systems.executables.templates import as_text, fill_path
 from rashomon.harness.systems.http.description import HttpDescription
 from rashomon.harness.systems.http.request import HttpRequest
-from rashomon.harness.systems.redact import learn_secrets, redact, redact_json
+from rashomon.harness.systems.redact import is_secret_name, learn_secrets, redact, redact_json
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
+
+_PARAMETER = re.compile(r"(?<=[?&#;])([^=?&#;]+)=([^?&#;]+)")
+_SECRET_PARAMETER = re.compile(
+    r"^(code|sig|sid|jwt|otp|pwd?|pass|ticket|auth)$|signature|sess|[cx]srf|saml", re.IGNORECASE
+)
+_USER_INFO = re.compile(r"(?<=//)[^/?#]*@")
 
 
 class StepResponse(NamedTuple):
@@ -30,7 +38,14 @@ class StepResponse(NamedTuple):
     body: Any
     """The parsed JSON, or else the text, with secrets redacted."""
     error: str = ""
-    """Why there was no response, or why a value could not be saved."""
+    """Why there was no response, why the request was not executed, or why a value could not be saved."""
+    location: str = ""
+    """The header `Location`, with secrets redacted."""
+    request: str = ""
+    """The method and the path that were sent, with secrets redacted."""
+    asks_for_login: bool = False
+    saved: Mapping[str, Any] = {}
+    """The values of the request's `save`. They may be secrets."""
 
 
 class SavedValues:
@@ -46,11 +61,11 @@ class SavedValues:
         self._users: dict[str, HttpUser] = defaultdict(lambda: HttpUser({}, {}))
         self._lock = threading.Lock()
 
-    def operation(self, step: HttpRequest | None, user: str = "") -> Operation:
+    def operation(self, step: HttpRequest | None, user: str = "", more: Mapping[str, Any] | None = None) -> Operation:
         """Return the operation that sends a step, or that only logs `user` in. It holds secrets, so never record it."""
         name = user if step is None else step.user
         with self._lock:
-            values = dict(self.values)
+            values = {**self.values, **(more or {})}
             state = [dict(part) for part in self._users[name]]
             learn_secrets(as_text(values[secret]) for secret in self._http.secret_names & values.keys())
             for credential in self._http.credential_names & values.keys():
@@ -59,17 +74,42 @@ class SavedValues:
         request = step and self._http.request_for_client(step)
         return {"f": STEP, "key": "", "value": {"request": request, "name": name, "user": state, "values": values}}
 
-    def record(self, step: HttpRequest | None, outcome: Outcome, user: str = "") -> StepResponse:
-        """Keep what the outcome of `operation(step, user)` has brought, and return its response."""
+    def record(
+        self, step: HttpRequest | None, outcome: Outcome, user: str = "", keeps_saved: bool = True
+    ) -> StepResponse:
+        """Keep what the outcome of `operation(step, user)` has brought, and return its response.
+
+        Without `keeps_saved`, later steps do not see the values of the step's `save`.
+        """
         if outcome.type != "ok":
-            return StepResponse(None, None, outcome.error or "")
+            line = f"{step.method} {fill_path(step.path, self.values, (), False)}" if step else ""
+            return StepResponse(None, None, outcome.error or "", request=redact_url(line))
         result = outcome.result
         changes = HttpUser(*result["changes"])
+        for name in () if keeps_saved else result["saved"]:
+            changes.values.pop(name, None)
         with self._lock:
             state = self._users[user if step is None else step.user]
             state.cookies.update(changes.cookies)
             state.values.update(changes.values)
             for name in self._http.saved_names & changes.values.keys():
                 self.values[name] = changes.values[name]
-            self.values.update(result["saved"])
-        return StepResponse(result["status"], redact_json(result["body"]), redact(result["error"]))
+            self.values.update(result["saved"] if keeps_saved else {})
+        body = redact_json(result["body"])
+        location = redact_url(result.get("location", ""))
+        line = redact_url(result.get("request", ""))
+        error = redact(result["error"])
+        asks_for_login = result.get("asks_for_login", False)
+        return StepResponse(result["status"], body, error, location, line, asks_for_login, result["saved"])
+
+
+def redact_url(url: str) -> str:
+    """Redact the known secrets in a URL, its password, and the value of each parameter such as `access_token`."""
+
+    def replace(parameter: re.Match[str]) -> str:
+        name = unquote(parameter[1])
+        value = unquote(parameter[2])  # may be another URL, as in `?next=`
+        is_secret = is_secret_name(name) or _SECRET_PARAMETER.search(name) or redact_url(value) != value
+        return f"{parameter[1]}=***" if is_secret else parameter[0]
+
+    return _PARAMETER.sub(replace, _USER_INFO.sub("***@", redact(url)))

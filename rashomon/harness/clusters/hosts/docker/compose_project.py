@@ -39,6 +39,14 @@ _SYSTEM_DIRECTORIES = (
     *("/var/lib/docker", "/var/log"),
 )
 """Services mount these directories and their content to reach the machine, so a copy would be useless."""
+_WITHOUT_DATA = ("/etc", "/proc", "/sys", "/usr/share", "/var/log", "/run/secrets", "/docker-entrypoint-initdb.d")
+"""The directories of a container in which no database keeps its data."""
+
+
+class _ParsedMount(NamedTuple):
+    source: Path
+    target: str
+    is_written: bool
 
 
 class Seed(NamedTuple):
@@ -261,8 +269,31 @@ def copy_mounted_files(service: Service, file: ComposeFile, copies: Path) -> Non
         )
 
 
+def outside_data_path(file: ComposeFile, service: str) -> Path | None:
+    """Return a mounted path of this machine, not replaced by a copy, where a database may have its data or its socket."""
+    keys = file.services[service]
+    for volume in keys.get("volumes") or ():
+        path, target, is_written = _parse_mount(volume)
+        if not path.is_absolute() or (file.shared and path.is_relative_to(file.shared)):
+            continue
+        if is_written:
+            if not _has_user_data(path, file) and not any(map(Path(target).is_relative_to, _WITHOUT_DATA)):
+                return path
+        elif keys.get("network_mode") and not os.path.isfile(path) and not _has_user_data(path, file):  # noqa: PTH113
+            return path  # in a shared network, the sockets of other servers look like the service's own
+    sources = (source.removeprefix("service:").removeprefix("container:") for source in keys.get("volumes_from", ()))
+    names = {source.partition(":")[0] for source in sources}
+    others = (name for name, other in file.services.items() if names & {name, other.get("container_name")})
+    return next(filter(None, (outside_data_path(file, other) for other in others)), None)
+
+
 def _written_path(volume: Any, file: ComposeFile) -> tuple[Path | None, str]:
     """Return the source and the target of a mount. The source is None unless it is writable and has the user's data."""
+    path, target, is_written = _parse_mount(volume)
+    return path if is_written and path.is_absolute() and _has_user_data(path, file) else None, target
+
+
+def _parse_mount(volume: Any) -> _ParsedMount:
     if isinstance(volume, str):  # the format of docker-compose 1
         source, _, rest = volume.partition(":")
         target, _, mode = rest.partition(":")
@@ -270,8 +301,7 @@ def _written_path(volume: Any, file: ComposeFile) -> tuple[Path | None, str]:
     else:
         source, target = volume.get("source", ""), volume["target"]
         is_written = volume["type"] == "bind" and not volume.get("read_only", False)
-    path = Path(source)
-    return path if is_written and path.is_absolute() and _has_user_data(path, file) else None, target
+    return _ParsedMount(Path(source), target, is_written)
 
 
 def _has_user_data(path: Path, file: ComposeFile) -> bool:

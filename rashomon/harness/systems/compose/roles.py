@@ -6,9 +6,9 @@ import re
 from collections.abc import Collection
 from enum import Enum
 
-from rashomon.harness.cli.compose import images
-from rashomon.harness.cli.compose.images import DATABASES, Database
+from rashomon.harness.systems.compose import images
 from rashomon.harness.systems.compose.format import ComposeService, awaited_jobs, without_tag
+from rashomon.harness.systems.compose.images import DATABASES, Database
 
 
 class Role(Enum):
@@ -47,6 +47,12 @@ def database_of(service: ComposeService) -> Database | None:
         is_galera = database.client == "mariadb" and re.search("wsrep|galera", service.settings, re.IGNORECASE)
         return DATABASES[0] if is_galera else database
     return None
+
+
+def is_sql_database(service: ComposeService) -> bool:
+    """Return whether a service has the image of PostgreSQL, MySQL or MariaDB, whose rows a flow can observe."""
+    database = database_of(service)
+    return database is not None and database.client in ("postgresql", "mariadb", "galera")
 
 
 def _database_named(name: str) -> Database | None:

@@ -1,0 +1,97 @@
+"""The notes of a flow: accepted findings, differences that are no findings, and everything that was not compared."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from rashomon.harness.checkers.flows.fields import name_of_field, own_data
+from rashomon.harness.checkers.flows.layout import TrialSnapshot
+from rashomon.harness.checkers.flows.noise import Noise
+from rashomon.harness.checkers.flows.refusals import DECLARED, is_success
+from rashomon.harness.checkers.flows.serial import SERVER_ERROR, SerialModel, orders_of
+from rashomon.harness.history.flow_trials import AcceptedFinding, FlowTrial
+from rashomon.harness.history.values import single_line
+from rashomon.harness.text import counted, join_names, list_first, shorten
+
+_MAX_LISTED_FIELDS = 12
+
+
+def describe_notes(model: SerialModel) -> Iterator[str]:
+    for entry, count in accepted_findings(model).items():
+        subject = entry.interrupted or ", ".join(" with ".join(pair) for pair in entry.pairs)
+        finding = f"{subject}: {listed(entry.damage)}"
+        yield f"an accepted finding ({finding}) occurred in {counted(count, 'trial')}: {single_line(entry.reason)}"
+
+    bodies = _ResponseBodies(model)
+    counts = Counter[tuple[str, str]]()
+    for trial in model.trials:
+        if trial.is_concurrent:
+            actions = join_names(sorted(trial.schedule.actions))
+            subject = f"{actions} with a fault" if trial.schedule.fault else actions
+            counts.update((subject, note) for note in dict.fromkeys(_notes_of_trial(model, trial, bodies)))
+    for (subject, note), count in counts.items():
+        yield f"in {counted(count, 'trial')} of {subject}, {note}"
+
+    if names := model.noise.partly_compared:
+        yield f"the exact values of these fields vary, and were ignored: {listed(names, _MAX_LISTED_FIELDS)}"
+    if names := model.noise.not_compared:
+        yield f"serial trials disagree on these fields, so they were ignored completely: {listed(names, _MAX_LISTED_FIELDS)}"
+    if model.plan.ignore:
+        yield f"ignored as the description says: {listed(model.plan.ignore, _MAX_LISTED_FIELDS)}"
+
+
+def accepted_findings(model: SerialModel) -> Counter[AcceptedFinding]:
+    """Count the trials that each entry of `accept` applies to."""
+    deviations = (model.compare(trial) for trial in model.trials if trial.is_concurrent)
+    return Counter(entry for deviation in deviations if deviation for entry in deviation.accepted_by)
+
+
+def listed(names: Sequence[str], limit: int = 3) -> str:
+    return list_first([shorten(single_line(name), 80) for name in names], limit)
+
+
+def _notes_of_trial(model: SerialModel, trial: FlowTrial, bodies: _ResponseBodies) -> Iterator[str]:
+    deviation = model.compare(trial)
+    aborted = model.aborted(trial).values()
+    if deviation and deviation.note:
+        yield deviation.note
+    for kind in dict.fromkeys([*aborted, *model.kinds.of(trial)]):
+        if is_success(kind.status) and kind.refusal != DECLARED and (kind in aborted or kind.refusal):
+            yield f"{kind.action} got {kind}, which was taken for a refusal"
+    if not trial.schedule.fault and not (deviation and deviation.anomaly == SERVER_ERROR):
+        for kind in model.unusual_responses(trial):
+            if kind.is_error:
+                got = kind.status or "no response"
+                yield f"{kind.action} got {got}, which no serial order gave (`fail_on_errors: true` makes this a finding)"
+            elif not is_success(kind.status) and kind.refusal != DECLARED:
+                yield f"{kind.action} was refused with {kind}, which no serial order gave"
+        if not deviation and not aborted and bodies.differ(trial):
+            yield "the body of a response differed, but the state was that of a serial order"
+    for observer in model.incomplete_observers(trial):
+        yield f"a request saved no value, so the observer {observer} could not show what that request left behind"
+    if logs := model.error_logs(trial):
+        yield f"new rows in {listed([name_of_field(log) for log in logs])} were taken for an error log, and ignored"
+
+
+class _ResponseBodies:
+    """Compares the bodies of the actions' responses in the same way as states."""
+
+    def __init__(self, model: SerialModel) -> None:
+        self._model = model
+        self._snapshots = {trial.index: self._snapshot(trial) for trial in model.trials}
+        orders = [[self._snapshots[trial.index] for trial in trials] for trials in model.serial.values()]
+        self._noise = Noise(orders, model.plan)
+
+    def differ(self, trial: FlowTrial) -> bool:
+        serial_trials = self._model.trials_of(orders_of(trial.schedule.requests))
+        usual = (self._noise.comparable(self._snapshots[serial.index]) for serial in serial_trials)
+        return self._noise.comparable(self._snapshots[trial.index]) not in usual
+
+    def _snapshot(self, trial: FlowTrial) -> TrialSnapshot:
+        bodies = defaultdict[str, list[Any]](list)
+        for action, response in zip(trial.schedule.actions, trial.result.responses, strict=True):
+            bodies[action].append(response.body)
+        data = own_data(bodies, trial.result.unique, self._model.plan.prefix)
+        return TrialSnapshot({("responses",): data}, self._model.snapshots[trial.index].span)

@@ -1,0 +1,53 @@
+"""The schemas of `refused` and `accept`, with which a description influences the verdict of its flows."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from pydantic import BaseModel, ConfigDict, Field, model_validator
+
+from rashomon.harness.yaml_document import validation_error
+
+
+class RefusedResponse(BaseModel):
+    """A response with which the application refuses an action. All keys that are given must match."""
+
+    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
+
+    status: int | None = Field(default=None, ge=100, le=599, description="The HTTP status.")
+    body: dict[str, str | bool | int | float | None] = Field(
+        default={}, description="Values in the JSON, by path, such as `{ok: false}` or `{error.code: CONFLICT}`."
+    )
+    text: str = Field(default="", description="A part of the body, such as `Please try again`.")
+    location: str = Field(default="", description="A part of the header `Location`, such as `/error`.")
+
+    @model_validator(mode="after")
+    def _has_condition(self) -> RefusedResponse:
+        if not (self.status or self.body or self.text or self.location):
+            raise validation_error("a refusal needs `status`, `body`, `text` or `location`, as in {body: {ok: false}}")
+        return self
+
+
+class KnownFinding(BaseModel):
+    """A finding that is listed, but does not fail the run. Each finding prints the entry that accepts it."""
+
+    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
+
+    pairs: list[Annotated[list[str], Field(min_length=1, max_length=2)]] = Field(
+        default=[], description="The pairs of actions that race. A single action races with its background work."
+    )
+    interrupted: str = Field(default="", description="The action that a fault leaves half done.")
+    damage: list[str] = Field(
+        min_length=1, description="The fields that may be wrong, or `wrong status`, or `server error`."
+    )
+    reason: str = Field(min_length=1, description="Why the finding is accepted, such as the number of a ticket.")
+
+    @property
+    def actions(self) -> list[str]:
+        return [self.interrupted] if self.interrupted else [action for pair in self.pairs for action in pair]
+
+    @model_validator(mode="after")
+    def _has_one_subject(self) -> KnownFinding:
+        if bool(self.pairs) == bool(self.interrupted):
+            raise validation_error("an accepted finding has either `pairs` or `interrupted`: copy it from the finding")
+        return self

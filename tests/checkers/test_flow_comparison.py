@@ -1,0 +1,146 @@
+"""What the `flows` checker compares of a state, and when it does not trust an observer."""
+
+from __future__ import annotations
+
+import itertools
+import json
+import random
+
+import pytest
+
+from rashomon.harness.history.flow_trials import ObservedValue
+from rashomon.harness.systems.redact import redact_json
+from tests.support.flow_histories import Payments, fields_of, notes_of, response
+
+
+def test_sequences_that_count_in_step_may_fall_out_of_step():
+    sequence = itertools.count(1)
+
+    def show(run, count, step=1):
+        orders = [{"id": next(sequence), "user": user} for user in ("ann", "bob")[:count]]
+        ids = [order["id"] for order in orders][::step]
+        payments = [order | {"id": id, "order_id": order["id"]} for id, order in zip(ids, orders, strict=True)]
+        return {"orders": orders, "payments": payments}
+
+    def crossed(run):
+        state = show(run, 2, step=-1)
+        return state | {"payments": [payment | {"order_id": payment["id"]} for payment in state["payments"]]}
+
+    assert Payments(show).search(lambda run: show(run, 2, step=-1)).verdict == "valid"
+    assert fields_of(Payments(show).search(crossed)) == ["shop.orders.*.id (linked rows)"]
+
+
+def test_a_column_is_compared_in_the_rows_in_which_it_is_constant():
+    def show(run, count):
+        return [{"name": "etag", "value": f"e{len(run.events)}"}, {"name": "paid", "value": count}]
+
+    assert Payments(show).search().verdict == "valid"
+    assert fields_of(Payments(show).search(lambda run: show(run, 1))) == ["shop.*.value"]
+
+
+def test_each_row_of_shared_data_is_compared_by_its_change():
+    moved = []
+
+    def show(run, count):
+        moved.append(count)
+        return [{"owner": "ann", "balance": 1000 - sum(moved)}, {"owner": "bob", "balance": sum(moved)}]
+
+    assert Payments(show).search().verdict == "valid"
+    assert "-1, +1     one at a time: -2, +2" in Payments(show).search(lambda run: show(run, 1)).findings[0].sentence
+
+
+def test_random_values_from_a_small_range_may_be_equal_once():
+    print("seed", seed := 1)
+    rng = random.Random(seed)
+    run = Payments(lambda run, count: [{"desk": desk} for desk in rng.sample(range(9), count)])
+    result = run.hold(lambda run: [{"desk": 3}, {"desk": 3}]).search()
+    assert (result.verdict, "shop.*.desk (duplicates)" in notes_of(result)) == ("valid", True)
+
+
+@pytest.mark.parametrize("has_unique", [True, False])
+@pytest.mark.parametrize(("page", "verdict"), [(slice(8), "unknown"), (slice(-8, None), "valid")])
+def test_a_page_that_fills_up_is_trusted_only_if_it_shows_the_newest_rows(page, verdict, has_unique):
+    rows = []
+
+    def show(run, count):
+        for _ in range(count):
+            rows.append({"id": len(rows), "name": run.unique if has_unique else "ann"})
+        return {"paid": count, "rows": rows[page]}
+
+    result = Payments(show).search()
+    assert (result.verdict, "stopped seeing" in result.sentence) == (verdict, verdict == "unknown")
+
+
+@pytest.mark.parametrize(
+    ("seen", "reason"),
+    [
+        (ObservedValue(302, "", "/login?next=/shop"), "status 302 to /login"),
+        (ObservedValue(200, {"data": None, "errors": [{"message": "only for staff"}]}), "only for staff"),
+    ],
+)
+def test_an_observer_without_data_is_named(seen, reason):
+    result = Payments(lambda run, count: seen).search()
+    assert (result.verdict, "never succeeded" in result.sentence, reason in result.sentence) == ("unknown", True, True)
+
+
+def test_a_404_or_a_redirect_that_depends_on_the_actions_is_a_state():
+    assert Payments(lambda run, count: ObservedValue(404 if count else 200, {})).search().verdict == "valid"
+    assert Payments(lambda run, count: ObservedValue(302, "", "/gone" if count else "/a")).search().verdict == "valid"
+
+
+def test_an_observer_whose_login_expires_is_named():
+    result = Payments(lambda run, count: ObservedValue(401, {}) if len(run.events) > 16 else {"paid": count}).search()
+    assert (result.verdict, "no data in some serial trials (status 401" in result.sentence) == ("unknown", True)
+
+
+def rows(run, count, **tables):
+    inserted = {"accounts": [{"name": run.unique, "paid": count}], **tables}
+    return {table: {"inserted": rows} for table, rows in inserted.items()}
+
+
+@pytest.mark.parametrize(
+    ("table", "status", "verdict"),
+    [("errors", 500, "valid"), ("locks", 500, "violation"), ("errors", 200, "violation")],
+)
+def test_only_an_unused_table_after_an_error_is_an_error_log(table, status, verdict):
+    run = Payments(rows, databases=("shop",))
+    result = run.search(lambda run: rows(run, 2, **{table: [{"id": 1}]}), [response(), response(status)])
+    assert (result.verdict, "error log" in notes_of(result)) == (verdict, verdict == "valid")
+
+
+@pytest.mark.parametrize("pattern", ["visits", "visits.total", "shop.visits.total", "total", "accounts.total"])
+def test_ignore_takes_tables_and_columns(pattern):
+    run = Payments(
+        lambda run, count: rows(run, count, visits=[{"total": count}]), databases=("shop",), ignore=(pattern,)
+    )
+    result = run.search(lambda run: rows(run, 2, visits=[{"total": 1}]))
+    assert result.verdict == ("violation" if pattern == "accounts.total" else "valid")
+    assert pattern in notes_of(result)
+
+
+def test_two_successful_deletions_by_post_are_a_note():
+    run = Payments(lambda run, count: {} if count else rows(run, 0), [response(), response(404)], databases=("shop",))
+    result = run.search(responses=[response(), response()])
+    assert (result.verdict, "both deletions succeeded" in notes_of(result)) == ("valid", True)
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        {"api_key": "hunter22"},
+        {"tokens": [{"value": "hunter22"}]},
+        {"secrets": {"hunter22hunter22": 1}},
+        {"payload": '{"password": "hunter22"}'},
+        {"otp_token": "222222"},
+    ],
+)
+def test_a_secret_is_hidden_but_comparable(body):
+    other = json.loads(json.dumps(body).replace("22", "33"))
+    text = json.dumps(redact_json(body))
+    assert ("hunter22" in text, '"222222"' in text) == (False, False)
+    assert redact_json(body) == redact_json(body) != redact_json(other)
+
+
+def test_amounts_times_and_states_are_no_secrets():
+    body = {"tokens_used": "1500000", "token": {"expires": "2031-01-01T00:00:00Z", "status": "REVOKED"}}
+    assert redact_json(body) == body

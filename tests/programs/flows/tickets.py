@@ -1,0 +1,80 @@
+"""A help desk on Redis, which connects at its first request.
+
+`POST /ACTION/ID` calls a function, and `GET /ID` shows the ticket.
+A file `unlocked` in the directory of the description removes the lock from `close`.
+"""
+
+import json
+import os
+import random
+import threading
+import time
+from contextlib import nullcontext, suppress
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+import redis
+
+store = redis.Redis("n2", decode_responses=True, retry=None)
+is_unlocked = Path(os.environ["HERE"], "unlocked").exists()
+errors = []
+
+
+def create(ticket):
+    store.hset(ticket, "reference", random.random())
+
+
+def close(ticket):
+    with nullcontext() if is_unlocked else store.lock(f"lock:{ticket}", sleep=0.02):
+        if not store.hget(ticket, "closed"):
+            store.hset(ticket, "closed", 1)
+            store.hincrby(ticket, "mails")
+
+
+def vote(ticket):
+    store.lpush("votes", ticket)
+
+
+def count_votes():
+    while True:
+        with suppress(redis.RedisError):
+            _, ticket = store.brpop("votes")
+            time.sleep(0.05)
+            votes = int(store.hget(ticket, "votes") or 0)
+            time.sleep(0.05)
+            store.hset(ticket, "votes", votes + 1)
+        time.sleep(0.01)
+
+
+def assign(ticket):
+    store.hsetnx(ticket, "owner", random.choice(["ann", "ann", "ann", "bob"]))
+    store.hincrby(ticket, "assignments")
+
+
+def schedule(ticket):
+    """Write a value that changes only once, after the first fault."""
+    store.hset(ticket, mapping={"scheduled": 1, "shift": "late" if errors else "early"})
+
+
+class Handler(BaseHTTPRequestHandler):
+    def respond(self):
+        *action, ticket = self.path[1:].split("/")
+        status = 200
+        body = {}
+        try:
+            if action:
+                globals()[action[0]](ticket)
+            elif ticket:
+                body = store.hgetall(ticket)
+        except redis.RedisError:
+            status = 500
+            errors.extend(name for name in action if name == "schedule")
+        content = json.dumps(body)
+        self.wfile.write(f"HTTP/1.0 {status} \r\nContent-Length: {len(content)}\r\n\r\n{content}".encode())
+
+    do_GET = do_POST = respond
+
+
+for _ in range(2):
+    threading.Thread(target=count_votes, daemon=True).start()
+ThreadingHTTPServer(("", 8000), Handler).serve_forever()
