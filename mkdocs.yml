@@ -81,6 +81,7 @@ nav:
   - Concepts:
       - concepts/verdicts.md
       - concepts/anomalies.md
+      - concepts/comparing-states.md
       - concepts/consistency-models.md
       - concepts/fault-evidence.md
       - concepts/clusters.md

@@ -144,3 +144,13 @@ def test_a_secret_is_hidden_but_comparable(body):
 def test_amounts_times_and_states_are_no_secrets():
     body = {"tokens_used": "1500000", "token": {"expires": "2031-01-01T00:00:00Z", "status": "REVOKED"}}
     assert redact_json(body) == body
+
+
+@pytest.mark.parametrize(("left", "verdict"), [(15, "unknown"), (20, "valid")])
+def test_one_odd_serial_trial_does_not_excuse_repeated_damage(left, verdict):
+    odd_amounts = []
+    run = Payments(lambda run, count: {"count": count, "paid": odd_amounts.pop() if odd_amounts else 10 * count})
+    odd_amounts.append(25)
+    result = run.search(lambda run: {"count": 2, "paid": left})
+    assert result.verdict == verdict
+    assert ("always left an unusual shop.paid" in result.sentence) == (verdict == "unknown")

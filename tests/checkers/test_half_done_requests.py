@@ -8,6 +8,7 @@ from inline_snapshot import snapshot
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.flows.checker import FlowsChecker
 from rashomon.harness.history.flow_trials import (
+    AcceptedFinding,
     ActionResponse,
     FlowEnd,
     FlowPlan,
@@ -30,10 +31,12 @@ RESET = Schedule("fault", ORDER, COMMIT, StepFault("reset", "request", "api"))
 NOTHING, ONCE, HALF = ([], 5), (["COMPLETED"], 4), ([], 4)
 
 
-def check(statuses, state, overlap="interrupted", times=2, finals=("COMPLETED", "FAILED"), after_reset=None):
+def check(statuses, state, overlap="interrupted", times=2, finals=("COMPLETED", "FAILED"), after_reset=None, accept=()):
     """Check a run whose kill leaves `state`: the statuses of the trial's jobs, the stock, and perhaps stray files."""
     until = {"shop": {"jobs.*.status": list(finals)}}
-    events = [flow_event(FlowPlan("orders", PREFIX, (("order",),), {"order": "POST"}, (), (409,), until))]
+    events = [
+        flow_event(FlowPlan("orders", PREFIX, (("order",),), {"order": "POST"}, (), (409,), until, accept=accept))
+    ]
 
     def trial(schedule, statuses, state, overlap=None):
         unique, (jobs, stock, *files) = f"{PREFIX}{len(events):05}", state
@@ -67,7 +70,7 @@ api was killed before db's response to its `COMMIT` arrived. The previous write 
   responses            none, 500   once: 201
   shop.stock           4           once: 4, not at all: 5
   shop.jobs (length)   0           once: 1, not at all: 0
-To accept it, add this to the flow: accept: [{interrupted: order, damage: [shop.stock], reason: known bug}]\
+To accept it, add this to the flow: accept: [{interrupted: order, by: [a fault in api], damage: [shop.stock], reason: known bug}]\
 """)
 
 
@@ -123,3 +126,11 @@ def test_faults_share_a_finding_only_if_the_same_observers_see_their_damage():
 def test_a_job_that_fails_after_a_fault_is_printed(stock, remark):
     (note,) = check((201,), (["FAILED"], stock)).statistics["note"]
     assert f"a job ended as FAILED{remark}" in note
+
+
+@pytest.mark.parametrize(
+    ("by", "verdict"), [((), "valid"), (("a fault in api",), "valid"), (("a kill of worker",), "violation")]
+)
+def test_an_accepted_finding_covers_only_its_own_faults(by, verdict):
+    entry = AcceptedFinding(("shop.stock",), "known bug", interrupted="order", by=by)
+    assert check((500,), HALF, accept=(entry,)).verdict == verdict

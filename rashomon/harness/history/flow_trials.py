@@ -225,11 +225,7 @@ class AcceptedFinding(Struct, frozen=True, omit_defaults=True):
     reason: str
     pairs: tuple[tuple[str, ...], ...] = ()
     interrupted: str = ""
-
-    def covers(self, schedule: Schedule) -> bool:
-        if schedule.fault:
-            return schedule.actions == (self.interrupted,)
-        return sorted(schedule.actions) in map(sorted, self.pairs)
+    by: tuple[str, ...] = ()
 
 
 class FlowPlan(Struct, frozen=True):

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
+from itertools import product
 
-from rashomon.harness.checkers.flows.fields import EQUALITIES, FieldPath
+from rashomon.harness.checkers.flows.fields import EQUALITIES, FieldPath, name_of_field
 from rashomon.harness.checkers.flows.jobs import job_states
 from rashomon.harness.checkers.flows.noise import FieldRule
 from rashomon.harness.checkers.flows.observers import blind_observers, observers_without_data, unobserved_trials
 from rashomon.harness.checkers.flows.refusals import describe_exchange, is_success, refusal_in
-from rashomon.harness.checkers.flows.serial import Deviation, SerialModel
-from rashomon.harness.history.flow_trials import ActionResponse, FlowTrial, Overlap
+from rashomon.harness.checkers.flows.serial import REPETITIONS, Deviation, SerialModel
+from rashomon.harness.history.flow_trials import ActionResponse, FlowTrial, Overlap, Schedule
 from rashomon.harness.text import join_names, shorten
 
 READING_METHODS = ("GET", "HEAD", "OPTIONS")
@@ -99,6 +100,7 @@ def problems_of_flow(model: SerialModel) -> Iterator[str]:
     yield from problems_of_serial_trials(model)
     yield from blind_observers(model)
     yield from unobserved_trials(model)
+    yield from _damage_in_noise(model)
     for action in model.plan.actions:
         if model.plan.methods[action] not in READING_METHODS and not has_visible_effect(model, action):
             yield _describe_invisible(model, action)
@@ -114,6 +116,35 @@ def problems_of_flow(model: SerialModel) -> Iterator[str]:
             trials = held  # nothing shows whether requests that were sent at once have overlapped
         if not any(trial.is_concurrent for trial in trials):
             yield _describe_untested(pair, trials)
+
+
+def _damage_in_noise(model: SerialModel) -> Iterator[str]:
+    """Describe the ignored fields in which a repeated schedule always left one value that no serial trial has.
+
+    Damage can spill over into a later serial trial, and a single odd serial trial turns a field into noise.
+    """
+    noise = model.noise
+    trials_by_schedule = defaultdict[Schedule, list[FlowTrial]](list)
+    for trial in model.trials:
+        if trial.is_concurrent and trial.schedule.hold_name:
+            trials_by_schedule[trial.schedule].append(trial)
+    repeated = [trials for trials in trials_by_schedule.values() if len(trials) >= REPETITIONS]
+    for trials, path, rule in product(repeated, noise.rules, (FieldRule.VALUES, FieldRule.CHANGE)):
+        if noise.rules[path] in (FieldRule.VALUES, FieldRule.CHANGE) or not noise.may_have_rule(path, rule):
+            continue
+        seen = _count_values(model, path, rule, trials)
+        usual = [_count_values(model, path, rule, serial) for serial in model.serial.values()]
+        outliers = sum(counts.total() - max(counts.values()) for counts in usual)
+        is_new = len(seen) == 1 and not any(seen & counts for counts in usual)
+        if is_new and 0 < outliers <= len(trials) and not any(map(model.compare, trials)):
+            yield (
+                f"`{trials[0].schedule.hold_name}` always left an unusual {shorten(name_of_field(path), 80)}, but some serial "
+                "trials differed there too: let `setup` create that data, or add the field to `ignore` if it is noise"
+            )
+
+
+def _count_values(model: SerialModel, path: FieldPath, rule: FieldRule, trials: Sequence[FlowTrial]) -> Counter[str]:
+    return Counter(repr(model.noise.under_rule(path, rule, model.snapshots[trial.index])) for trial in trials)
 
 
 def has_visible_effect(model: SerialModel, action: str) -> bool:

@@ -22,6 +22,7 @@ from rashomon.harness.checkers.flows.serial import (
     WRONG_STATUS,
     Deviation,
     SerialModel,
+    class_of_fault,
     orders_of,
 )
 from rashomon.harness.checkers.flows.tables import SERIAL, rows_of_deviation
@@ -99,8 +100,9 @@ def _pairs_without_held_write(flow: RecordedFlow) -> Iterator[str]:
 def _accepting_entry(model: SerialModel, cause: RaceCause) -> str:
     schedules = [deviation.trial.schedule for deviation in cause.deviations]
     entry: dict[str, object] = {}
-    if schedules[0].fault:
+    if faults := [schedule.fault for schedule in schedules if schedule.fault]:
         entry["interrupted"] = schedules[0].actions[0]
+        entry["by"] = sorted(set(map(class_of_fault, faults)))
     else:
         entry["pairs"] = sorted({tuple(sorted(schedule.actions)) for schedule in schedules})
     entry["damage"] = sorted({name for deviation in cause.deviations for name in model.damage(deviation)})
@@ -120,7 +122,7 @@ def _describe_new_bodies(model: SerialModel, trial: FlowTrial) -> Iterator[str]:
     for kind, response in zip(model.kinds.of(trial), trial.result.responses, strict=True):
         usual = {wording for order in orders for wording in wordings(kind.action, order[0])}
         is_new = template_of(as_text(response.body)) not in usual
-        if kind.is_success and is_new and not varies(orders, partial(wordings, kind.action)):
+        if kind.status == 200 and kind.is_success and is_new and not varies(orders, partial(wordings, kind.action)):
             body = describe_response(None, response.body)
             yield f"If this response to {kind.action} is a refusal, describe it in `refused`: {body}"
             return

@@ -102,6 +102,10 @@ class Noise:
             return self._changes(path, trial)
         return unordered(self._shown(path, rule, trial, seen) for seen in self._values(path, trial))
 
+    def may_have_rule(self, path: FieldPath, rule: FieldRule) -> bool:
+        """Return whether a field would be compared under `VALUES` or `CHANGE` if the serial trials agreed."""
+        return path not in self._times and (rule is FieldRule.VALUES or self._may_be_counter(path))
+
     def _values(self, path: FieldPath, trial: TrialSnapshot) -> list[FieldValue]:
         return self._read(trial).values.get(path, [])
 
@@ -172,11 +176,13 @@ class Noise:
                 varying |= {key for key in first | other if unordered(first[key]) != unordered(other[key])}
         return {key for keys in values_by_trial.values() if not varying.isdisjoint(keys) for key in keys} - varying
 
+    def _may_be_counter(self, path: FieldPath) -> bool:
+        """Return False for a database, which shows changes by itself, and for a sequence, in which a rollback leaves a gap."""
+        return path[0] not in self._plan.databases and not _SEQUENCE_NAME.search(path[-1])
+
     def _accumulates(self, path: FieldPath) -> bool:
         """Return whether a number changes by an amount that depends on the actions, and on nothing else."""
-        if path[0] in self._plan.databases or _SEQUENCE_NAME.search(path[-1]):  # a rollback leaves a gap in a sequence
-            return False
-        if not self._agree(path, FieldRule.CHANGE):
+        if not (self._may_be_counter(path) and self._agree(path, FieldRule.CHANGE)):
             return False
         changes = {tuple(self._changes(path, order[0])) for order in self._orders}
         return len(changes) > 1 and (None,) not in changes

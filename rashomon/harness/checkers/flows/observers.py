@@ -90,6 +90,8 @@ def _has_gone_blind(model: SerialModel, path: FieldPath, rule: FieldRule) -> boo
         return False
     undisturbed = [trial for trial in model.trials if trial.schedule.kind in ("serial", "warm-up")]
     sees_effect = {trial.index: value_in(trial.index) != untouched[0] for trial in undisturbed}
+    if not any(sees_effect[trial.index] for trial in model.trials_of(model.serial)):
+        return False  # a warm-up trial has created the field
     effective = {trial.schedule.actions for trial in undisturbed if sees_effect[trial.index]}
     history = [sees_effect[trial.index] for trial in undisturbed if trial.schedule.actions in effective]
     periods = [len(list(trials)) for _, trials in groupby(history)]

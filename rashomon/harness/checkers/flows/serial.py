@@ -26,7 +26,16 @@ from rashomon.harness.checkers.flows.lookups import incomplete_observers, partia
 from rashomon.harness.checkers.flows.noise import Noise
 from rashomon.harness.checkers.flows.refusals import ResponseKind, ResponseKinds
 from rashomon.harness.checkers.flows.times import TrialSpan
-from rashomon.harness.history.flow_trials import AcceptedFinding, FlowPlan, FlowTrial, PlannedRequest
+from rashomon.harness.fault_catalog import fault_traits
+from rashomon.harness.history.flow_trials import (
+    AcceptedFinding,
+    FlowPlan,
+    FlowTrial,
+    PlannedRequest,
+    Schedule,
+    StepFault,
+)
+from rashomon.harness.history.request_steps import name_of
 
 WRONG_STATE = "wrong state"
 WRONG_STATUS = "wrong status"
@@ -198,7 +207,7 @@ class SerialModel:
         return {name_of_field(path): path for path in paths} or {str(deviation.anomaly): None}
 
     def _without_accepted_damage(self, deviation: Deviation) -> Deviation:
-        entries = [entry for entry in self.plan.accept if entry.covers(deviation.trial.schedule)]
+        entries = [entry for entry in self.plan.accept if _covers(entry, deviation.trial.schedule)]
         damage = self.damage(deviation) if entries else {}
         used = tuple(entry for entry in entries if damage.keys() & set(entry.damage))
         if not used:
@@ -255,6 +264,20 @@ class SerialModel:
         observed = max((seen.unix_time for seen in result.state.values()), default=0.0)
         span = TrialSpan(result.unix_time, observed, first.result.unix_time)
         return TrialSnapshot(data, span, self.snapshots[self.trials[-1].index] if self.trials else None)
+
+
+def class_of_fault(fault: StepFault) -> str:
+    """Return the name under which `accept` lists a fault. Faults of different classes usually need different fixes."""
+    service = name_of(fault.service)
+    if not fault.is_background:
+        return f"a fault in {service}"
+    return f"a kill of {service}" if fault_traits(fault.name).kills_target else f"a lost message of {service}"
+
+
+def _covers(entry: AcceptedFinding, schedule: Schedule) -> bool:
+    if schedule.fault is None:
+        return sorted(schedule.actions) in map(sorted, entry.pairs)
+    return schedule.actions == (entry.interrupted,) and (not entry.by or class_of_fault(schedule.fault) in entry.by)
 
 
 def orders_of(requests: Order, optional: Collection[int] = ()) -> list[Order]:

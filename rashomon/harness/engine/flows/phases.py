@@ -101,7 +101,10 @@ class FlowPhases(Phases):
                     history.append(flow_event(FlowEnd(plans.pop(0).flow, problem)))
                 traffic.is_synchronous = bool(plans) and not faults and rules_out_late_work(sender, traffic, plans)
             finders: list[FlowFinder] = []
-            runners = {plan.flow: TrialRunner(http.flows[plan.flow], SerialModel(plan), context, self._deadline) for plan in plans}
+            runners = {
+                plan.flow: TrialRunner(http.flows[plan.flow], SerialModel(plan), context, self._deadline)
+                for plan in plans
+            }
             for runner in runners.values():
                 examiner = FlowExaminer(runner, replicas, options.repetitions, self._news.collect_findings)
                 finders.append((HalfDoneFinder if faults else RaceFinder)(examiner, options, self._settled))

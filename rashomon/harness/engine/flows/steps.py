@@ -45,6 +45,8 @@ class StepFailed(Exception):
 
 class _SessionExpired(Exception):
     """A step of `setup` was turned away, probably because its user's login is too old."""
+
+
 class StepRejected(StepFailed):
     """A step failed in a way that waiting is unlikely to change, such as a 404."""
 

@@ -37,6 +37,9 @@ class KnownFinding(BaseModel):
         default=[], description="The pairs of actions that race. A single action races with its background work."
     )
     interrupted: str = Field(default="", description="The action that a fault leaves half done.")
+    by: list[str] = Field(
+        default=[], description="The faults that may interrupt it, as the finding names them. By default, any fault."
+    )
     damage: list[str] = Field(
         min_length=1, description="The fields that may be wrong, or `wrong status`, or `server error`."
     )
