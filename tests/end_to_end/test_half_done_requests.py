@@ -35,6 +35,7 @@ def campaign(flow, fixed=False, **keys):
     return {"systems": system, "workloads": {"flows": {"flow": flow}}, "recovery_seconds": RECOVERY_SECONDS, **keys}
 
 
+@pytest.mark.slow
 def test_a_lost_response_between_two_transactions_leaves_a_payment_half_done(trial):
     code, output = execute(trial, "run", campaign("payments", faults="lose-response", recovery_seconds=0.3))
     assert (code, trial.outcome()["anomalies"], trial.outcome()["findings_total"]) == (1, ["half-done request"], 1), (

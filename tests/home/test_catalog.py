@@ -59,7 +59,7 @@ def test_an_exploration_and_a_selftest_are_listed_with_their_saved_runs(tmp_path
 def test_a_search_on_real_replicas(stored, expect):
     folder = f"elsewhere/nightly/{stored.run('lost write').name}"
     run = Run(subject=0, purpose="shape", case="db(a=1, b=2), set, kill", verdict="violation", reason="", folder=folder)
-    best = Version(entry={"name": "db", "seeds": 1})
+    best = Version(entry={"name": "db", "systems": "raft", "seeds": 1})
     finding = RealFinding(subject=0, anomalies=["lost write"], sentence="x was lost", folder=folder, best=best)
     directory = stored.root / "nightly" / "20260101T000000-explore"
     directory.mkdir()

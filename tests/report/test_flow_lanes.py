@@ -170,7 +170,7 @@ def test_a_finding_shows_its_fields_and_lanes_as_text():
     assert "<img" not in page
     assert "`<b>`" not in page
     assert text_of(page, '<table class="fields".*?</table>') == snapshot(
-        'this trial one at a time responses 200, 200 200, 409 coupon.# "`<b>`" "<img src=x onerror=alert(1)>"'
+        'this trial one at a time responses 200, 200 200, 409 coupon.<img src=x onerror=alert(1)> "`<b>`" "<img src=x onerror=alert(1)>"'
     )
     assert f"status 200 {MARKUP}" in text_of(page, '<table class="lanes".*?</table>')
 
@@ -183,7 +183,7 @@ def test_a_valid_run_lists_what_was_tried_left_out_and_ignored():
     page = page_of(run, check)
     assert "<img" not in page
     assert text_of(page, '<section id="schedules".*?(?=<h3>Notes|</section>)') == snapshot(
-        "Schedules 1 tried flow schedule trials responses coupons redeem held before UPDATE coupons , while redeem runs 1 200, 409 Left out 1 because it is in a loop <img src=x onerror=alert(1)> Ignored fields Fields that differ between serial trials, and those in ignore , are not compared. A bug that affects only these fields is not found. 2 in coupons coupon.token etag"
+        "Schedules 1 tried flow schedule trials responses coupons redeem held before UPDATE coupons , while redeem runs 1 200, 409 Left out 1 because it is in a loop <img src=x onerror=alert(1)> Ignored fields The values of these fields vary between serial trials, or are listed in ignore . Where the serial trials agree on which values are equal or empty, or on a time's distance from the trial, that is still compared. 2 in coupons coupon.token etag"
     )
 
 
