@@ -8,9 +8,10 @@ import random
 
 import pytest
 
-from rashomon.harness.history.flow_trials import ObservedValue
+from rashomon.harness.checkers.flows.harmless import is_queue_bookkeeping
+from rashomon.harness.history.flow_trials import FlowTrial, ObservedValue, Schedule, StepFault
 from rashomon.harness.systems.redact import redact_json
-from tests.support.flow_histories import Payments, fields_of, notes_of, response
+from tests.support.flow_histories import PAY, UPDATE, Payments, fields_of, notes_of, response
 
 
 def test_sequences_that_count_in_step_may_fall_out_of_step():
@@ -105,7 +106,7 @@ def rows(run, count, **tables):
 def test_only_an_unused_table_after_an_error_is_an_error_log(table, status, verdict):
     run = Payments(rows, databases=("shop",))
     result = run.search(lambda run: rows(run, 2, **{table: [{"id": 1}]}), [response(), response(status)])
-    assert (result.verdict, "error log" in notes_of(result)) == (verdict, verdict == "valid")
+    assert (result.verdict, "records of the failure" in notes_of(result)) == (verdict, verdict == "valid")
 
 
 @pytest.mark.parametrize("pattern", ["visits", "visits.total", "shop.visits.total", "total", "accounts.total"])
@@ -154,3 +155,58 @@ def test_one_odd_serial_trial_does_not_excuse_repeated_damage(left, verdict):
     result = run.search(lambda run: {"count": 2, "paid": left})
     assert result.verdict == verdict
     assert ("always left an unusual shop.paid" in result.sentence) == (verdict == "unknown")
+
+
+def test_an_amount_that_varies_slightly_is_compared_by_its_size():
+    def show(run, count):
+        return {"remaining_ms": max(0, count * 3_600_000 - len(run.events) ** 2 % 89)}
+
+    assert Payments(show).search().verdict == "valid"
+    assert "<about 7200000>" in Payments(show).search(lambda run: show(run, 1)).findings[0].sentence
+
+
+@pytest.mark.parametrize("text", ["${:,.2f}", "We have raised ${:,} so far", "USD {:,.2f}", "{},50 €"])
+def test_a_formatted_total_is_compared_by_its_change(text):
+    def search(payments):
+        total = [900]
+
+        def show(run, count):
+            total.append(25 * count)
+            return {"raised": text.format(sum(total))}
+
+        return Payments(show).search(lambda run: show(run, payments)).verdict
+
+    assert (search(2), search(1)) == ("valid", "violation")
+
+
+@pytest.mark.parametrize(
+    ("left", "paid", "verdict"),
+    [("cancelled", 1, "valid"), (409, 1, "valid"), ("pending", 1, "violation"), ("cancelled", 2, "violation")],
+)
+def test_a_refused_request_may_record_its_failure_and_nothing_else(left, paid, verdict):
+    run = Payments(lambda run, count: rows(run, count, orders=[{"status": "paid"}] * count), databases=("shop",))
+    orders = [{"status": "paid"}, {"status": left}]
+    assert run.search(lambda run: rows(run, paid, orders=orders), [response(), response(409)]).verdict == verdict
+
+
+@pytest.mark.parametrize(("column", "verdict"), [("is_deleted", "valid"), ("is_redeemed", "violation")])
+def test_only_a_soft_deletion_may_succeed_twice(column, verdict):
+    run = Payments(lambda run, count: {column: count > 0}, [response(), response(404)])
+    assert run.search(responses=[response(), response()]).verdict == verdict
+
+
+@pytest.mark.parametrize(
+    ("fault", "fields", "is_harmless"),
+    [
+        (StepFault("kill", "request", "worker", True), ["jobs.*.attempts", "jobs.*.last_error"], True),
+        (StepFault("kill", "request", "worker", True), ["jobs.*.attempts", "jobs.*.status"], False),
+        (StepFault("kill", "request", "worker", True), ["payment_attempts.*.amount"], False),
+        (StepFault("kill", "request", "api"), ["users.*.attempts"], False),
+        (None, ["users.*.attempts"], False),
+        (None, ["jobs.*.claim.(duplicates)"], True),
+        (None, ["invoices.*.number.(duplicates)"], False),
+    ],
+)
+def test_the_bookkeeping_of_a_queue(fault, fields, is_harmless):
+    trial = FlowTrial(0, Schedule("fault" if fault else "hold", (PAY,), UPDATE, fault), None)
+    assert is_queue_bookkeeping(trial, [tuple(name.split(".")) for name in fields]) == is_harmless

@@ -7,7 +7,8 @@ import random
 import pytest
 
 from rashomon.harness.engine.flows.database.journal import ObservedTable, RowChange
-from rashomon.harness.engine.flows.database.net_change import TrialPeriod, net_change
+from rashomon.harness.engine.flows.database.net_change import net_change
+from rashomon.harness.engine.flows.database.value_changes import TrialPeriod
 
 NOW = 1_800_000_000  # 2027-01-15T08:00:00Z
 
@@ -69,3 +70,27 @@ def test_a_setup_that_resets_rows_hides_what_the_previous_trial_left(previous):
     left, free, sold = ({"id": 1, "state": state} for state in (previous, "free", "sold"))
     assert rows_after((left, free), (free, sold), setup=1) == {"updated": [sold]}
     assert rows_after((left, None), (None, free), (free, sold), setup=2) == {"inserted": [sold]}
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "change"),
+    [
+        ({"exports": 7, "plan": "pro"}, {"exports": 9, "plan": "pro"}, {"exports": 2}),
+        ('{"a": 1}', '{"a": 1, "b": 1}', {"(length)": 1}),
+        ([4], [4, 5, 6], 2),
+        ("$1,200.00", "$1,225.50", 25.5),
+        ("2031-01-01T00:00:00.25+00:00", "2031-01-03T00:00:00.25+00:00", 172_800),
+        ("paid;", "paid;sent;", 5),
+        ("pbkdf2$17ab", "pbkdf2$93cd", True),
+    ],
+)
+def test_a_shared_value_of_any_type_shows_its_change(old, new, change):
+    (row,) = rows_after(({"id": 1, "data": old}, {"id": 1, "data": new}))["updated"]
+    assert row["data (change)"] == change
+
+
+def test_a_row_of_the_setup_shows_whether_an_action_has_replaced_a_generated_value():
+    first = {"id": 1, "hash": "pbkdf2$17ab"}
+    second = {"id": 1, "hash": "pbkdf2$93cd"}
+    assert rows_after((None, first), (first, second), setup=1) == {"inserted": [second | {"hash (change)": True}]}
+    assert rows_after((None, first), (first, second), (second, first), setup=1) == {"inserted": [first]}

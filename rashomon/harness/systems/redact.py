@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote, quote_plus
 
+from rashomon.harness.checkers.flows.fields import CHANGE
 from rashomon.harness.checkers.flows.times import TIME_PATTERN
 
 _SECRET_NAME = re.compile(r"passw|passphrase|secret|token|credential|(key|_pwd)$", re.IGNORECASE)
@@ -76,6 +77,7 @@ def redact_json(value: Any, name: str = "", is_secret: bool = False) -> Any:
 
     A string in or below a field such as `api_key` is a secret even if it is unknown, unless it is an amount, a time or a state.
     """
+    name = name.removesuffix(f" {CHANGE}")
     is_secret = is_secret or is_secret_name(name) or name.lower().endswith("keys")
     if isinstance(value, dict):
         return {_redact_key(key, is_secret): redact_json(part, key, is_secret) for key, part in value.items()}

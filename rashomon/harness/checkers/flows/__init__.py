@@ -2,10 +2,10 @@
 
 fields          names the fields of a state, and removes the data of earlier trials
 layout          splits the observers' responses into single values
-noise           learns how much of each field can be compared, with `times` and `equalities`
+noise           learns how much of each field can be compared, with `times`, `amounts` and `equalities`
 refusals        tells whether a response reports success
 serial          compares a trial with the serial trials
-database_rules  recognizes error logs and deletions among the rows of a database
+harmless        recognizes records of failures, the bookkeeping of queues, and deletions
 causes          groups the trials that differ by their cause, and decides which causes are confirmed
 evidence        the conditions for `valid`, with `observers`
 jobs            reads the states of background work

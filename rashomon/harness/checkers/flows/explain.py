@@ -15,6 +15,7 @@ from rashomon.harness.checkers.flows.details import ComparedField, RaceDetails
 from rashomon.harness.checkers.flows.evidence import READING_METHODS
 from rashomon.harness.checkers.flows.fields import template_of, varies
 from rashomon.harness.checkers.flows.notes import listed
+from rashomon.harness.checkers.flows.observers import observers_without_data
 from rashomon.harness.checkers.flows.refusals import as_text, describe_response
 from rashomon.harness.checkers.flows.serial import (
     REPETITIONS,
@@ -45,6 +46,8 @@ def describe_finding(model: SerialModel, cause: RaceCause, proof: Deviation, det
     else:
         other = others[0] if others else "its background work"
         remark = _REMARK_BY_ANOMALY.get(proof.anomaly, "")
+        if any(observers_without_data(model)):
+            remark = remark.replace("but a correct state", "and an observer without data")
         lines = [f"Race between {action} and {other}{remark}.", _describe_schedule(cause, trial)]
     lines += _format_table(details.rows)
     if details.tried > REPETITIONS:  # every finding has been repeated, so only other counts are news

@@ -14,6 +14,7 @@ from fnmatch import fnmatchcase
 from functools import lru_cache
 from typing import Any, TypeVar
 
+from rashomon.harness.checkers.flows.amounts import FORMATTED_NUMBER
 from rashomon.harness.checkers.flows.times import TIME_PATTERN
 
 FieldPath = tuple[str, ...]
@@ -30,11 +31,13 @@ EQUAL_TO = "(equal to)"
 LINKED_ROWS = "(linked rows)"
 EQUALITIES = (DUPLICATES, EQUAL_TO, LINKED_ROWS)
 _PROPERTIES = (STATUS, LOCATION, LENGTH, KEY, ROWS, *EQUALITIES)
+CHANGE = "(change)"
+"""Follows the name of a database's column in the name of an additional column that says how the value has changed."""
 
 UNIQUE = "{unique}"
 _EARLIER = "{earlier}"
 _VARIABLE_WORD = re.compile(
-    rf"{TIME_PATTERN}|[0-9a-fA-F]{{8}}(?:-[0-9a-fA-F]{{4}}){{3}}-[0-9a-fA-F]{{12}}|\*\*\*\w+"
+    rf"{TIME_PATTERN}|{FORMATTED_NUMBER}|[0-9a-fA-F]{{8}}(?:-[0-9a-fA-F]{{4}}){{3}}-[0-9a-fA-F]{{12}}|\*\*\*\w+"
     r"|(?<![\w+/-])(?![a-z_-]*/[a-z_-]+/)(?![a-z_-]+=)[\w+/-]{24,}=*|(?<!\w)-?[^\W\d]*\d\w*(?:\.\w+)*"
 )
 _MAX_DEPTH = 40
@@ -96,7 +99,7 @@ def is_ignored(path: FieldPath, patterns: tuple[str, ...], databases: tuple[str,
     names = [name_of_field(path), *path, *(".".join(path[:end]) for end in range(2, len(path) + 1))]
     match path:
         case (observer, table, _, "*", column, *_) if observer in databases:
-            column = column.removesuffix(" (change)")
+            column = column.removesuffix(f" {CHANGE}")
             names += [column, f"{table}.{column}", f"{observer}.{table}.{column}"]
         case (observer, line, "*", word) if word.isdecimal():
             names.append(f"{observer}.{line}.{word}")
@@ -121,6 +124,8 @@ def differing_fields(first: Fields, second: Fields) -> tuple[FieldPath, ...]:
     """Return the fields that differ. Rows and equalities are left out if a simpler difference explains theirs."""
     paths = [path for path in first | second if first.get(path) != second.get(path)]
     found = [path for path in paths if path[-1] not in (ROWS, *EQUALITIES)]
+    changes = {(*path[:-1], f"{path[-1]} {CHANGE}") for path in found}
+    found = [path for path in found if path not in changes]
     explained = {path[:end] for path in found for end in range(len(path) + 1)}
     for path in sorted(paths, key=len, reverse=True):
         if path[-1] in (ROWS, DUPLICATES) and path[:-1] not in explained:

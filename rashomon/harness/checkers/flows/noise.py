@@ -11,6 +11,7 @@ from functools import cache, partial
 from itertools import chain
 from typing import Any
 
+from rashomon.harness.checkers.flows.amounts import UsualAmounts, as_number
 from rashomon.harness.checkers.flows.equalities import Equalities
 from rashomon.harness.checkers.flows.fields import (
     LENGTH,
@@ -23,7 +24,7 @@ from rashomon.harness.checkers.flows.fields import (
     varies,
 )
 from rashomon.harness.checkers.flows.layout import ArrayRow, FieldValue, StateLayout, TrialSnapshot
-from rashomon.harness.checkers.flows.times import TimeDistance, UsualDistances, distance_of, unix_seconds
+from rashomon.harness.checkers.flows.times import TimeDistance, UsualDistances, distance_of
 from rashomon.harness.history.flow_trials import FlowPlan
 
 _NOISE = "<varies>"
@@ -36,11 +37,16 @@ class FieldRule(Enum):
     VALUES = auto()
     CHANGE = auto()
     """The change of a number since the previous trial."""
+    AMOUNT = auto()
+    """Like `ROUGH`, and the approximate size of a number."""
     ROUGH = auto()
     """Which values are empty, a time's distance from the trial, and the value in each row in which it is constant."""
     NULLS = auto()
     """Which values are empty."""
     NOTHING = auto()
+
+
+_MASKING_RULES = (FieldRule.AMOUNT, FieldRule.ROUGH, FieldRule.NULLS)
 
 
 class Noise:
@@ -56,6 +62,7 @@ class Noise:
         self._read = cache(self._layout.read)
         self._row_keys = cache(self._find_row_keys)
         self._distances: dict[FieldPath, UsualDistances] = {}
+        self._amounts: dict[FieldPath, UsualAmounts] = {}
         self._constant_rows: dict[FieldPath, set[str]] = {}
 
         paths = dict.fromkeys(path for trial in self._trials for path in self._read(trial).values)
@@ -63,7 +70,7 @@ class Noise:
         self.rules = {path: self._choose_rule(path) for path in paths if path in self._varying}
         """The rules of the fields that may vary. All others have the rule `VALUES`."""
         self.counters = {path for path, rule in self.rules.items() if rule is FieldRule.CHANGE}
-        self._masked = [path for path, rule in self.rules.items() if rule in (FieldRule.ROUGH, FieldRule.NULLS)]
+        self._masked = [path for path, rule in self.rules.items() if rule in _MASKING_RULES]
         self._times = set(filter(self._holds_times, self._masked))
         self._equalities = Equalities(list(paths), [self._varying_values(trial) for trial in self._trials])
 
@@ -134,17 +141,20 @@ class Noise:
             return FieldRule.ROUGH
         if self._accumulates(path):
             return FieldRule.CHANGE
-        weaker = [] if path[-1] == LENGTH else [FieldRule.ROUGH, FieldRule.NULLS]
+        self._amounts[path] = UsualAmounts(seen.value for trial in self._trials for seen in self._values(path, trial))
+        weaker = () if path[-1] == LENGTH else _MASKING_RULES
         return next((rule for rule in [FieldRule.VALUES, *weaker] if self._agree(path, rule)), FieldRule.NOTHING)
 
     def _shown(self, path: FieldPath, rule: FieldRule, trial: TrialSnapshot, seen: FieldValue) -> Any:
         if rule is FieldRule.VALUES or seen.value in (None, ""):
             return seen.value
-        if rule is FieldRule.ROUGH:
+        if rule in (FieldRule.AMOUNT, FieldRule.ROUGH):
             if self._is_constant(path, trial, seen):
                 return seen.value
             if distance := distance_of(seen.value, trial.span):
                 return self._distances[path].name(distance)
+        if rule is FieldRule.AMOUNT:
+            return self._amounts[path].name(seen.value) or _NOISE
         return _NOISE
 
     def _is_constant(self, path: FieldPath, trial: TrialSnapshot, seen: FieldValue) -> bool:
@@ -197,7 +207,7 @@ class Noise:
             if not values and {"*", "#", LENGTH}.isdisjoint(path):
                 return [None]
             for seen in values:
-                if (number := _as_number(seen.value)) is None:
+                if (number := as_number(seen.value)) is None:
                     return [None]
                 totals[self._row_keys(snapshot)[seen.row]] += sign * number
         changes = [round(totals[key], 4) for key in sorted(totals)]
@@ -205,7 +215,7 @@ class Noise:
 
     def _holds_times(self, path: FieldPath) -> bool:
         """Return whether a field's times come from the clock, so that two of them are equal only by chance."""
-        is_rough = self.rules[path] is FieldRule.ROUGH
+        is_rough = self.rules[path] is not FieldRule.NULLS
         for trial in self._trials:
             for seen in self._values(path, trial):
                 distance = distance_of(seen.value, trial.span)
@@ -265,10 +275,3 @@ def _as_text(value: Any) -> str:
     if isinstance(value, float) and value.is_integer():
         return str(int(value))
     return json.dumps(value) if value is None or isinstance(value, bool) else str(value)
-
-
-def _as_number(value: Any) -> float | None:
-    try:  # amounts of money are often strings
-        return value if isinstance(value, int) else float(value)
-    except (TypeError, ValueError):
-        return unix_seconds(value)

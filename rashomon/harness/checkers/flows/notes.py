@@ -71,8 +71,8 @@ def _notes_of_trial(model: SerialModel, trial: FlowTrial, bodies: _ResponseBodie
             yield "the body of a response differed, but the state was that of a serial order"
     for observer in model.incomplete_observers(trial):
         yield f"a request saved no value, so the observer {observer} could not show what that request left behind"
-    if logs := model.error_logs(trial):
-        yield f"new rows in {listed([name_of_field(log) for log in logs])} were taken for an error log, and ignored"
+    if logs := model.failure_records(trial):
+        yield f"new rows in {listed([name_of_field(log) for log in logs])} were taken for records of the failure, and ignored"
 
 
 class _ResponseBodies:

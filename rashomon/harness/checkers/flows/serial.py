@@ -9,7 +9,6 @@ from functools import cached_property
 from itertools import permutations
 from typing import Any, NamedTuple
 
-from rashomon.harness.checkers.flows.database_rules import error_logs, has_deleted_rows
 from rashomon.harness.checkers.flows.fields import (
     LOCATION,
     STATUS,
@@ -19,6 +18,12 @@ from rashomon.harness.checkers.flows.fields import (
     name_of_field,
     own_data,
     without_repeated_elements,
+)
+from rashomon.harness.checkers.flows.harmless import (
+    has_deleted_rows,
+    is_queue_bookkeeping,
+    marks_as_deleted,
+    without_failure_records,
 )
 from rashomon.harness.checkers.flows.jobs import job_fields, job_states
 from rashomon.harness.checkers.flows.layout import TrialSnapshot
@@ -36,6 +41,7 @@ from rashomon.harness.history.flow_trials import (
     StepFault,
 )
 from rashomon.harness.history.request_steps import name_of
+from rashomon.harness.text import join_names
 
 WRONG_STATE = "wrong state"
 WRONG_STATUS = "wrong status"
@@ -96,9 +102,8 @@ class SerialModel:
         if trial.index in self._states:
             return self._states[trial.index]
         snapshot = self.snapshots.get(trial.index) or self._take_snapshot(trial)
-        for observer, log in self.error_logs(trial):
-            tables = {table: rows for table, rows in snapshot.data[observer,].items() if table != log}
-            snapshot = replace(snapshot, data=snapshot.data | {(observer,): tables}, reading=None)
+        if tables_by_observer := self._without_failure_records(trial, snapshot):
+            snapshot = replace(snapshot, data=snapshot.data | tables_by_observer, reading=None)
         state = self.noise.comparable(with_lookups(snapshot, self.incomplete_observers(trial)))
         if trial.index in self.snapshots:
             self._states[trial.index] = state
@@ -115,11 +120,29 @@ class SerialModel:
             return [self.state(serial)]
         return [self.noise.comparable(view) for view in partial_views(self.snapshots[serial.index], incomplete)]
 
-    def error_logs(self, trial: FlowTrial) -> list[FieldPath]:
-        """Return the tables that are left out of a trial's state, because they only record its error."""
-        if self.plan.databases and trial.is_concurrent and (trial.schedule.fault or self.aborted(trial)):
-            return error_logs(self.plan, trial, self.trials_of(self.serial))
-        return []
+    def failure_records(self, trial: FlowTrial) -> list[FieldPath]:
+        """Return the tables with rows that are left out of a trial's state, because they only record a failure."""
+        snapshot = self.snapshots[trial.index]
+        return [
+            (*observer, table)
+            for observer, kept in self._without_failure_records(trial, snapshot).items()
+            for table, changes in snapshot.data[observer].items()
+            if kept.get(table) != changes
+        ]
+
+    def _without_failure_records(self, trial: FlowTrial, snapshot: TrialSnapshot) -> dict[FieldPath, Any]:
+        if not (self.plan.databases and trial.is_concurrent):
+            return {}
+        has_failure = self.aborted(trial) or not all(kind.is_success for kind in self.kinds.of(trial))
+        if not (has_failure or trial.schedule.fault):
+            return {}
+        responses = [*trial.result.responses, *trial.result.earlier_attempts]
+        statuses = {response.status for response in responses if response.status and response.status >= 400}
+        serial = self.trials_of(self.serial)
+        return {
+            (name,): without_failure_records(snapshot.data[name,], name, statuses, serial)
+            for name in self.plan.databases
+        }
 
     def relevant_orders(self, trial: FlowTrial) -> list[Order]:
         """Return the serial orders that `compare` needs for a trial."""
@@ -152,7 +175,8 @@ class SerialModel:
             return Deviation(WRONG_STATUS, trial, candidates[0])  # a request was refused without a reason
         if not same_state:
             matching_first = sorted(candidates, key=lambda serial: not outcomes <= self._outcomes(serial))
-            return self._closest(HALF_DONE if aborted else WRONG_STATE, trial, matching_first)
+            deviation = self._closest(HALF_DONE if aborted else WRONG_STATE, trial, matching_first)
+            return self._without_bookkeeping(deviation) if outcomes <= self._outcomes(deviation.closest) else deviation
         if not any(outcomes <= self._outcomes(serial) for serial in same_state):
             if self._is_double_deletion(trial, same_state[0]):
                 note = "both deletions succeeded, but the state was that of a serial order"
@@ -168,7 +192,8 @@ class SerialModel:
         methods = {self.plan.methods[action] for action in trial.schedule.actions}
         is_gone = any(response.status == 404 for response in serial.result.responses)
         if methods == {"POST"} and is_gone and () in self.serial:
-            return has_deleted_rows(self.plan, trial, self.serial[()][-1])
+            untouched = self.serial[()][-1]
+            return has_deleted_rows(self.plan, trial, untouched) or marks_as_deleted(self.differences(trial, untouched))
         return methods == {"DELETE"}
 
     def allowed_orders(self, trial: FlowTrial) -> list[Order]:
@@ -187,7 +212,7 @@ class SerialModel:
         jobs = job_states(self.plan, trial)
         usual = {job for serial in self.trials_of(self.relevant_orders(trial)) for job in job_states(self.plan, serial)}
         if not (jobs - usual and all(job.is_final for job in jobs)):
-            return self._closest(HALF_DONE, trial, candidates)
+            return self._without_bookkeeping(self._closest(HALF_DONE, trial, candidates))
         # No serial trial shows what a job leaves behind when it ends in this way.
         once = self.serial[trial.schedule.requests][-1]
         effects = self.differences(once, self.serial[()][-1])
@@ -200,6 +225,14 @@ class SerialModel:
     def _closest(self, anomaly: str, trial: FlowTrial, candidates: Sequence[FlowTrial]) -> Deviation:
         deviations = (Deviation(anomaly, trial, serial, self.differences(trial, serial)) for serial in candidates)
         return min(deviations, key=lambda deviation: len(deviation.fields))
+
+    def _without_bookkeeping(self, deviation: Deviation) -> Deviation:
+        has_worker = any(message.request is None for message in deviation.closest.result.messages)
+        if not (has_worker and is_queue_bookkeeping(deviation.trial, deviation.fields)):
+            return deviation
+        names = join_names(list(map(name_of_field, deviation.fields)))
+        note = f"only {names} differed, which was taken for the bookkeeping of a queue"
+        return Deviation(None, deviation.trial, deviation.closest, note=note)
 
     def damage(self, deviation: Deviation) -> dict[str, FieldPath | None]:
         """Return the fields of an anomaly by the names that `accept` uses. An anomaly without fields has its own name."""

@@ -3,38 +3,13 @@
 from __future__ import annotations
 
 import json
-import math
 from collections import defaultdict
 from collections.abc import Collection, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
-from datetime import UTC, datetime
-from typing import Any, NamedTuple
+from typing import Any
 
 from rashomon.harness.engine.flows.database.journal import MIN_DISTINCT_ID, ObservedTable, Row, RowChange
-
-_TIME_ZONE_STEP_SECONDS = 900
-_MAX_TIME_ZONE_SECONDS = 15 * 3600
-_SIGNIFICANT_DIGITS = 14
-
-
-class TrialPeriod(NamedTuple):
-    """The Unix times between which a trial has run."""
-
-    began: float
-    ended: float
-
-    def includes(self, value: Any) -> bool:
-        """Return whether a value is a time within the trial, to the second, in any unit or time zone."""
-        earliest = self.began - 1
-        seconds = self.ended + 1 - earliest
-        if _is_number(value):
-            return any(earliest * unit <= value <= (earliest + seconds) * unit for unit in (1, 1e3, 1e6, 1e9))
-        if isinstance(value, str) and ":" in value:
-            with suppress(ValueError):
-                offset = datetime.fromisoformat(value).replace(tzinfo=UTC).timestamp() - earliest
-                return abs(offset) < _MAX_TIME_ZONE_SECONDS and offset % _TIME_ZONE_STEP_SECONDS <= seconds
-        return False
+from rashomon.harness.engine.flows.database.value_changes import TrialPeriod, changes_of_row, replaced_values
 
 
 @dataclass
@@ -66,13 +41,17 @@ def net_change(
     for table, table_changes in sorted(changes_by_table.items()):
         rows = _follow_rows(table_changes, setup_entries)
         _cancel_equal_versions(rows)
+        versions = (change.new for change in table_changes if change.new and change.entry in setup_entries)
+        set_up = {_key_of(version, table.key): version for version in versions} if table.key else {}
         for row in _join_by_key(rows, table.key) if table.key else rows:
+            before_actions = set_up.get(_key_of(row.last or {}, table.key), row.first)
+            replaced = replaced_values(before_actions or {}, row.last or {})
             if row.first is not None and row.last is not None:
                 if row.first != row.last or row.is_set_up or any(map(period.includes, row.last.values())):
-                    differences = _differences(table, row.first, row.last, new_ids, period)
+                    differences = replaced | changes_of_row(table, row.first, row.last, new_ids, period)
                     state[table.name].setdefault("updated", []).append(row.last | differences)
             elif row.last is not None:
-                state[table.name].setdefault("inserted", []).append(row.last)
+                state[table.name].setdefault("inserted", []).append(row.last | replaced)
             elif row.first is not None:
                 state[table.name].setdefault("deleted", []).append(row.first)
     return dict(state)
@@ -115,44 +94,23 @@ def _cancel_equal_versions(rows: Sequence[_ChangedRow]) -> None:
 
 def _join_by_key(rows: Sequence[_ChangedRow], key: Sequence[str]) -> list[_ChangedRow]:
     """Pair each old version with the new version that has its key."""
-
-    def key_of(version: Row) -> str:
-        return _text([version.get(column) for column in key])
-
-    unchanged = {key_of(row.last): row for row in rows if row.last is not None and row.first == row.last}
+    unchanged = {_key_of(row.last, key): row for row in rows if row.last is not None and row.first == row.last}
     changed = defaultdict[str, _ChangedRow](lambda: _ChangedRow(None, None))
     for row in (row for row in rows if row.first != row.last):
         if row.first is not None:
-            changed[key_of(row.first)].first = row.first
+            changed[_key_of(row.first, key)].first = row.first
         if row.last is not None:
-            changed[key_of(row.last)].last = row.last
+            changed[_key_of(row.last, key)].last = row.last
     return list((unchanged | changed).values())
+
+
+def _key_of(version: Row, key: Sequence[str]) -> str:
+    return _text([version.get(column) for column in key])
 
 
 def _pop_continuation(candidates: list[_ChangedRow], row: _ChangedRow) -> _ChangedRow | None:
     index = next((index for index, candidate in enumerate(candidates) if candidate is not row), None)
     return None if index is None else candidates.pop(index)
-
-
-def _differences(table: ObservedTable, old: Row, new: Row, new_ids: Collection[int], period: TrialPeriod) -> Row:
-    """Return the change of each number that is no key, no reference and not the current time."""
-    differences = {}
-    for column, value in new.items():
-        before = old.get(column)
-        if column in (*table.key, *table.references) or not (_is_number(value) and _is_number(before)):
-            continue
-        if value in new_ids or period.includes(value):
-            continue
-        difference = value - before
-        if difference and isinstance(difference, float):  # the rounding error depends on the previous value
-            magnitude = math.ceil(math.log10(max(abs(value), abs(old[column]))))
-            difference = round(difference, _SIGNIFICANT_DIGITS - magnitude)
-        differences[f"{column} (change)"] = difference
-    return differences
-
-
-def _is_number(value: Any) -> bool:
-    return type(value) is int or (type(value) is float and math.isfinite(value))
 
 
 def _text(value: Any) -> str:

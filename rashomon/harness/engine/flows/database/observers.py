@@ -14,8 +14,9 @@ from rashomon.harness.clusters.hosts.docker.compose_project import outside_data_
 from rashomon.harness.engine.flows.database.client import SqlError, find_server
 from rashomon.harness.engine.flows.database.journal import IdRanges, RowJournal
 from rashomon.harness.engine.flows.database.mysql import MysqlJournal
-from rashomon.harness.engine.flows.database.net_change import TrialPeriod, net_change
+from rashomon.harness.engine.flows.database.net_change import net_change
 from rashomon.harness.engine.flows.database.postgresql import PostgresJournal
+from rashomon.harness.engine.flows.database.value_changes import TrialPeriod
 from rashomon.harness.history.flow_trials import FlowTrial, ObservedValue
 from rashomon.harness.systems.assertion import place_of
 from rashomon.harness.systems.compose.system import ComposeSystem

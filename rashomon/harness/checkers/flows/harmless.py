@@ -1,0 +1,89 @@
+"""Recognizes differences that correct applications have too. Each is reported in a note."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Sequence
+from typing import Any
+
+from rashomon.harness.checkers.flows.fields import EQUALITIES, FieldPath
+from rashomon.harness.history.flow_trials import FlowPlan, FlowTrial
+
+_FAILURE = re.compile(
+    r"([\w.]+[._ ])?(cancell?ed|failed|failure|rejected|refused|declined|denied|error|conflict|aborted|void(ed)?)",
+    re.IGNORECASE,
+)
+_RETRY_COLUMN = re.compile(r"attempt|retr(y|ies)|(^|_)tries|error|exception", re.IGNORECASE)
+_CLAIM_COLUMN = re.compile(r"^(claim|lock|lease|batch|worker)(e?d_?by|_?(id|token|name))?$", re.IGNORECASE)
+_DELETION_COLUMN = re.compile(r"deleted|archived|trashed|removed|discarded", re.IGNORECASE)
+
+Tables = dict[str, dict[str, list[dict[str, Any]]]]
+
+
+def without_failure_records(
+    tables: Tables, observer: str, statuses: Collection[int], serial: Sequence[FlowTrial]
+) -> Tables:
+    """Remove the new rows that only record the failure of a request, which got one of these statuses.
+
+    Such a row is in a table that no serial trial uses. Or it has the status, or a word such as `cancelled`, in a column that
+    never has this value in a serial trial.
+    """
+    remaining: Tables = {}
+    for table, changes in tables.items():
+        usual = [trial.result.state[observer].body.get(table, {}) for trial in serial]
+        if not any(usual) and changes.keys() == {"inserted"} and not _may_be_used(table, serial):
+            continue
+        usual_rows = [seen.get("inserted", []) for seen in usual]
+        rows = [row for row in changes.get("inserted", ()) if not _records_failure(row, statuses, usual_rows)]
+        has_rows_of_setup = len(rows) >= min(map(len, usual_rows), default=0)
+        kept = changes | {"inserted": rows} if has_rows_of_setup else changes
+        if any(kept.values()):
+            remaining[table] = {kind: listed for kind, listed in kept.items() if listed}
+    return remaining
+
+
+def _records_failure(
+    row: dict[str, Any], statuses: Collection[int], usual_rows: Sequence[list[dict[str, Any]]]
+) -> bool:
+    for column, value in row.items():
+        says_failure = str(value) in map(str, statuses) or (isinstance(value, str) and _FAILURE.fullmatch(value))
+        if says_failure and all(usual.get(column) != value for rows in usual_rows for usual in rows):
+            return True
+    return False
+
+
+def is_queue_bookkeeping(trial: FlowTrial, fields: Sequence[FieldPath]) -> bool:
+    """Return whether a trial differs only in a job's retries after a fault, or in which jobs a worker claimed together."""
+    if (fault := trial.schedule.fault) is not None:
+        hits_worker = fault.is_background or trial.schedule.hold is None
+        return hits_worker and all(any(map(_RETRY_COLUMN.search, _columns_of(path))) for path in fields)
+    return all(path[-1] in EQUALITIES and _CLAIM_COLUMN.search(path[-2]) for path in fields)
+
+
+def _columns_of(path: FieldPath) -> FieldPath:
+    """Return the part of a path that lies within a row, or else its last name."""
+    return path[path.index("*") + 1 :] if "*" in path else path[-1:]
+
+
+def marks_as_deleted(effects: Sequence[FieldPath]) -> bool:
+    return any(_DELETION_COLUMN.search(path[-1]) for path in effects)
+
+
+def _may_be_used(table: str, trials: Sequence[FlowTrial]) -> bool:
+    """Return whether a statement may touch a table. A lock or an outbox is empty again at the end of a serial trial."""
+    names = {name for trial in trials for message in trial.result.messages for name in message.tables}
+    return not any(names) or _unqualified(table) in map(_unqualified, names)
+
+
+def _unqualified(table: str) -> str:
+    return table.rpartition(".")[2].lower()
+
+
+def has_deleted_rows(plan: FlowPlan, trial: FlowTrial, untouched: FlowTrial) -> bool:
+    """Return whether a trial leaves fewer rows than a trial without actions."""
+
+    def added_rows(counted: FlowTrial) -> int:
+        tables = [changes for observer in plan.databases for changes in counted.result.state[observer].body.values()]
+        return sum(len(changes.get("inserted", ())) - len(changes.get("deleted", ())) for changes in tables)
+
+    return added_rows(trial) < added_rows(untouched)
