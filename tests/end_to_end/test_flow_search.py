@@ -73,6 +73,16 @@ def test_a_race_between_two_workers_is_found_and_printed_once(trial):
     assert "ticket.reference" in (trial.results / "plan" / "junit.xml").read_text()
 
 
+def test_noise_does_not_end_the_trials_at_once(trial):
+    code, output = execute(trial, "run", "hurry")
+    assert (code, "ticket.reminders" in output) == (1, True), output
+
+
+def test_a_connection_that_fails_some_time_after_a_fault_does_not_end_the_search(trial):
+    code, output = execute(trial, "run", "pooled", faults="reset")
+    assert code == 0, output
+
+
 def test_a_random_choice_is_no_race(trial):
     code, output = execute(trial, "run", "assign")
     assert code == 0, output

@@ -18,9 +18,14 @@ import redis
 store = redis.Redis("n2", decode_responses=True, retry=None)
 is_unlocked = Path(os.environ["HERE"], "unlocked").exists()
 errors = []
+broken_connections = []
+hurrying = threading.Lock()
+overlaps = []
 
 
 def create(ticket):
+    if broken_connections and broken_connections.pop():
+        raise redis.ConnectionError
     store.hset(ticket, "reference", random.random())
 
 
@@ -54,6 +59,27 @@ def assign(ticket):
 def schedule(ticket):
     """Write a value that changes only once, after the first fault."""
     store.hset(ticket, mapping={"scheduled": 1, "shift": "late" if errors else "early"})
+
+
+def pooled(ticket):
+    """After a fault, the second `create` gets a broken connection."""
+    try:
+        store.hset(ticket, "pooled", 1)
+    except redis.RedisError:
+        broken_connections[:] = [True, False]
+        raise
+
+
+def hurry(ticket):
+    """The first overlap only changes a harmless value for good. The fourth and later ones lose an update."""
+    if is_alone := hurrying.acquire(blocking=False):
+        time.sleep(0.05)
+        hurrying.release()
+    else:
+        overlaps.append(ticket)
+    store.hset(ticket, "shift", "busy" if overlaps else "calm")
+    if is_alone or len(overlaps) < 4:
+        store.hincrby(ticket, "reminders")
 
 
 class Handler(BaseHTTPRequestHandler):

@@ -6,7 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from rashomon.harness.checkers.flows.fields import name_of_field, own_data
+from rashomon.harness.checkers.flows.fields import differing_fields, name_of_field, own_data
 from rashomon.harness.checkers.flows.layout import TrialSnapshot
 from rashomon.harness.checkers.flows.noise import Noise
 from rashomon.harness.checkers.flows.refusals import DECLARED, is_success
@@ -67,8 +67,8 @@ def _notes_of_trial(model: SerialModel, trial: FlowTrial, bodies: _ResponseBodie
                 yield f"{kind.action} got {got}, which no serial order gave (`fail_on_errors: true` makes this a finding)"
             elif not is_success(kind.status) and kind.refusal != DECLARED:
                 yield f"{kind.action} was refused with {kind}, which no serial order gave"
-        if not deviation and not aborted and bodies.differ(trial):
-            yield "the body of a response differed, but the state was that of a serial order"
+        if not deviation and not aborted and (names := bodies.differences(trial)):
+            yield f"the body of a response differed, but the state was that of a serial order ({listed(names)})"
     for observer in model.incomplete_observers(trial):
         yield f"a request saved no value, so the observer {observer} could not show what that request left behind"
     if logs := model.failure_records(trial):
@@ -84,10 +84,12 @@ class _ResponseBodies:
         orders = [[self._snapshots[trial.index] for trial in trials] for trials in model.serial.values()]
         self._noise = Noise(orders, model.plan)
 
-    def differ(self, trial: FlowTrial) -> bool:
+    def differences(self, trial: FlowTrial) -> list[str]:
         serial_trials = self._model.trials_of(orders_of(trial.schedule.requests))
         usual = (self._noise.comparable(self._snapshots[serial.index]) for serial in serial_trials)
-        return self._noise.comparable(self._snapshots[trial.index]) not in usual
+        seen = self._noise.comparable(self._snapshots[trial.index])
+        paths = min((differing_fields(seen, fields) for fields in usual), key=len, default=())
+        return [name_of_field(path[1:]).replace(".*", "", 1) for path in paths]
 
     def _snapshot(self, trial: FlowTrial) -> TrialSnapshot:
         bodies = defaultdict[str, list[Any]](list)

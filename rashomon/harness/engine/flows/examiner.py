@@ -16,7 +16,7 @@ from rashomon.harness.checkers.flows.refusals import describe_response
 from rashomon.harness.checkers.flows.serial import REPETITIONS, Order
 from rashomon.harness.engine.flows.messages import common_messages, renumbered
 from rashomon.harness.engine.flows.steps import StepFailed
-from rashomon.harness.engine.flows.trials import OutOfTime, TrialRunner
+from rashomon.harness.engine.flows.trials import OutOfTime, SetupFailed, TrialRunner
 from rashomon.harness.history.flow_trials import FlowTrial, PlannedRequest, Schedule
 
 _TRIES_AT_ONCE = 40
@@ -52,6 +52,7 @@ class FlowExaminer:
         self._replicas = replicas
         self._repetitions = repetitions
         self._examined: set[Schedule] = set()
+        self._interrupted: FlowTrial | None = None
         self._on_examined = on_examined
         self._orders_with_gap: set[Order] = set()
         self._single_orders = [self.requests_for([action]) for action in self.model.plan.actions]
@@ -78,7 +79,7 @@ class FlowExaminer:
         """Run a serial order again. The first time, its last request is delayed into another second of the clock."""
         gap_seconds = 0.0 if order in self._orders_with_gap else _GAP_SECONDS
         self._orders_with_gap.add(order)
-        self.runner.run(Schedule("serial", order), patience_seconds, gap_seconds)
+        self.run(Schedule("serial", order), patience_seconds, gap_seconds)
 
     def learn(self, orders: Sequence[Order], times: int = REPETITIONS) -> None:
         """Run each serial order until it has run this many times.
@@ -90,10 +91,17 @@ class FlowExaminer:
                 if len(self.model.serial.get(order, ())) <= done:
                     self.run(Schedule("serial", order))
 
-    def run(self, schedule: Schedule, patience_seconds: float = 0.0) -> FlowTrial:
+    def run(self, schedule: Schedule, patience_seconds: float = 0.0, gap_seconds: float = 0.0) -> FlowTrial:
         """Run one trial. After a fault, wait until the application works again."""
-        trial = self.runner.run(schedule, patience_seconds)
+        try:
+            trial = self.runner.run(schedule, patience_seconds, gap_seconds)
+        except SetupFailed:
+            if self._interrupted is None:
+                raise
+            self._wait_until_working(self._interrupted)  # a pool may still have had a broken connection
+            trial = self.runner.run(schedule, patience_seconds, gap_seconds)
         if schedule.fault and trial.result.overlap != "missed":
+            self._interrupted = trial
             self._wait_until_working(trial)
         return trial
 
@@ -102,17 +110,19 @@ class FlowExaminer:
         trial = self.run(schedule)
         if trial.result.overlap in ("missed", "abandoned"):  # a worker's message may have been held
             trial = self.run(schedule)
-        if (
-            schedule in self.runner.unrecovered
-        ):  # a value that has merely changed meanwhile must not delay the next fault too
+        # A value that has merely changed meanwhile must not delay the next fault too.
+        if schedule in self.runner.unrecovered:
             self._run_serially(self.model.relevant_orders(trial))
 
     def try_at_once(self, schedule: Schedule, seconds: float = math.inf) -> None:
-        """Send requests simultaneously, many times or until a trial looks wrong. After `seconds`, fewer trials suffice."""
+        """Send requests simultaneously, many times or until a trial is wrong. After `seconds`, fewer trials suffice."""
         deadline = time.monotonic() + seconds
         for tries in range(1, _TRIES_AT_ONCE + 1):
             if self._is_wrong(self.run(schedule, _PATIENCE_SECONDS)):
-                return
+                self.confirm()
+                if self._wrong_trials(schedule):
+                    return
+                self._examined.discard(schedule)  # that was noise, so a race may still show
             if tries >= _MIN_TRIES_AT_ONCE and time.monotonic() >= deadline:
                 return
 
@@ -212,24 +222,30 @@ class FlowExaminer:
     def _wait_until_working(self, interrupted: FlowTrial) -> None:
         """Repeat an undisturbed trial until it ends as usual, so that no wrong state is blamed on the next fault.
 
-        These trials also refill the application's connection pools.
+        These trials also refill the application's connection pools. After a failure, or the restart of a service
+        that others may use, several must succeed in a row.
         """
         context = self.runner.context
         after = interrupted.schedule
         deadline = context.history.now() + context.recovery_seconds * 1e9
         problem = ""
+        successes = 0
         for attempt in count():
             try:
-                trial = self.run(Schedule("warm-up", after.requests))
+                trial = self.runner.run(Schedule("warm-up", after.requests))
                 if attempt >= _MIN_RETRIES and self._has_only_drifted(trial, interrupted):
                     self.revisit_actions()
                 problem = self._problem_of_undisturbed_trial(trial)
                 if not problem:
-                    return
+                    successes += 1
+                    if (attempt == 0 and after.hold) or successes >= _MIN_RETRIES:
+                        return
+                    continue
             except (StepFailed, OutOfTime) as error:  # the pause names the recovery that the deadline has cut short
                 problem = str(error) or problem
             if attempt >= _MIN_RETRIES and context.history.now() >= deadline:
                 break
+            successes = 0
             self.runner.pause(_RETRY_SECONDS * attempt, f"the recovery from `{after.hold_name}`")
         raise StepFailed(
             f"the application did not work again within {context.recovery_seconds:g} s after the fault "

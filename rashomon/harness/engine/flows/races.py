@@ -3,7 +3,7 @@
 1. Each action runs alone, to learn its messages, its effect, and which fields are noise.
 2. The likely holds are tried: for each action against its own background work, and then for each pair in both orders.
 3. The requests of each pair are sent at once. No hold reaches a race in memory, in SQLite, or between two workers.
-4. The possible holds are tried.
+4. The possible holds are tried, and the likely ones that lie within a lock.
 5. The unlikely holds are tried, unless the flow has a finding.
 
 A saved finding sets the options `pair` and `hold`. Only that pair is then tested, and a finding at that hold ends the search.
@@ -15,6 +15,7 @@ from collections.abc import Collection, Iterator
 
 from rashomon.harness.checkers.flows.evidence import READING_METHODS
 from rashomon.harness.checkers.flows.serial import Order, orders_of
+from rashomon.harness.clusters.executables.statements import TRANSACTION_ENDS
 from rashomon.harness.engine.flows.examiner import FlowExaminer
 from rashomon.harness.engine.flows.finder import FlowFinder
 from rashomon.harness.engine.flows.hold_selection import Chance, holds_against_request, holds_against_workers
@@ -57,6 +58,7 @@ class RaceFinder(FlowFinder):
             del self._untested[0]
             while self._likely:
                 yield from self._try_first(self._likely)
+                self._postpone_locked_holds()
             examiner.confirm(may_postpone=True)
         examiner.confirm()
         for schedules in (self._at_once, self._possible):
@@ -72,6 +74,18 @@ class RaceFinder(FlowFinder):
         self._take_step(schedules[0], self._examiner.try_schedule if schedules[0].hold else self._try_at_once)
         del schedules[0]
         yield
+
+    def _postpone_locked_holds(self) -> None:
+        """If the last hold blocked the other request, skip to the commit. The holds in between would block it too."""
+        last = self._model.trials[-1]
+        hold = last.schedule.hold
+        if hold is None or hold.text in TRANSACTION_ENDS or last.result.overlap != "blocked":
+            return
+        for index, schedule in enumerate(self._likely):
+            if schedule.requests == last.schedule.requests and schedule.hold and schedule.hold.text in TRANSACTION_ENDS:
+                self._possible += self._likely[:index]
+                del self._likely[:index]
+                return
 
     def _try_at_once(self, schedule: Schedule) -> None:
         if any(map(self._writes_unseen, orders_of(schedule.requests))):

@@ -49,6 +49,10 @@ class OutOfTime(Exception):
     """The time of a flow is up. A message says what was still undecided."""
 
 
+class SetupFailed(StepFailed):
+    """A trial ended before its actions."""
+
+
 @dataclass
 class TrialContext:
     """What the trials of all flows in a run share."""
@@ -148,7 +152,10 @@ class TrialRunner:
 
     def _set_up(self, steps: TrialSteps) -> None:
         self.context.traffic.restart()
-        steps.set_up()
+        try:
+            steps.set_up()
+        except StepFailed as error:
+            raise SetupFailed(str(error)) from None
         if self._flow.setup:
             self._setup_quiet.wait(self.context.history.now())
 
