@@ -114,7 +114,7 @@ def test_two_successful_deletions_and_another_body_are_notes():
     assert deletions.statistics["note"] + body.statistics["note"] == snapshot(
         [
             "coupons: in 2 trials of redeem and redeem, both deletions succeeded, but the state was that of a serial order",
-            "coupons: in 2 trials of redeem and redeem, the body of a response differed, but the state was that of a serial order",
+            "coupons: in 2 trials of redeem and redeem, the body of a response differed, but the state was that of a serial order (redeem.stale, redeem)",
         ]
     )
 

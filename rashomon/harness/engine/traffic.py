@@ -63,11 +63,12 @@ class RequestTraffic:
         self.began = 0
         """The time of the last `restart`."""
 
-    def learn_background(self) -> None:
+    def learn_background(self, seconds: float = _IDLE_SECONDS) -> None:
+        """Watch the idle application for at least this long."""
         self._omits_background = True
         self.background = {}
         self.restart()
-        self.sleep(_IDLE_SECONDS)
+        self.sleep(seconds)
         early = idle = group_idle_messages(self.seen())
         while not all(idle[kind].is_poll for kind in early) and self.now() < self.began + _MAX_IDLE_SECONDS * 1e9:
             self.sleep(_IDLE_STEP_SECONDS)
@@ -77,10 +78,11 @@ class RequestTraffic:
         self.restart()  # the packet forwarder notes the connections of the polls
         for message in idle.values():
             last = message.last
-            seconds = min(message.longest_pause or _IDLE_SECONDS, _IDLE_SECONDS)
+            interval = min(message.longest_pause or _IDLE_SECONDS, _IDLE_SECONDS)
             # A worker that is waiting for a response, as with `BLPOP`, gets its job at once.
-            for table in last.statement.tables if last.has_response else ():
-                self._polls[last.link.target, table] = max(seconds, self._polls.get((last.link.target, table), 0.0))
+            is_heartbeat = message.longest_pause > _IDLE_SECONDS and not any(last.statement.tables)
+            for table in last.statement.tables if last.has_response and not is_heartbeat else ():
+                self._polls[last.link.target, table] = max(interval, self._polls.get((last.link.target, table), 0.0))
 
     def polling_seconds(self) -> float:
         """Return how long a worker that polls may take to notice what the messages have written."""
@@ -95,6 +97,19 @@ class RequestTraffic:
             links = self._cluster.network.conditions()
             chosen = [link for link in links if ends_of(self.services, link) == (hold.source, hold.target)]
             holds.append(Hold(chosen, part, hold.text, hold.occurrence))
+        self._restart(holds)
+
+    def delay_workers(self, service: str, replica: str) -> None:
+        """Like `restart`, but hold everything that `service` sends to its clients, except for the service of `replica`."""
+        _, server = ends_of(self.services, Link(CLIENT, replica))
+        links = []
+        for link in self._cluster.network.conditions():
+            source, target = ends_of(self.services, link)
+            if target == service and source not in (CLIENT, server, service):
+                links.append(link)
+        self._restart([Hold(links, "response", "", None)])
+
+    def _restart(self, holds: Sequence[Hold]) -> None:
         self.began = self.now()
         self.watch.restart(*holds, background=self.background if self._omits_background else None)
 

@@ -16,6 +16,7 @@ from pathlib import Path
 import redis
 
 store = redis.Redis("n2", decode_responses=True, retry=None)
+queue = redis.Redis(os.environ.get("QUEUE", "n2"), decode_responses=True, retry=None)
 is_unlocked = Path(os.environ["HERE"], "unlocked").exists()
 errors = []
 broken_connections = []
@@ -37,13 +38,13 @@ def close(ticket):
 
 
 def vote(ticket):
-    store.lpush("votes", ticket)
+    queue.lpush("votes", ticket)
 
 
 def count_votes():
     while True:
         with suppress(redis.RedisError):
-            _, ticket = store.brpop("votes")
+            _, ticket = queue.brpop("votes")
             time.sleep(0.05)
             votes = int(store.hget(ticket, "votes") or 0)
             time.sleep(0.05)
@@ -101,6 +102,6 @@ class Handler(BaseHTTPRequestHandler):
     do_GET = do_POST = respond
 
 
-for _ in range(2):
+for _ in range(int(os.environ.get("WORKERS", "2"))):
     threading.Thread(target=count_votes, daemon=True).start()
 ThreadingHTTPServer(("", 8000), Handler).serve_forever()

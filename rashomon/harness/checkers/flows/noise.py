@@ -86,8 +86,9 @@ class Noise:
 
     @property
     def partly_compared(self) -> list[str]:
-        """The names of the fields whose exact values are not compared."""
-        return sorted(map(name_of_field, self._masked))
+        """The names of the fields whose exact values are not compared. Times and IDs, which are expected, come last."""
+        expected = {path for path in self._masked if path in self._times or _SEQUENCE_NAME.search(path[-1])}
+        return sorted(map(name_of_field, set(self._masked) - expected)) + sorted(map(name_of_field, expected))
 
     @property
     def not_compared(self) -> list[str]:

@@ -66,19 +66,21 @@ def _rows_of_fields(
 ) -> list[ComparedField]:
     """Return a row for each field. A short text gets a single row, however many of its fields differ."""
     trials = [trial, *serial_by_label.values()]
-    row_by_name = {}
+    row_by_path = {}
     for path in fields:
         observer = path[0]
         bodies = [compared.result.state[observer].body for compared in trials]
         is_short_text = all(isinstance(body, str) and len(body) <= _MAX_VALUE_LENGTH for body in bodies)
         if is_short_text and path[-1] not in (STATUS, LOCATION, *EQUALITIES) and path not in model.noise.counters:
             name = observer
+            key = path[:1]
             seen, *allowed = [json.dumps(body, ensure_ascii=False) for body in bodies]
         else:
+            key = path
             name = shorten(single_line(name_of_field(path)), 60, end=30)
             seen, *allowed = _format_values(model, path, [model.state(compared).get(path) for compared in trials])
-        row_by_name[name] = ComparedField(name, seen, dict(zip(serial_by_label, allowed, strict=True)))
-    return list(row_by_name.values())
+        row_by_path[key] = ComparedField(name, seen, dict(zip(serial_by_label, allowed, strict=True)))
+    return list(row_by_path.values())
 
 
 def _statuses(model: SerialModel, trial: FlowTrial, actions: Sequence[str]) -> str:

@@ -164,15 +164,23 @@ class ExchangeTracker:
         recorder = self.recorder if connection.withheld_part is None else None
         if part == "response":
             connection.reader.read_response(data)
-            return recorder is not None and changes_turn and recorder.holds_response(connection)
+            return recorder is not None and recorder.holds_response(connection, changes_turn)
         statement = connection.reader.read_request(data)
         return recorder is not None and recorder.holds_request(connection, statement, changes_turn)
 
     def release(self, name: str, how: str) -> int:
         """`deliver` the message that the named hold has caught, or lose it with a `reset` or a `hang`. Returns its size."""
         hold = self.recorder.holds.get(name) if self.recorder else None
-        if hold is None or (connection := hold.connection) is None:
+        if hold is None:
             return 0
+        if hold.occurrence is None:
+            hold.part = None
+        size = sum(self._release(connection, how) for connection in hold.connections)
+        if how != "hang":
+            hold.connections.clear()
+        return size
+
+    def _release(self, connection: TrackedConnection, how: str) -> int:
         size = sum(len(payload(packet)) for packet in connection.withheld)
         if how == "deliver" and not connection.hangs:
             for packet in connection.withheld:
@@ -184,7 +192,6 @@ class ExchangeTracker:
             self.counts[f"{connection.link} {effect}"] += 1
         connection.hangs = how == "hang"
         if not connection.hangs:
-            hold.connection = None
             self.reset_when_quiet(connection)
         return size
 
@@ -266,11 +273,11 @@ class ArmedHold:
     part: Part | None
     """The part to hold back, or None if nothing is to be held any more."""
     text: str
-    occurrence: int
+    occurrence: int | None
     """Counts down with each matching request."""
     chosen: RecordedExchange | None = None
-    connection: TrackedConnection | None = None
-    """The connection on which the message is being held."""
+    connections: list[TrackedConnection] = field(default_factory=list)
+    """The connections on which a message is being held."""
 
 
 class ExchangeRecorder:
@@ -331,11 +338,15 @@ class ExchangeRecorder:
             self._add(exchange)
         return self._catches(connection, "request", exchange)
 
-    def holds_response(self, connection: TrackedConnection) -> bool:
-        """Record that a response begins, and return whether it is to be held back."""
-        answered = self._unanswered_by_connection.pop(connection.number, [])
+    def holds_response(self, connection: TrackedConnection, changes_turn: bool) -> bool:
+        """Record the response that a packet begins, if any, and return whether the packet is to be held back."""
+        answered = self._unanswered_by_connection.pop(connection.number, []) if changes_turn else []
         for exchange in answered:
             exchange.has_response = True
+        for hold in self.holds.values():
+            if hold.part and hold.occurrence is None and connection.link in hold.links:
+                hold.connections.append(connection)
+                return True
         return any(self._catches(connection, "response", exchange) for exchange in answered)
 
     def _is_new_request(self, connection: TrackedConnection, statement: statements.Statement) -> bool:
@@ -352,7 +363,7 @@ class ExchangeRecorder:
     def _catches(self, connection: TrackedConnection, part: Part, exchange: RecordedExchange) -> bool:
         for name, hold in self.holds.items():
             if hold.part == part and hold.chosen is exchange:
-                hold.connection = connection
+                hold.connections.append(connection)
                 hold.part = None
                 exchange.hold = name
                 connection.exchange = exchange
@@ -378,6 +389,6 @@ class ExchangeRecorder:
         exchange.number = len(self.exchanges)
         self.exchanges.append(exchange)
         for hold in self.holds.values():
-            if exchange.link in hold.links and exchange.statement.text == hold.text:
+            if hold.occurrence is not None and exchange.link in hold.links and exchange.statement.text == hold.text:
                 hold.occurrence -= 1
                 hold.chosen = hold.chosen if hold.occurrence else exchange

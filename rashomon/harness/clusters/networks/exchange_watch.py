@@ -48,7 +48,8 @@ class Hold(NamedTuple):
     links: Sequence[Link]
     part: str | None
     text: str
-    occurrence: int
+    occurrence: int | None
+    """None selects all responses on the links, including those to polls."""
     name: str = ""
 
 

@@ -3,13 +3,15 @@
     send -- hold the message -- inject -- heal -- resend, if the action uses {request_id}
 
 Unlike in `request_steps.py`, a held message never arrives after its sender was killed, so a kill can precede a commit.
+A service that is killed after the acknowledgment delivers nothing to workers until then. An idle worker would otherwise take
+its job out of a queue before any kill.
 """
 
 from __future__ import annotations
 
 import threading
 from collections.abc import Sequence
-from concurrent.futures import Executor
+from concurrent.futures import Executor, wait
 from dataclasses import dataclass
 from functools import partial
 from itertools import repeat
@@ -71,10 +73,15 @@ class RequestInterrupter:
         (request,) = schedule.requests
         assert fault is not None
         result = TrialResult(steps.unique, [], [], {}, "missed")
-        traffic.restart(schedule.hold, fault.step)
+        if schedule.hold is None:
+            traffic.delay_workers(fault.service, request.replica)
+        else:
+            traffic.restart(schedule.hold, fault.step)
         send = partial(steps.act, request, request_id=self.sender.new_request_id())
         first = self.pool.submit(send)
         if schedule.hold is None:
+            if wait([first], _WORKER_SECONDS).not_done:  # the request may need the response of a worker
+                traffic.watch.release("deliver")
             seen = traffic.watch.exchanges() if is_success(first.result().status) else []
         else:
             patience = (3 * quiet_seconds + _WORKER_SECONDS) * 1e9
@@ -82,6 +89,8 @@ class RequestInterrupter:
         if seen:
             result.overlap = "interrupted" if self._inject(fault, schedule.hold, seen) else "no effect"
             result.released = self.sender.now()
+        elif schedule.hold is None:
+            traffic.watch.release("deliver")
         response = first.result()
         for resent in range(_MAX_RESENDS):
             if (response.status is not None and response.status < 500) or self.sender.now() >= give_up:

@@ -11,6 +11,7 @@ from rashomon.harness.engine.traffic import MIN_QUIET_SECONDS, RequestTraffic
 
 FIRST_QUIET_SECONDS = 0.3
 _WORKER_QUIET_SECONDS = 0.25
+_LONG_SECONDS = 1.0
 _MAX_QUIET_SECONDS = 2.0
 _MAX_QUIET_SECONDS_FOR_READS = 0.4
 """Work that only reads, such as that of a search indexer, is not worth a long wait in every trial."""
@@ -22,13 +23,22 @@ class QuietPeriod:
     """Learns how long a silence must last before the work that follows a response can be considered finished."""
 
     def __init__(self, traffic: RequestTraffic, stated_seconds: float) -> None:
-        self.seconds = max(stated_seconds, MIN_QUIET_SECONDS)
+        self._traffic = traffic
+        self._stated_seconds = stated_seconds
+        self.forget()
+
+    def forget(self) -> None:
+        self.seconds = max(self._stated_seconds, MIN_QUIET_SECONDS)
         self.has_work = False
         """Whether a message with data has ever followed the response."""
-        self._traffic = traffic
         self._is_first = True
         self._regular: set[tuple[Link, int]] | None = None
         """The link and the shape of each statement that has followed every response."""
+
+    @property
+    def is_long(self) -> bool:
+        """Whether the period has grown so much that a late start or a heartbeat may be the reason."""
+        return self.seconds > self._stated_seconds + _LONG_SECONDS
 
     def wait(self, responded: int) -> list[SeenExchange]:
         """Wait for silence after a response at the time `responded`. Returns all messages. The first wait is longer."""

@@ -34,6 +34,8 @@ from rashomon.node.protocol import Outcome
 _OBSERVE_AGAIN_SECONDS = 0.25
 _PENDING_SECONDS = 3.0
 """How long a request that got no response may take to finish or to be rolled back."""
+_HEARTBEAT_SECONDS = 4.5
+"""Two periods of a heartbeat such as that of Celery."""
 _NEW_JOB_SECONDS = 3.0
 """How long a job may take to appear after the response."""
 _MAX_JOB_QUIET_SECONDS = 10.0
@@ -149,6 +151,13 @@ class TrialRunner:
             self.context.traffic.sleep(max(0.0, min(seconds, self._deadline - time.monotonic())))
         if time.monotonic() >= self._deadline:
             raise OutOfTime(undecided)
+
+    def relearn_polls(self) -> None:
+        """Look for slow heartbeats, and for the polls of a worker that has started late. Then learn all waits again."""
+        self.context.traffic.learn_background(_HEARTBEAT_SECONDS)
+        self._has_job.clear()
+        for period in (self._setup_quiet, *self.quiet_by_action.values()):
+            period.forget()
 
     def _set_up(self, steps: TrialSteps) -> None:
         self.context.traffic.restart()
