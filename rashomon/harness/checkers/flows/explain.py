@@ -139,7 +139,7 @@ def _format_table(rows: Sequence[ComparedField]) -> Iterator[str]:
         allowed = ", ".join(f"{outcome}: {value}" for outcome, value in row.allowed.items())
         yield f"  {row.name:{name_width}}   {row.seen:{value_width}}   {allowed}"
     if len(rows) > len(shown):
-        yield f"  and {len(rows) - len(shown):,} more fields"
+        yield f"  and {counted(len(rows) - len(shown), 'more field')}"
 
 
 def _describe_merged(cause: RaceCause, trial: FlowTrial) -> Iterator[str]:

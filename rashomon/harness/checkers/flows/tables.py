@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import chain, zip_longest
 from typing import Any
 
 from rashomon.harness.checkers.flows.details import ComparedField
@@ -31,7 +33,11 @@ _MAX_LISTED = 3
 def rows_of_proof(model: SerialModel, proof: Deviation) -> list[ComparedField]:
     if proof.trial.schedule.fault:
         return _rows_of_allowed_states(model, proof)
-    fields = tuple(path for path in model.damage(proof).values() if path)
+    paths_by_table = defaultdict[FieldPath, list[FieldPath]](list)
+    for path in filter(None, model.damage(proof).values()):
+        paths_by_table[path[:2]].append(path)
+    # Only the first rows are printed, so the tables take turns.
+    fields = tuple(filter(None, chain(*zip_longest(*paths_by_table.values()))))
     return rows_of_deviation(model, proof._replace(fields=fields))
 
 

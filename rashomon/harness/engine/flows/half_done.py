@@ -92,10 +92,13 @@ class HalfDoneFinder(FlowFinder):
         return len(self._untried)
 
     def _give_up(self, undecided: str) -> str:
+        untried = [schedule.hold_name for schedule in self._ranked()]
         if undecided or not self._has_required_trials:
+            if untried:
+                self._left_out["the time was up"] = untried
             return f"the time was up before {undecided or 'every write'} had been tested: allow more time"
-        if self._untried:
-            self._left_out[_NO_TIME] = [schedule.hold_name for schedule in self._ranked()]
+        if untried:
+            self._left_out[_NO_TIME] = untried
         return ""
 
     def _ranked(self) -> list[Schedule]:

@@ -117,6 +117,7 @@ class RaceFinder(FlowFinder):
         schedules = [*self._likely, *self._at_once, *self._possible]
         remaining = [*self._untested, *(schedule.actions for schedule in schedules)]
         pairs = [pair for pair in self._model.plan.pairs if any(set(actions) <= set(pair) for actions in remaining)]
+        pairs.sort(key=lambda pair: pair not in self._untested)
         return [" with ".join(pair) for pair in pairs]
 
     def _plan_holds(self, requests: Order) -> list[Schedule]:
