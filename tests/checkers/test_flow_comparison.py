@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import json
 import random
+import time
 
 import pytest
 
@@ -210,3 +211,62 @@ def test_only_a_soft_deletion_may_succeed_twice(column, verdict):
 def test_the_bookkeeping_of_a_queue(fault, fields, is_harmless):
     trial = FlowTrial(0, Schedule("fault" if fault else "hold", (PAY,), UPDATE, fault), None)
     assert is_queue_bookkeeping(trial, [tuple(name.split(".")) for name in fields]) == is_harmless
+
+
+def day(number, pattern):
+    return time.strftime(pattern, time.gmtime(1_800_000_000 + number * 86400))
+
+
+@pytest.mark.parametrize(
+    "page",
+    [
+        lambda total: {"stamps": total % 6},
+        lambda total: {"used": f"{total * 2.27:.1f} MB"},
+        lambda total: day(30 * total, "<p>Your plan renews on %B %d, %Y</p>"),
+        lambda total: day(30 * total, "until %d %b %Y, %I:%M %p"),
+        lambda total: day(30 * total, "until %d.%m.%Y"),
+    ],
+)
+def test_a_shared_value_may_wrap_around_be_rounded_or_be_a_written_date(page):
+    def search(payments):
+        counts = []
+
+        def show(run, count):
+            counts.append(count)
+            return page(sum(counts))
+
+        return Payments(show).serial(2, 2).search(lambda run: show(run, payments)).verdict
+
+    assert (search(2), search(1)) == ("valid", "violation")
+
+
+def test_times_that_do_not_follow_the_clock_must_stay_distinct():
+    slots = itertools.count(4)
+
+    def show(run, count):
+        return [day(next(slots) / 96, "%Y-%m-%dT%H:%M:%S") for _ in range(count)]
+
+    assert Payments(show).search().verdict == "valid"
+    assert fields_of(Payments(show).search(lambda run: show(run, 1) * 2)) == ["shop.* (duplicates)"]
+
+
+@pytest.mark.parametrize(
+    "page",
+    [
+        lambda names: "".join(f'<item id="{number}"><by>{name}</by></item>' for number, name in enumerate(names)),
+        lambda names: "".join(f"{name},{chr(65 + number)}{'X77'[number % 3]}\n" for number, name in enumerate(names)),
+        lambda names: "".join(f"<li>\n<b>{name}</b>\n</li>\n" for name in names[-8:]),
+    ],
+    ids=["markup in one line", "codes without digits", "the newest rows"],
+)
+def test_the_rows_of_a_text_are_counted(page):
+    def search(payments):
+        names = []
+
+        def show(run, count):
+            names.extend([run.unique] * count)
+            return page(names)
+
+        return Payments(show).serial(1, 1, 1).search(lambda run: show(run, payments)).verdict
+
+    assert (search(2), search(3)) == ("valid", "violation")

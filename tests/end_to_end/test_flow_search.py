@@ -83,15 +83,29 @@ def test_a_connection_that_fails_some_time_after_a_fault_does_not_end_the_search
     assert code == 0, output
 
 
-def test_a_killed_queue_loses_the_job_of_an_idle_worker(trial):
-    path = describe(trial, "vote", faults=[{"kill": {"target": "n3"}}], recovery_seconds=2)
+def run_with_worker(trial, action, **keys):
+    path = describe(trial, action, **keys)
     description = yaml.safe_load((trial.folder / "desk.yaml").read_text())
     kinds = description["kinds"]
     kinds["queue"] = dict(kinds["db"])
     kinds["worker"] = {"run": f"QUEUE=n3 exec $PYTHON {PROGRAM}", "clients": False}
     kinds["api"]["run"] = f"QUEUE=n3 WORKERS=0 exec $PYTHON {PROGRAM}"
     (trial.folder / "desk.yaml").write_text(yaml.safe_dump(description, sort_keys=False))
-    code, output = trial.run("run", str(path), "--results", str(trial.results))
+    return trial.run("run", str(path), "--results", str(trial.results))
+
+
+def test_a_worker_that_usually_overtakes_its_request_is_no_noise(trial):
+    code, output = run_with_worker(trial, "reopen")
+    assert (code, "reopen and its background work" in output) == (1, True), output
+
+
+def test_a_wrong_count_that_the_next_request_repairs_is_found(trial):
+    code, output = execute(trial, "run", "review")
+    assert (code, "one at a time: +2" in output) == (1, True), output
+
+
+def test_a_killed_queue_loses_the_job_of_an_idle_worker(trial):
+    code, output = run_with_worker(trial, "vote", faults=[{"kill": {"target": "n3"}}], recovery_seconds=2)
     assert (code, "n3 was killed just after" in output, "ticket.votes" in output) == (1, True, True), output
 
 

@@ -107,7 +107,18 @@ class RequestTraffic:
             source, target = ends_of(self.services, link)
             if target == service and source not in (CLIENT, server, service):
                 links.append(link)
+        self.delay_responses(links)
+
+    def delay_responses(self, links: Sequence[Link]) -> None:
+        """Like `restart`, but hold all responses on these links."""
         self._restart([Hold(links, "response", "", None)])
+
+    def links_of_workers(self, seen: Sequence[SeenExchange], replica: str) -> list[Link]:
+        """Return all links from the services that sent messages during a request to `replica`, but were not called."""
+        ends = [ends_of(self.services, exchange.link) for exchange in self.foreground(seen)]
+        _, server = ends_of(self.services, Link(CLIENT, replica))
+        workers = {source for source, _ in ends} - {server, *(target for _, target in ends)}
+        return [link for link in self._cluster.network.conditions() if ends_of(self.services, link)[0] in workers]
 
     def _restart(self, holds: Sequence[Hold]) -> None:
         self.began = self.now()

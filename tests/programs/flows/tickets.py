@@ -41,6 +41,16 @@ def vote(ticket):
     queue.lpush("votes", ticket)
 
 
+def reopen(ticket):
+    vote(ticket)
+    time.sleep(0.15)
+    store.hset(ticket, "votes", 0)
+
+
+def review(ticket):
+    store.set("reviews", store.rpush("reviewed", ticket))
+
+
 def count_votes():
     while True:
         with suppress(redis.RedisError):
@@ -92,7 +102,7 @@ class Handler(BaseHTTPRequestHandler):
             if action:
                 globals()[action[0]](ticket)
             elif ticket:
-                body = store.hgetall(ticket)
+                body = store.hgetall(ticket) | {"reviews": store.get("reviews")}
         except redis.RedisError:
             status = 500
             errors.extend(name for name in action if name == "schedule")

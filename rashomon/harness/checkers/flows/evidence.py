@@ -160,6 +160,8 @@ def _describe_invisible(model: SerialModel, action: str) -> str:
     ignored = shorten(", ".join(model.noise.ignored), 150)
     sentence = f"the observers see no effect of {action}" + (f" (ignored as noise: {ignored})" if ignored else "")
     advice = "add an observer that shows what it changes"
+    if model.noise.not_compared:
+        advice = f"let `setup` create its data, or {advice}"
     for trial in model.trials_of(model.serial):
         if trial.schedule.actions == (action,):
             response = describe_exchange(trial.result.responses[0])

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from fnmatch import fnmatchcase
 from functools import lru_cache
@@ -40,6 +40,7 @@ _VARIABLE_WORD = re.compile(
     rf"{TIME_PATTERN}|{FORMATTED_NUMBER}|[0-9a-fA-F]{{8}}(?:-[0-9a-fA-F]{{4}}){{3}}-[0-9a-fA-F]{{12}}|\*\*\*\w+"
     r"|(?<![\w+/-])(?![a-z_-]*/[a-z_-]+/)(?![a-z_-]+=)[\w+/-]{24,}=*|(?<!\w)-?[^\W\d]*\d\w*(?:\.\w+)*"
 )
+_REPEATED_ELEMENT = re.compile(r"</(?!t[dh]>)([\w:-]+)>(?=\s*<\1[\s>])")
 _MAX_DEPTH = 40
 
 
@@ -66,8 +67,17 @@ def own_data(body: Any, unique: str, prefix: str) -> Any:
 
     data = walk(body, 0)
     if isinstance(data, str):
-        return "\n".join(line.strip() for line in data.splitlines() if line.strip() and not is_foreign(line))
+        return "\n".join(line.strip() for line in _records_of(data) if line.strip() and not is_foreign(line))
     return data
+
+
+def _records_of(text: str) -> Iterator[str]:
+    """Yield the lines of a text. A line of markup with the data of several trials is split between its repeated elements."""
+    for line in text.splitlines():
+        if UNIQUE in line and _EARLIER in line:
+            yield from _REPEATED_ELEMENT.sub(r"\g<0>\n", line).splitlines()
+        else:
+            yield line
 
 
 def is_foreign(data: Any) -> bool:

@@ -110,7 +110,11 @@ class StateLayout:
         """Return the entries under the varying keys of an object, as rows."""
         rows = []
         for key, child in record.items():
-            if key not in self.constant_keys[path] and not is_foreign([key, child]):
+            if key in self.constant_keys[path] or is_foreign([key, child]):
+                continue
+            if isinstance(child, _SimilarLines):
+                rows += [{KEY: key, **words} for words in child]
+            else:
                 rows.append({KEY: key, **(child if isinstance(child, dict) else {"value": child})})
         return rows
 
@@ -194,8 +198,12 @@ class SnapshotReading:
             self._walk(path, element, row, self.carried if is_carried else into)
 
 
-def lines_by_template(text: str) -> dict[str, list[dict[str, str | int]]]:
-    lines = defaultdict(list)
+class _SimilarLines(list[dict[str, str | int]]):
+    """The words of each line that has a particular template."""
+
+
+def lines_by_template(text: str) -> dict[str, _SimilarLines]:
+    lines = defaultdict[str, _SimilarLines](_SimilarLines)
     for line in text.splitlines():
         lines[template_of(line)].append(words_of(line))
     return lines

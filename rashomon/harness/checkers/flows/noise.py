@@ -14,6 +14,7 @@ from typing import Any
 from rashomon.harness.checkers.flows.amounts import UsualAmounts, as_number
 from rashomon.harness.checkers.flows.equalities import Equalities
 from rashomon.harness.checkers.flows.fields import (
+    CHANGE,
     LENGTH,
     ROWS,
     FieldPath,
@@ -79,6 +80,7 @@ class Noise:
         for first, *others in ([self._fields(trial) for trial in order] for order in self._orders):
             for other in others:
                 self._disputed.update(path for path in first | other if first.get(path) != other.get(path))
+        self._disputed -= {path for path, rule in self.rules.items() if rule in (FieldRule.VALUES, FieldRule.CHANGE)}
 
     @property
     def depends_on_previous_trial(self) -> bool:
@@ -110,6 +112,10 @@ class Noise:
             return self._changes(path, trial)
         return unordered(self._shown(path, rule, trial, seen) for seen in self._values(path, trial))
 
+    def is_change(self, path: FieldPath) -> bool:
+        """Return whether a field is compared by how much the trial has changed it."""
+        return path in self.counters or _is_change_of_column(path)
+
     def may_have_rule(self, path: FieldPath, rule: FieldRule) -> bool:
         """Return whether a field would be compared under `VALUES` or `CHANGE` if the serial trials agreed."""
         return path not in self._times and (rule is FieldRule.VALUES or self._may_be_counter(path))
@@ -119,6 +125,17 @@ class Noise:
 
     def _agree(self, path: FieldPath, rule: FieldRule) -> bool:
         return not varies(self._orders, partial(self.under_rule, path, rule))
+
+    def _has_two_steps(self, path: FieldPath, rule: FieldRule) -> bool:
+        """Return whether each order changes an amount by one of two steps, as after rounding or a wraparound."""
+        amount = tuple(part.removesuffix(f" {CHANGE}") for part in path)
+        if any(self._distances_in(amount, trial) for trial in self._trials):  # the step of a time depends on the delays
+            return False
+        steps_by_order = [{tuple(self.under_rule(path, rule, trial)) for trial in order} for order in self._orders]
+        uneven = [steps for steps in steps_by_order if len(steps) > 1]
+        are_steps = all(len(step) == 1 and step[0] for steps in uneven for step in steps)
+        has_rest = any(steps <= {(), (0,)} for steps in steps_by_order)
+        return are_steps and has_rest and all(len(steps) == 2 for steps in uneven)
 
     def _may_vary(self, path: FieldPath) -> bool:
         return self._is_cumulative_length(path) or not self._agree(path, FieldRule.VALUES) or self._follows_clock(path)
@@ -142,6 +159,8 @@ class Noise:
             return FieldRule.ROUGH
         if self._accumulates(path):
             return FieldRule.CHANGE
+        if _is_change_of_column(path) and self._has_two_steps(path, FieldRule.VALUES):
+            return FieldRule.VALUES
         self._amounts[path] = UsualAmounts(seen.value for trial in self._trials for seen in self._values(path, trial))
         weaker = () if path[-1] == LENGTH else _MASKING_RULES
         return next((rule for rule in [FieldRule.VALUES, *weaker] if self._agree(path, rule)), FieldRule.NOTHING)
@@ -193,7 +212,9 @@ class Noise:
 
     def _accumulates(self, path: FieldPath) -> bool:
         """Return whether a number changes by an amount that depends on the actions, and on nothing else."""
-        if not (self._may_be_counter(path) and self._agree(path, FieldRule.CHANGE)):
+        if not self._may_be_counter(path):
+            return False
+        if not (self._agree(path, FieldRule.CHANGE) or self._has_two_steps(path, FieldRule.CHANGE)):
             return False
         changes = {tuple(self._changes(path, order[0])) for order in self._orders}
         return len(changes) > 1 and (None,) not in changes
@@ -221,7 +242,7 @@ class Noise:
             for seen in self._values(path, trial):
                 distance = distance_of(seen.value, trial.span)
                 is_timestamp = isinstance(seen.value, str) and not seen.value.isdecimal()
-                if distance and (distance.is_near or (is_rough and is_timestamp)):
+                if distance and (distance.is_within_run or (is_rough and (distance.is_near or is_timestamp))):
                     return True
         return is_rough and self._follows_clock(path)
 
@@ -260,6 +281,10 @@ class Noise:
                 path: values for path, values in fields.items() if not is_ignored(path, ignore, self._plan.databases)
             }
         return fields
+
+
+def _is_change_of_column(path: FieldPath) -> bool:
+    return any(part.endswith(CHANGE) for part in path)
 
 
 def _whole_rows(cells_by_row: dict[ArrayRow, list[str]]) -> dict[ArrayRow, tuple[str, ...]]:

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 from typing import Any
 
-from rashomon.harness.checkers.flows.fields import LENGTH, FieldPath, name_of_field, template_of
+from rashomon.harness.checkers.flows.fields import LENGTH, UNIQUE, FieldPath, name_of_field, template_of
 from rashomon.harness.checkers.flows.noise import FieldRule
 from rashomon.harness.checkers.flows.refusals import DECLARED, describe_exchange, is_success, refusal_in
 from rashomon.harness.checkers.flows.serial import REPETITIONS, SerialModel
@@ -68,7 +68,7 @@ def _is_redirect_with_state(responses: Sequence[ObservedValue]) -> bool:
 def blind_observers(model: SerialModel) -> Iterator[str]:
     """Describe the fields that showed the effects of the actions at first, and then never again."""
     for path, rule in model.noise.rules.items():
-        if rule in (FieldRule.VALUES, FieldRule.CHANGE):
+        if rule in (FieldRule.VALUES, FieldRule.CHANGE) or _is_markup_of_moving_page(model, path):
             continue
         may_accumulate = path[-1] == LENGTH or "*" not in path
         if _has_gone_blind(model, path, FieldRule.VALUES) or (
@@ -77,17 +77,29 @@ def blind_observers(model: SerialModel) -> Iterator[str]:
             yield (
                 f"the observer {path[0]} stopped seeing the effect of the actions in "
                 f"{shorten(single_line(name_of_field(path)), 80)}: if it reads a page that has filled up, or a cache, "
-                "let it select the data by {unique}"
+                "let it select the data by {unique}, or add the field to `ignore`"
             )
+
+
+def _is_markup_of_moving_page(model: SerialModel, path: FieldPath) -> bool:
+    """Return whether a field only counts the markup of a page on which the actions still add lines with `{unique}`."""
+    if len(path) < 2 or not path[1].startswith("<") or UNIQUE in path[1] or () not in model.serial:
+        return False
+    effects = (model.differences(trials[-1], model.serial[()][-1]) for trials in model.serial.values())
+    return any(other[0] == path[0] and UNIQUE in name_of_field(other) for paths in effects for other in paths)
 
 
 def _has_gone_blind(model: SerialModel, path: FieldPath, rule: FieldRule) -> bool:
     def value_in(index: int) -> list[Any]:
         return model.noise.under_rule(path, rule, model.snapshots[index])
 
+    if not model.noise.may_have_rule(path, FieldRule.VALUES):  # the clock ticks in only some trials
+        return False
     untouched = [value_in(trial.index) for trial in model.serial.get((), ())]
     if not untouched or any(value != untouched[0] for value in untouched):
         return False
+    if path[-1] == LENGTH and any(change and change < 0 for change in untouched[0]):
+        return False  # each trial has its own array
     undisturbed = [trial for trial in model.trials if trial.schedule.kind in ("serial", "warm-up")]
     sees_effect = {trial.index: value_in(trial.index) != untouched[0] for trial in undisturbed}
     if not any(sees_effect[trial.index] for trial in model.trials_of(model.serial)):

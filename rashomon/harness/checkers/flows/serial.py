@@ -171,7 +171,10 @@ class SerialModel:
         candidates = self.trials_of(orders_of(trial.schedule.requests, optional=aborted))
         outcomes = self._outcomes(trial) - Counter(aborted.values())
         same_state = [serial for serial in candidates if state in self._expected_states(trial, serial)]
-        if not same_state and state in map(self.state, self.trials_of(self.relevant_orders(trial))):
+        has_usual_responses = self._outcomes(trial) in map(self._outcomes, candidates)
+        if not (same_state or has_usual_responses) and state in map(
+            self.state, self.trials_of(self.relevant_orders(trial))
+        ):
             return Deviation(WRONG_STATUS, trial, candidates[0])  # a request was refused without a reason
         if not same_state:
             matching_first = sorted(candidates, key=lambda serial: not outcomes <= self._outcomes(serial))

@@ -14,9 +14,14 @@ _MINUTE = 60
 _HOUR = 3600
 _DAY = 86400
 _ZONE = r"(?:Z| ?[+-]\d\d(?::?\d\d)?)?(?: UTC)?"
+_MONTHS = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
+_MONTH = rf"(?:{'|'.join(_MONTHS)})[a-z]{{0,6}}\.?"
+_DAY_OF_MONTH = r"\d\d?(?:st|nd|rd|th)?"
 TIME_PATTERN = (
     rf"\b(?P<date>\d{{4}}[-/]\d\d[-/]\d\d)(?:[T ](?P<minutes>\d\d:\d\d)(?P<seconds>:\d\d(?:[.,]\d+)?)?{_ZONE})?"
     r"|(?P<mail>\b[A-Z][a-z]{2}, \d\d? [A-Z][a-z]{2} \d{4} \d\d:\d\d:\d\d (?:GMT|UTC|[+-]\d{4}))"
+    rf"|\b(?P<written>(?:{_MONTH} {_DAY_OF_MONTH},? |{_DAY_OF_MONTH} {_MONTH},? |\d\d\.\d\d\.)\d{{4}})\b"
+    r"(?:,?(?: at)? (?P<hour>\d\d?):(?P<minute>\d\d)(?::(?P<second>\d\d))?(?: ?(?P<half>[AaPp])\.?[Mm]\b\.?)?)?"
     rf"|\b(?P<clock>\d\d?:\d\d:\d\d)(?:[.,]\d+)?{_ZONE}"
     r"|(?P<recently>\b(?:\d+|an?) (?:second|minute)s? ago|\bjust now)"
 )
@@ -120,6 +125,8 @@ def _parse(value: Any, now: float) -> _ParsedTime | None:
 def _parse_text(match: re.Match[str], now: float) -> _ParsedTime:
     if match["recently"]:
         return _ParsedTime(now)
+    if match["written"]:
+        return _parse_written(match)
     if match["clock"]:
         hours, minutes, seconds = map(int, match["clock"].split(":"))
         of_day = hours * _HOUR + minutes * _MINUTE + seconds
@@ -132,3 +139,17 @@ def _parse_text(match: re.Match[str], now: float) -> _ParsedTime:
     if match["mail"] or match["seconds"]:
         return _ParsedTime(timestamp)
     return _ParsedTime(timestamp, _MINUTE if match["minutes"] else _DAY)
+
+
+def _parse_written(match: re.Match[str]) -> _ParsedTime:
+    """Read a date such as `March 29, 2027, 1:05 PM` or `29.03.2027`."""
+    numbers = list(map(int, re.findall(r"\d+", match["written"])))
+    month = next((number for number, name in enumerate(_MONTHS, 1) if name in match["written"]), numbers[1])
+    midnight = datetime(numbers[-1], month, numbers[0], tzinfo=UTC).timestamp()
+    if not match["hour"]:
+        return _ParsedTime(midnight, _DAY)
+    hour = int(match["hour"])
+    if match["half"]:
+        hour = hour % 12 + (12 if match["half"] in "Pp" else 0)
+    of_day = hour * _HOUR + int(match["minute"]) * _MINUTE + int(match["second"] or 0)
+    return _ParsedTime(midnight + of_day, 1 if match["second"] else _MINUTE)

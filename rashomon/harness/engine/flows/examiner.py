@@ -106,7 +106,15 @@ class FlowExaminer:
         if schedule.fault and trial.result.overlap != "missed":
             self._interrupted = trial
             self._wait_until_working(trial)
+        elif self._has_damaged_shared_data(trial):  # the next request may repair it, as a recount does
+            self.runner.run(Schedule("warm-up", schedule.requests))
         return trial
+
+    def _has_damaged_shared_data(self, trial: FlowTrial) -> bool:
+        deviation = self.model.compare(trial) if trial.is_concurrent else None
+        return deviation is not None and any(
+            map(self.model.noise.is_change, self.model.differences(trial, deviation.closest))
+        )
 
     def try_schedule(self, schedule: Schedule) -> None:
         """Run a schedule with a hold or a fault. An anomaly stays unconfirmed until `confirm` is called."""

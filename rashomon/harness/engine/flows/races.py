@@ -77,7 +77,7 @@ class RaceFinder(FlowFinder):
 
     def _postpone_locked_holds(self) -> None:
         """If the last hold blocked the other request, skip to the commit. The holds in between would block it too."""
-        last = self._model.trials[-1]
+        last = next(trial for trial in reversed(self._model.trials) if trial.schedule.kind != "warm-up")
         hold = last.schedule.hold
         if hold is None or hold.text in TRANSACTION_ENDS or last.result.overlap != "blocked":
             return

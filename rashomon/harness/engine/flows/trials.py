@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 import time
 from collections import defaultdict
-from concurrent.futures import Executor
+from concurrent.futures import Executor, wait
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from rashomon.faults.cluster import Link
 from rashomon.harness.checkers.flows.causes import are_related
 from rashomon.harness.checkers.flows.jobs import job_states
 from rashomon.harness.checkers.flows.serial import Deviation, SerialModel
@@ -25,13 +26,24 @@ from rashomon.harness.engine.flows.steps import StepFailed, StepSender, TrialSte
 from rashomon.harness.engine.runtime import History
 from rashomon.harness.engine.traffic import RequestTraffic
 from rashomon.harness.history.flow_statements import StatementAbbreviator
-from rashomon.harness.history.flow_trials import TRIAL, FlowTrial, HoldPoint, Schedule, TrialResult, as_json
+from rashomon.harness.history.flow_trials import (
+    TRIAL,
+    ActionResponse,
+    FlowTrial,
+    HoldPoint,
+    PlannedRequest,
+    Schedule,
+    TrialResult,
+    as_json,
+)
 from rashomon.harness.systems.http.flows import Flow
 from rashomon.harness.text import join_names, shorten
 from rashomon.harness.workloads.outcome_counts import OutcomeCounts
 from rashomon.node.protocol import Outcome
 
 _OBSERVE_AGAIN_SECONDS = 0.25
+_WORKER_DELAY_SECONDS = 0.1
+_MAX_WORKER_DELAY_SECONDS = 1.0
 _PENDING_SECONDS = 3.0
 """How long a request that got no response may take to finish or to be rolled back."""
 _HEARTBEAT_SECONDS = 4.5
@@ -70,6 +82,12 @@ class TrialContext:
     process: int = 0
 
 
+class _WorkerDelay(NamedTuple):
+    links: list[Link]
+    seconds: float
+    """The limit, because a request may be waiting for its worker."""
+
+
 class _FinishedTrial(NamedTuple):
     steps: TrialSteps
     ended: float
@@ -95,6 +113,7 @@ class TrialRunner:
         self.quiet_by_action = defaultdict[str, QuietPeriod](lambda: QuietPeriod(context.traffic, flow.quiet_seconds))
         self._setup_quiet = QuietPeriod(context.traffic, flow.quiet_seconds)
         self._flow = flow
+        self._delay_by_action: dict[str, _WorkerDelay] = {}
         self.blind_spots = BlindSpots(context.traffic)
         self._statements = StatementAbbreviator()
         self._finished_by_index: dict[int, _FinishedTrial] = {}
@@ -197,8 +216,7 @@ class TrialRunner:
         for index, request in enumerate(schedule.requests):
             if gap_seconds and index == len(schedule.requests) - 1:
                 self.pause(gap_seconds)
-            traffic.restart()
-            response = steps.act(request)
+            response = self._act_before_workers(request, steps)
             if response.status is None:
                 problem = f"{request.action} got no response although it ran alone ({response.body})"
                 raise StepFailed(f"{problem}: fix the action, or raise `clients.timeout_seconds`")
@@ -207,9 +225,27 @@ class TrialRunner:
                 self.client_requests[request.action] = traffic.client_request()
             seen = self.quiet_by_action[request.action].wait(response.ended)
             result.messages += traffic.messages(seen, repeat(index), result.responses)
+            if schedule.kind == "warm-up" and (links := traffic.links_of_workers(seen, request.replica)):
+                seconds = _WORKER_DELAY_SECONDS + 2 * (response.ended - response.began) / 1e9
+                self._delay_by_action.setdefault(
+                    request.action, _WorkerDelay(links, min(seconds, _MAX_WORKER_DELAY_SECONDS))
+                )
             if index == 0:
                 self.blind_spots.add_request(request, response, seen)
         return result
+
+    def _act_before_workers(self, request: PlannedRequest, steps: TrialSteps) -> ActionResponse:
+        """Send a request, and delay its workers until the response. A race with them would otherwise pass for noise."""
+        traffic = self.context.traffic
+        delay = self._delay_by_action.get(request.action)
+        if delay is None:
+            traffic.restart()
+            return steps.act(request)
+        traffic.delay_responses([link for link in delay.links if link.source != request.replica])
+        response = self.context.pool.submit(steps.act, request)
+        wait([response], delay.seconds)
+        traffic.watch.release("deliver")
+        return response.result()
 
     def _observe(self, trial: FlowTrial, steps: TrialSteps, patience_seconds: float) -> None:
         context = self.context
