@@ -270,3 +270,13 @@ def test_the_rows_of_a_text_are_counted(page):
         return Payments(show).serial(1, 1, 1).search(lambda run: show(run, payments)).verdict
 
     assert (search(2), search(3)) == ("valid", "violation")
+
+
+def test_ids_that_only_an_action_creates_are_no_counter():
+    ids = itertools.count(1)
+
+    def show(run, count, step=1):
+        new = [next(ids) for _ in range(count)][::step]
+        return {"sold": new[:1], "waiting": new[1:]}
+
+    assert Payments(show).search(lambda run: show(run, 2, step=-1)).verdict == "valid"

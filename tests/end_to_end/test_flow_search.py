@@ -96,7 +96,7 @@ def run_with_worker(trial, action, **keys):
 
 def test_a_worker_that_usually_overtakes_its_request_is_no_noise(trial):
     code, output = run_with_worker(trial, "reopen")
-    assert (code, "reopen and its background work" in output) == (1, True), output
+    assert (code, "`LPUSH` and its `HSET`" in output) == (1, True), output
 
 
 def test_a_wrong_count_that_the_next_request_repairs_is_found(trial):

@@ -16,6 +16,7 @@ from rashomon.harness.checkers.flows.fields import (
     EQUAL_TO,
     KEY,
     LINKED_ROWS,
+    UNIQUE,
     FieldPath,
     Fields,
     name_of_field,
@@ -49,6 +50,8 @@ class Equalities:
         fields: Fields = defaultdict(list)
         places_by_value = defaultdict[object, list[tuple[FieldPath, ArrayRow | None]]](list)
         for path, values in trial.items():
+            if path[1:] == ("#", KEY) and any(UNIQUE in str(seen.value) for seen in values):
+                continue  # lines share their template by chance
             texts = [str(seen.value) for seen in values]
             fields[(*path, DUPLICATES)].append(len(texts) - len(set(texts)))
             for text, seen in zip(texts, values, strict=True):

@@ -178,7 +178,9 @@ def _start_of_window(cause: RaceCause, proof: FlowTrial) -> TrialMessage | None:
     trials = (deviation.trial for deviation in cause.deviations)
     similar = [trial for trial in trials if trial.schedule.requests == proof.schedule.requests and held_message(trial)]
     earliest = min(similar, key=lambda trial: len(_before_hold(trial.messages_of(0))))
-    earlier = _before_hold(earliest.messages_of(0))
+    sent = _before_hold(earliest.messages_of(0))
+    hold = earliest.schedule.hold
+    earlier = [message for message in sent if hold and message.point.source == hold.source]  # not those of a worker
     competing = earliest.messages_of(1)
     relevant = [message for message in earlier if message.conflicts_with(competing)] or earlier
     return relevant[-1] if relevant else None

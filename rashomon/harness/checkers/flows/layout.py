@@ -134,6 +134,8 @@ class StateLayout:
         keys_by_order = [[set(sample.now) for sample in order] for order in key_samples]
         keys = set().union(*chain(*keys_by_order))
         varying = {key for order in keys_by_order for key in set.union(*order) - set.intersection(*order)}
+        if len(path) == 1 and any(UNIQUE in key for key in varying):  # a random word moves a line to another template
+            varying |= {key for key in keys if UNIQUE in key and varies(samples, partial(_count_lines, key))}
         combinations = {frozenset(seen & varying) for seen in chain(*keys_by_order) if seen & varying}
         is_schema = path[0] in self.plan.databases and len(path) <= 2
         if len(combinations) > 1 and not is_schema:  # a single combination is only an optional part
@@ -216,6 +218,11 @@ def _select(samples: _Samples, kind: type, parts_of: Callable[[Any], Iterable[An
         return [part for value in values if isinstance(value, kind) for part in parts_of(value)]
 
     return [[_Sample(parts(sample.now), parts(sample.before)) for sample in order] for order in samples]
+
+
+def _count_lines(template: str, sample: _Sample) -> int:
+    children = (value.get(template) for value in sample.now if isinstance(value, dict))
+    return sum(len(lines) for lines in children if isinstance(lines, _SimilarLines))
 
 
 def _child(key: str, record: dict[str, Any]) -> list[Any]:

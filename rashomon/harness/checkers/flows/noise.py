@@ -207,8 +207,11 @@ class Noise:
         return {key for keys in values_by_trial.values() if not varying.isdisjoint(keys) for key in keys} - varying
 
     def _may_be_counter(self, path: FieldPath) -> bool:
-        """Return False for a database, which shows changes by itself, and for a sequence, in which a rollback leaves a gap."""
-        return path[0] not in self._plan.databases and not _SEQUENCE_NAME.search(path[-1])
+        """Return whether all trials share a value. A database shows changes by itself, and a sequence has gaps."""
+        if path[0] in self._plan.databases or _SEQUENCE_NAME.search(path[-1]):
+            return False
+        readings = map(self._read, self._trials)
+        return path[-1] == LENGTH or all(path in seen.values or path in seen.carried for seen in readings)
 
     def _accumulates(self, path: FieldPath) -> bool:
         """Return whether a number changes by an amount that depends on the actions, and on nothing else."""

@@ -93,7 +93,7 @@ def _has_gone_blind(model: SerialModel, path: FieldPath, rule: FieldRule) -> boo
     def value_in(index: int) -> list[Any]:
         return model.noise.under_rule(path, rule, model.snapshots[index])
 
-    if not model.noise.may_have_rule(path, FieldRule.VALUES):  # the clock ticks in only some trials
+    if not model.noise.may_have_rule(path, rule):
         return False
     untouched = [value_in(trial.index) for trial in model.serial.get((), ())]
     if not untouched or any(value != untouched[0] for value in untouched):
