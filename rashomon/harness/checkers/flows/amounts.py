@@ -56,6 +56,8 @@ class UsualAmounts:
         """Name the closest level. A value between two levels proves nothing, because a hold can prolong a duration."""
         if len(self._levels) < 2 or not _is_amount(value):
             return None
+        if len(self._levels) == 2 and 0 in self._levels:  # often an optional ID
+            return "<not 0>" if value else "0"
         level = min(self._levels, key=lambda level: abs(level - value))
         return f"<about {float(f'{level:.2g}'):.12g}>"
 
