@@ -68,7 +68,7 @@ def run(trial, style, server, fixed=False):
 def test_a_poll_does_not_hide_a_payment_in_two_commits(trial, style, server, message, poll, fixed):
     code, output = run(trial, style, server, fixed)
     assert code == (0 if fixed else 1), output
-    assert (f"n1's `{message}` to n2 was lost" in output) != fixed, output
+    assert (f"reset n1 before {message}" in output) != fixed, output
     assert f"repeats them: `{poll}` from n1 to n2" in output
     if style == "prepared":
         history = (trial.run_directory() / "history.jsonl").read_text()
@@ -85,7 +85,7 @@ def test_a_request_that_cannot_be_told_from_a_poll_is_unknown(trial):
 def test_an_encrypted_link_is_tested_and_named(trial):
     code, output = run(trial, "prepared", WITH_TLS)
     assert code == 1, output
-    assert "n1's message 2 to n2 was lost" in output
+    assert "n2's response to n1's message 1 was lost" in output
     assert "the messages from n1 to n2 are encrypted" in output
     assert "sslmode=disable" in output
 

@@ -71,6 +71,7 @@ def test_a_lost_response_between_two_transactions_leaves_a_payment_half_done(tri
         ),
     ],
 )
+@pytest.mark.timeout(600)  # four runs, each of which confirms its result
 def test_a_bug_is_found_and_repeated_and_its_campaign_passes_after_the_fix(trial, flow, fault, lines):
     code, output = execute(trial, "explore", campaign(flow, faults=[fault]))
     assert code == 1, output
