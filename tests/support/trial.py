@@ -62,9 +62,9 @@ class Trial:
     def _harness_logs(self) -> set[Path]:
         return set(self.results.glob("[!.]*/*/harness.log"))  # the check for free space uses a short-lived `.room*`
 
-    def run(self, *arguments: str) -> tuple[int, str]:
+    def run(self, *arguments: str, seconds: float = 2 * LIMIT_SECONDS) -> tuple[int, str]:
         with self.begin(*arguments) as process:
-            output, _ = process.communicate(timeout=2 * LIMIT_SECONDS)
+            output, _ = process.communicate(timeout=seconds)
         return process.returncode, output
 
     def begin(self, *arguments: str, **streams: Any) -> subprocess.Popen[str]:
