@@ -91,6 +91,7 @@ def test_coupons(rashomon_case):
 
 @needs_docker
 @pytest.mark.long
+@pytest.mark.timeout(600)  # three runs of the project
 def test_the_race_is_found_as_the_manual_shows_and_becomes_a_regression_test(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -64,7 +64,7 @@ class FlowExaminer:
     def learn_actions(self) -> None:
         """Run each action alone, and a trial without actions, to learn their messages, their effects and the noise."""
         self.warm_up()
-        if any(period.is_long for period in self.runner.quiet_by_action.values()):
+        if self.runner.may_have_missed_polls:
             self.runner.relearn_polls()
             self.warm_up()
         self.learn([(), *self._single_orders])

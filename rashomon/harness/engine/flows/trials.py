@@ -18,6 +18,7 @@ from rashomon.faults.cluster import Link
 from rashomon.harness.checkers.flows.causes import are_related
 from rashomon.harness.checkers.flows.jobs import job_states
 from rashomon.harness.checkers.flows.serial import Deviation, SerialModel
+from rashomon.harness.engine.exchanges import ends_of
 from rashomon.harness.engine.flows.blind_spots import BlindSpots
 from rashomon.harness.engine.flows.faults import RequestInterrupter
 from rashomon.harness.engine.flows.holds import hold_request
@@ -52,7 +53,7 @@ _NEW_JOB_SECONDS = 3.0
 """How long a job may take to appear after the response."""
 _MAX_JOB_QUIET_SECONDS = 10.0
 _REPEATED_DAMAGE_SECONDS = 3.0
-"""How long a state is observed if the same fault has already left it behind for all of `recovery_seconds`."""
+"""How long a state is observed if the same fault has already damaged its fields for all of `recovery_seconds`."""
 
 
 class TrialsStopped(Exception):
@@ -170,6 +171,15 @@ class TrialRunner:
             self.context.traffic.sleep(max(0.0, min(seconds, self._deadline - time.monotonic())))
         if time.monotonic() >= self._deadline:
             raise OutOfTime(undecided)
+
+    @property
+    def may_have_missed_polls(self) -> bool:
+        """Whether the waits are long, or a worker uses a store without tables, such as a broker that expects heartbeats."""
+        services = self.context.traffic.services
+        workers = {ends_of(services, link)[0] for delay in self._delay_by_action.values() for link in delay.links}
+        messages = (message for trial in self.model.trials for message in trial.result.messages)
+        uses_broker = any(message.point.source in workers and message.tables == ("",) for message in messages)
+        return uses_broker or any(period.is_long for period in self.quiet_by_action.values())
 
     def relearn_polls(self) -> None:
         """Look for slow heartbeats, and for the polls of a worker that has started late. Then learn all waits again."""
@@ -327,7 +337,8 @@ class TrialRunner:
         trial = damage.trial
         if earlier := self.unrecovered.get(trial.schedule):
             seconds = (self.context.history.now() - trial.result.settled) / 1e9
-            return seconds >= _REPEATED_DAMAGE_SECONDS and not self.model.differences(trial, earlier)
+            has_same_fields = set(damage.fields) == set(self.model.differences(earlier, damage.closest))
+            return seconds >= _REPEATED_DAMAGE_SECONDS and has_same_fields
         if any(known.is_concurrent and known.schedule == trial.schedule for known in self.model.trials):
             return False  # a fault that is repeated may become a proof, which needs one full wait
         lasting = filter(None, map(self._damage, self.unrecovered.values()))
