@@ -41,3 +41,8 @@ def test_the_search_for_a_moved_system_stays_in_the_repository(tmp_path):
     (tmp_path / "shop.yaml").touch()
     (tmp_path / "a/b/.git").mkdir(parents=True)
     assert locate_system("../shop.yaml", tmp_path / "a/b") == str(tmp_path / "a/shop.yaml")
+
+
+def test_a_system_outside_the_project_keeps_its_absolute_path(tmp_path):
+    system = str(tmp_path / "elsewhere" / "shop.yaml")
+    assert relative_system(system, tmp_path / "project" / "results" / "shop" / "search") == system

@@ -21,10 +21,10 @@ def relative_system(system: str | dict[str, Any], directory: Path) -> Any:
     source = source_of(name)
     if description := source.copied_file:
         is_builtin = description.parent.resolve() == BUILTIN_SYSTEMS_DIRECTORY.resolve()
-        name = description.stem if is_builtin else os.path.relpath(description, directory.resolve())
+        name = description.stem if is_builtin else _within_project(description, directory)
     elif name.startswith("sqlite:"):
         url = parse_url(name)
-        name = str(replace(url, database=os.path.relpath(url.database, directory.resolve())))
+        name = str(replace(url, database=_within_project(Path(url.database), directory)))
     elif source.command(options):
         program = Path(options["bin"]).name
         options["bin"] = (
@@ -36,8 +36,21 @@ def relative_system(system: str | dict[str, Any], directory: Path) -> Any:
 
 
 def _relative_word(word: Any, directory: Path) -> Any:
-    """Make a word of a command relative if it names a file, except for a file of the machine such as `/dev/null`."""
+    """Make a word of a command relative if it names a file of the project."""
     if not (isinstance(word, str) and word.startswith("/") and os.access(word, os.F_OK)):
         return word
-    is_nearby = os.path.commonpath([word, directory.absolute()]) != "/"
-    return os.path.relpath(word, directory) if is_nearby else word
+    return _within_project(Path(word), directory)
+
+
+def _within_project(path: Path, directory: Path) -> str:
+    """Return a path relative to `directory`, which is `PROJECT/results/CAMPAIGN/SEARCH` by default.
+
+    A path outside the project, its repository and the current directory stays absolute, because it does not move with them.
+    """
+    parents = directory.resolve().parents
+    projects = [
+        *parents[:3],
+        *(parent for parent in parents if parent == Path.cwd() or os.access(parent / ".git", os.F_OK)),
+    ]
+    is_inside = any(path.is_relative_to(project) for project in projects if project != parents[-1])
+    return os.path.relpath(path, directory.resolve()) if is_inside else str(path)
