@@ -11,7 +11,7 @@ import pytest
 
 from rashomon.harness.checkers.flows.harmless import is_queue_bookkeeping
 from rashomon.harness.history.flow_trials import FlowTrial, ObservedValue, Schedule, StepFault
-from rashomon.harness.systems.redact import redact_json
+from rashomon.harness.systems.hashed_secrets import redact_json
 from tests.support.flow_histories import PAY, UPDATE, Payments, fields_of, notes_of, response
 
 

@@ -17,7 +17,7 @@ from rashomon.harness.history.flow_trials import (
     as_json,
     flow_event,
 )
-from rashomon.harness.systems.redact import redact_json
+from rashomon.harness.systems.hashed_secrets import redact_json
 
 PREFIX = "u1abcdef"
 PAY = PlannedRequest("pay", "n1")

@@ -13,6 +13,7 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.systems import redact
 from rashomon.harness.systems.executables import http_requests
 from rashomon.harness.systems.external_client import OperationFormat
+from rashomon.harness.systems.hashed_secrets import redact_json
 from rashomon.harness.systems.http.description import HttpRequest
 from rashomon.harness.systems.http.steps import SavedValues
 from tests.support.http_service import call, described, exchange, service, session_of
@@ -169,7 +170,7 @@ def test_steps_share_values_but_not_credentials(connect):
         return saved.record(step, OperationFormat("", "").outcome(operation, exchange(sessions[0], operation)))
 
     first = send(save={"note": "id", "place": {"header": "Location", "regex": r"\d+"}})
-    assert first.body == {"id": 7, "user": "admin", "seen": redact.redact_json("token-number-1")}
+    assert first.body == {"id": 7, "user": "admin", "seen": redact_json("token-number-1")}
     assert first.body["seen"].startswith("***")
     assert (saved.values["note"], saved.values["place"]) == (7, "7")
     body = ["{note}", "{unique}-{note} {text}"]

@@ -27,11 +27,12 @@ from rashomon.harness.systems.assertion import place_of
 from rashomon.harness.systems.client import Connections, RequestId
 from rashomon.harness.systems.executables.http_requests import NotDone
 from rashomon.harness.systems.executables.templates import as_text
+from rashomon.harness.systems.hashed_secrets import redact_json
 from rashomon.harness.systems.http.description import HttpDescription
 from rashomon.harness.systems.http.flows import CommandStep, Flow
 from rashomon.harness.systems.http.request import HttpRequest
 from rashomon.harness.systems.http.steps import SavedValues, StepResponse
-from rashomon.harness.systems.redact import redact, redact_json
+from rashomon.harness.systems.redact import redact
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 

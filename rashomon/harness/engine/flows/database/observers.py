@@ -9,7 +9,6 @@ from contextlib import contextmanager
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.cluster import RealCluster
-from rashomon.harness.clusters.hosts.compose_services import Services
 from rashomon.harness.clusters.hosts.docker.compose_project import outside_data_path
 from rashomon.harness.engine.flows.database.client import SqlError, find_server
 from rashomon.harness.engine.flows.database.journal import IdRanges, RowJournal
@@ -20,8 +19,8 @@ from rashomon.harness.engine.flows.database.value_changes import TrialPeriod
 from rashomon.harness.history.flow_trials import FlowTrial, ObservedValue
 from rashomon.harness.systems.assertion import place_of
 from rashomon.harness.systems.compose.system import ComposeSystem
+from rashomon.harness.systems.hashed_secrets import redact_json
 from rashomon.harness.systems.http.flows import CommandStep, DatabaseStep, Flow
-from rashomon.harness.systems.redact import redact_json
 from rashomon.harness.text import join_names, list_names
 
 
@@ -131,6 +130,9 @@ class DatabaseObservers:
             raise SqlError(f"the database {service} cannot be observed ({error}): {advice}") from None
 
     def _open_journal(self, service: str) -> RowJournal:
+        # Importing the package `docker` would slow down every run.
+        from rashomon.harness.clusters.hosts.compose_services import Services
+
         host = self._cluster.host
         if not isinstance(host, Services):
             raise SqlError("this run did not create its container")
