@@ -28,7 +28,7 @@ from rashomon.harness.run_result import RunResult, describe_disqualification
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.text import counted
 
-SetAside = Literal["operations", "faults", "limits", "failed", "earlier", "not reproduced", "time"]
+SetAside = Literal["operations", "faults", "limits", "failed", "earlier", "not reproduced", "time", "load"]
 SET_ASIDE: Final[dict[SetAside, str]] = {
     "operations": "too few operations succeeded",
     "faults": "no fault took effect",
@@ -37,6 +37,7 @@ SET_ASIDE: Final[dict[SetAside, str]] = {
     "earlier": "an earlier invocation could not check the run",
     "not reproduced": "the violation did not occur",
     "time": "the time was up, and another run has decided the same flow",
+    "load": "other clusters were running, so the run was repeated alone",
 }
 """The only reasons for which a run without a verdict may be disregarded. Some randomized runs are bound to have them."""
 _SET_ASIDE_BY_CHECK: Final[dict[tuple[str, str | None], SetAside]] = {

@@ -7,7 +7,7 @@ import yaml
 from click.testing import CliRunner
 
 from rashomon.harness.campaign.expectation import Expectation
-from rashomon.harness.cli import explore_real
+from rashomon.harness.cli import real_runs
 from rashomon.harness.cli.explore import explore_command
 from rashomon.harness.explore.real.resume import new_state
 from rashomon.harness.explore.real.search import Search
@@ -71,7 +71,7 @@ def test_a_resumed_search_runs_its_earlier_flows_last_and_keeps_the_numbers_of_f
 @pytest.mark.slow
 def test_earlier_runs_alone_never_pass_an_invocation(campaign, monkeypatch):
     outcomes = iter([VALID, RunOutcome("failed", "no cluster", "run")])
-    monkeypatch.setattr(explore_real, "_run", lambda *arguments: next(outcomes))
+    monkeypatch.setattr(real_runs.SearchRunner, "_execute", lambda *arguments, is_alone: next(outcomes))
     arguments = [str(campaign), "--results", str(campaign.parent / "results"), "--minutes", "1e-9"]
     assert [CliRunner().invoke(explore_command, arguments).exit_code for _ in range(2)] == [0, 4]
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 from rich.console import Console
 
-from rashomon.harness.cli.explore_real import _print_estimate
+from rashomon.harness.cli.output.real_progress import print_estimate
 from rashomon.harness.explore.exploration import ExplorationBudget
 from rashomon.harness.explore.real.estimate import estimate_first_pass
 from rashomon.harness.explore.real.playbook import SHAPES
@@ -56,7 +56,7 @@ def test_an_estimate_above_the_budget_is_not_said_to_fit(tmp_path):
     minutes = estimate_first_pass(search, ExplorationBudget(minutes=1)).minutes
     for budget, words in ((minutes, "this fits into the budget"), (minutes - 1, "the last run may end after it")):
         with out.capture() as printed:
-            _print_estimate(out, search, ExplorationBudget(minutes=budget), "estimate")
+            print_estimate(out, search, ExplorationBudget(minutes=budget), "estimate")
         assert words in printed.get()
 
 

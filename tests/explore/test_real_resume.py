@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from rashomon.harness.cli import explore_real
+from rashomon.harness.cli import explore_real, real_runs
 from rashomon.harness.cli.main import main
 from rashomon.harness.explore.real.reduce import smaller_versions
 from rashomon.harness.explore.real.stored_entries import rebuild_entry
@@ -33,7 +33,9 @@ def explore(tmp_path, monkeypatch):
 
     def invoke(outcome, *arguments):
         trials = []
-        monkeypatch.setattr(explore_real, "_run", lambda out, trial, *others: trials.append(trial) or outcome)
+        monkeypatch.setattr(
+            real_runs.SearchRunner, "_execute", lambda self, trial, is_alone: trials.append(trial) or outcome
+        )
         result = CliRunner().invoke(main, ["explore", "plan.yaml", "--runs", "1", "--json", *arguments])
         return trials, json.loads(result.stdout), result.stderr
 

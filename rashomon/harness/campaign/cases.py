@@ -22,6 +22,7 @@ from rashomon.harness.campaign.defaults import complete_case, complete_scenario,
 from rashomon.harness.campaign.expectation import Expectation, check_anomaly_names, parse_expectation
 from rashomon.harness.campaign.fault_syntax import parse_nemesis
 from rashomon.harness.campaign.flows import complete_flows
+from rashomon.harness.campaign.stale_reads import check_dedicated_readers
 from rashomon.harness.campaign.validate import (
     check_checker_options,
     check_client,
@@ -103,6 +104,7 @@ class CampaignEntry(BaseModel):
     names: list[ReplicaName] = Field(default=[], max_length=MAX_PROGRAM_REPLICAS)
     machine: str | None = None
     duration_seconds: float = Field(default=20.0, gt=0, le=86_400)
+    skip_idle_time: bool = False
     recovery_seconds: float = Field(default=60.0, gt=0, le=3_600)
     minimum_operations: int = Field(default=50, ge=0)
     clients: ClientsSpec = ClientsSpec()
@@ -175,6 +177,7 @@ def make_cases(
             case = complete_flows(case, "duration_seconds" in entry.model_fields_set)
         check_fit(case, system, system_number, nemesis_number)
         check_anomaly_names(case)
+        check_dedicated_readers(case)
         if case.scenario is not None:
             check_scenario(case, system)
             check_point(case, case.scenario)

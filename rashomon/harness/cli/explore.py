@@ -143,8 +143,9 @@ def explore_command(
 
     An external system is explored on real replicas, with every workload that its client supports. Some faults are
     triggered by log lines and file changes that earlier runs revealed. In an application, a fault is also tried at
-    every step of a request. Each finding is reproduced, reduced, and saved as a campaign. With --cluster simulated, its
-    servers run in virtual time instead, and each finding is saved as a run that repeats exactly.
+    every step of a request. Each finding is reproduced, reduced, and saved as a campaign. One cluster runs at a time,
+    unless you pass --jobs. With --cluster simulated, its servers run in virtual time instead, and each finding is saved
+    as a run that repeats exactly.
 
     If the description has `flows`, their requests are overlapped to find races, and interrupted at each message to
     find half-done requests. The results are compared with those of the same requests, sent one at a time.
@@ -171,15 +172,12 @@ def explore_command(
     with json_output("explore", print_json) as fields:
         cases = _cases_in_virtual_time(campaign, only, cluster, dry_run)
         if cases is None:
-            if jobs not in (None, 1) or executor != "processes":
-                raise BadInput(
-                    "runs on real replicas execute one at a time on this machine: remove --jobs and --executor, or add "
-                    "--cluster simulated"
-                )
+            if executor != "processes":
+                raise BadInput("real replicas run on this machine: remove --executor, or add --cluster simulated")
             from rashomon.harness.cli.explore_real import MINUTES, explore_real  # not on Windows
 
             budget = ExplorationBudget(runs, MINUTES if runs is None and minutes is None else minutes)
-            code = explore_real(campaign, only, budget, seed, results, fields, dry_run=dry_run)
+            code = explore_real(campaign, only, budget, seed, results, fields, dry_run=dry_run, jobs=jobs or 1)
             if fields.get("verdict") == "violation":
                 offer_virtual_time(console(), campaign, only)
             sys.exit(code)

@@ -1,15 +1,10 @@
-"""`rashomon explore` for external systems: executes the runs that the search chooses, and prints outcomes and findings."""
+"""`rashomon explore` for external systems: opens or resumes a search, runs it, and prints its summary."""
 
 from __future__ import annotations
 
-import math
-import threading
-import time
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
-from dataclasses import replace
-from functools import partial
 from itertools import chain, count, islice
 from pathlib import Path
 
@@ -19,8 +14,6 @@ from rich.console import Console
 from rich.markup import escape
 
 from rashomon.harness.campaign.requirements import check_requirements
-from rashomon.harness.checkers.text.finding_text import first_line
-from rashomon.harness.cli.case import RunProgress
 from rashomon.harness.cli.check_client import check_new_clients
 from rashomon.harness.cli.options import interruptible, select_cases
 from rashomon.harness.cli.output.ci import (
@@ -32,43 +25,31 @@ from rashomon.harness.cli.output.ci import (
 )
 from rashomon.harness.cli.output.json_document import JsonFields
 from rashomon.harness.cli.output.real_findings import FindingPrinter, describe_trial, repeat_command
-from rashomon.harness.cli.output.terminal import VERDICT_STYLE, console, print_indented, print_plain
-from rashomon.harness.engine.flows.phases import FlowPhases
-from rashomon.harness.engine.phases import Phases
-from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, BadInput, RashomonError
+from rashomon.harness.cli.output.real_progress import describe_failures, print_estimate
+from rashomon.harness.cli.output.terminal import console, print_indented, print_plain
+from rashomon.harness.cli.real_runs import SearchRunner
+from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, BadInput
 from rashomon.harness.explore.exploration import ExplorationBudget
-from rashomon.harness.explore.real.estimate import estimate_first_pass, measured_overhead
-from rashomon.harness.explore.real.plan import Plan
-from rashomon.harness.explore.real.races import flow_findings, unfinished_flow
 from rashomon.harness.explore.real.resume import (
     STATE,
     Resumption,
     find_resumption,
     new_state,
-    save_state,
 )
 from rashomon.harness.explore.real.search import Search
-from rashomon.harness.explore.real.state import RealFinding, SearchState
-from rashomon.harness.explore.real.subject import Subject, load_entry, subjects_of
-from rashomon.harness.explore.real.trials import RunOutcome, Trial
-from rashomon.harness.explore.real.trigger_events import TriggerEventCounter
+from rashomon.harness.explore.real.subject import Subject, subjects_of
+from rashomon.harness.explore.real.trials import Trial
 from rashomon.harness.explore.saved_searches import describe_retried_seeds
 from rashomon.harness.files import locked
-from rashomon.harness.history.events import SavedHistory
-from rashomon.harness.history.request_steps import describe_request, find_steps, name_of
-from rashomon.harness.outcome import CommandOutcome, Tally, run_set_aside
-from rashomon.harness.report.explanation.request_steps import attribute_findings
+from rashomon.harness.outcome import CommandOutcome, Tally
 from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummarySection
-from rashomon.harness.report.summary import flow_notes
-from rashomon.harness.runs.directories import campaign_directory, make_results_directory, make_run_directory
-from rashomon.harness.runs.real import MakePhases
-from rashomon.harness.runs.run import run
+from rashomon.harness.runs.directories import campaign_directory, make_results_directory
+from rashomon.harness.runs.stale_read_chance import MISSED_CHANCE
 from rashomon.harness.sources import short_name, source_of
 from rashomon.harness.text import counted, join_names
 
 MINUTES = 10.0
 _PLANNED_RUNS = 8  # the number of runs that --dry-run prints by default
-_MAX_CONSECUTIVE_FAILURES = 3
 _LOCK_SECONDS = 60.0
 
 
@@ -81,17 +62,20 @@ def explore_real(
     fields: JsonFields,
     *,
     dry_run: bool,
+    jobs: int = 1,
 ) -> int:
     """Explore external systems, and return the exit code. `campaign` is a campaign file or a system description."""
     out = console(quiet=dry_run)
     subjects = _subjects(out, campaign, only)
+    if jobs > 1:
+        _require_separate_clusters(subjects)
     first = subjects[0].cases[0]
     title = f"rashomon explore {first.campaign}"
     if dry_run:
         search = Search(subjects, new_state(subjects, first.seed if seed is None else seed))
         fields["planned"] = []
         trials = chain(
-            search.targeted_trials(), search.first_pass(), map(search.shape, count(1) if search.workloads() else ())
+            search.targeted_trials(), search.first_pass(), map(search.shape, count() if search.workloads() else ())
         )
         for number, entry in enumerate(trial.entry for trial in islice(trials, budget.runs or _PLANNED_RUNS)):
             fields["planned"].append(entry)
@@ -111,11 +95,12 @@ def explore_real(
             search.state.set_aside_earlier_doubts()
             notes = _describe_start(resumption)
             _print_plan(out, search, budget, notes)
-            _print_estimate(out, search, budget, "estimate")
+            print_estimate(out, search, budget, "estimate", jobs)
             printer = FindingPrinter(out, search, directory, campaign)
             failures = 0
             try:
-                failures = _explore(out, search, budget, directory, printer, results, interrupt, client_bugs)
+                runner = SearchRunner(out, search, budget, directory, printer, results, interrupt, client_bugs, jobs)
+                failures = runner.run()
             finally:
                 outcome = search.outcome(interrupt.is_set(), EXIT_RUN_FAILED if failures else 0)
                 fields.update(search.state.model_dump(mode="json"), campaign=first.campaign, verdict=outcome.verdict)
@@ -130,9 +115,19 @@ def explore_real(
         out.print(f"[yellow]Check the client[/]{escape(advice)}")
         summary.notes.append(f"Check the client{advice}")
     if failures:
-        fields["error"] = f"{_describe_failures(failures)}: {search.state.runs[-1].reason}"
+        fields["error"] = f"{describe_failures(failures)}: {search.state.runs[-1].reason}"
         summary.sections.append(SummarySection("The search failed", fields["error"].splitlines()))
     return publish_exploration(summary, outcome, directory, first.campaign, fields)
+
+
+def _require_separate_clusters(subjects: Sequence[Subject]) -> None:
+    for subject in subjects:
+        system = subject.system
+        if system.is_attached or system.needs_docker or not subject.cases[0].cluster_kind.runs_on_this_machine:
+            raise BadInput(
+                f"the runs of {subject.name} execute one at a time, because only a description with `run` can have "
+                "several clusters at once: remove --jobs"
+            )
 
 
 @contextmanager
@@ -192,131 +187,6 @@ def _subjects(out: Console, campaign: Path, only: str | None) -> list[Subject]:
     return external
 
 
-def _explore(
-    out: Console,
-    search: Search,
-    budget: ExplorationBudget,
-    directory: Path,
-    printer: FindingPrinter,
-    results: Path,
-    interrupt: threading.Event,
-    client_bugs: Mapping[str, str],
-) -> int:
-    """Execute runs until the budget is used up. Return the number of failed runs in a row if they fail the search, or 0.
-
-    However short the time is, one run is executed, so that earlier invocations never decide the verdict alone.
-    A run that is in progress at the time limit is allowed to finish. The runs of flows share the time, and end with it.
-    """
-    state = search.state
-    began = time.monotonic()
-    new_runs = 0
-    seconds_before = state.seconds
-    failures = 0
-    has_printed_finding = False
-    save_state(directory, state)
-    while failures < _MAX_CONSECUTIVE_FAILURES and not interrupt.is_set():
-        is_time_up = budget.minutes is not None and time.monotonic() - began >= budget.minutes * 60
-        if (is_time_up and new_runs) or new_runs == budget.runs or (trial := search.next_trial()) is None:
-            break
-        if has_printed_finding:
-            out.print()
-        print_indented(out, f"[bold]run {len(state.runs) + 1}[/]  {escape(describe_trial(trial))}", "  ")
-        flows_left = max(
-            1, sum(other.purpose == "flow" and other.settled is None for other in search.targeted_trials())
-        )
-        seconds_left = math.inf if budget.minutes is None else began + budget.minutes * 60 - time.monotonic()
-        deadline = time.monotonic() + seconds_left / flows_left
-        outcome = _run(out, trial, results, interrupt, client_bugs, deadline, printer)
-        if interrupt.is_set() and outcome.verdict != "violation":
-            out.print("[yellow]Interrupted[/]: the next invocation will repeat this run.")
-            break
-        failures = failures + 1 if outcome.verdict == "failed" else 0
-        new_runs += 1
-        was_measured = measured_overhead(state, trial.subject) is not None
-        plan = search.plans[trial.subject]
-        finding = search.record(trial, outcome)
-        state.seconds = round(seconds_before + time.monotonic() - began, 3)
-        save_state(directory, state)
-        _print_outcome(out, state, trial, outcome, finding)
-        if trial.purpose == "flow":
-            printer.finish_flow(trial, outcome)
-        has_printed_finding = bool(outcome.flow_findings)
-        if search.plans[trial.subject].shapes != plan.shapes:
-            print_indented(out, f"  {escape(_describe_new_plan(search.plans[trial.subject]))}", "    ")
-        if not was_measured and measured_overhead(state, trial.subject) is not None:
-            runs_left = budget.runs and budget.runs - new_runs
-            minutes_left = budget.minutes and budget.minutes - (time.monotonic() - began) / 60
-            _print_estimate(out, search, ExplorationBudget(runs=runs_left, minutes=minutes_left), "at this speed")
-    if failures >= _MAX_CONSECUTIVE_FAILURES or (0 < failures == new_runs < len(state.runs)):
-        out.print(
-            f"[bold red]{_describe_failures(failures)}[/]: fix that first. If the system is a single server, use a "
-            "campaign with `replicas: 1`."
-        )
-        return failures
-    return 0
-
-
-def _describe_failures(count: int) -> str:
-    return "the only new run has failed" if count == 1 else f"{count} runs in a row have failed"
-
-
-def _run(
-    out: Console,
-    trial: Trial,
-    results: Path,
-    interrupt: threading.Event,
-    client_bugs: Mapping[str, str],
-    deadline: float,
-    printer: FindingPrinter,
-) -> RunOutcome:
-    (case,) = load_entry({**trial.entry, "absent_without_faults": list(trial.absent_without_faults)})
-    directory = make_run_directory(results, case)
-    trigger_events = TriggerEventCounter()
-    observe = trigger_events.observe if trial.purpose == "shape" or case.replicas == 1 else None
-    phases: MakePhases = Phases
-    seconds = case.duration_seconds
-    if trial.purpose == "flow":
-        observe = None
-        phases = partial(FlowPhases, deadline=deadline, settled=trial.settled or ())
-        seconds = min(seconds, deadline - time.monotonic())
-    try:
-        with RunProgress(out, seconds, interrupt, announce=partial(printer.announce, trial.subject)) as progress:
-            client_bug = client_bugs.get(case.system.name)
-            result = run(
-                case, directory, progress, interrupt, observe=observe, make_phases=phases, client_bug=client_bug
-            )
-    except RashomonError as error:
-        return RunOutcome("failed", str(error), str(directory))
-    overhead = round(max(0.0, (result.seconds.total or 0.0) - case.duration_seconds), 1)
-    outcome = RunOutcome(
-        result.verdict, result.reason, str(directory), result.anomalies, trigger_events.counts, overhead
-    )
-    has_doubts = any(check.verdict == "unknown" for check in result.checks)
-    outcome = replace(
-        outcome, set_aside=run_set_aside(result), operations=result.operations.total, has_doubts=has_doubts
-    )
-    if result.verdict == "violation" and result.faults and 0 < result.faults.ineffective == result.faults.injected:
-        outcome = replace(outcome, reason=f"{result.reason}\nNo fault of this run took effect.")
-    history = SavedHistory(directory / "history.jsonl")
-    if trial.purpose == "flow":
-        return replace(
-            outcome,
-            overhead_seconds=None,
-            flow_findings=flow_findings(result, list(printer.early.sentence_by_key)),
-            unfinished_flow=unfinished_flow(history),
-            notes=flow_notes(result),
-        )
-    if not case.has_request_steps:
-        return outcome
-    found = attribute_findings(case, result.checks, history)
-    exchanges, steps = find_steps(history)
-    reason = outcome.reason
-    if result.verdict == "valid" and (missed := len(case.nemesis.streams) - len(steps)):
-        reason += f"; no request reached {missed} of the steps"
-    # The duration of such a run is only an estimate, so its overhead is unknown.
-    return replace(outcome, reason=reason, overhead_seconds=None, exchanges=exchanges, step_findings=found)
-
-
 def _print_plan(out: Console, search: Search, budget: ExplorationBudget, notes: Sequence[str]) -> None:
     limits = [counted(budget.runs, "run")] if budget.runs is not None else []
     limits += [f"{budget.minutes:g} min"] if budget.minutes is not None else []
@@ -340,29 +210,6 @@ def _print_plan(out: Console, search: Search, budget: ExplorationBudget, notes: 
             print_indented(out, f"  [dim]skipped: {escape(shapes)} ({escape(reason)})[/]", "    ")
 
 
-def _describe_new_plan(plan: Plan) -> str:
-    """Say how the watched request has changed the fault patterns."""
-    services = join_names([name_of(service) for service in plan.used_services])
-    text = f"now {counted(len(plan.shapes), 'fault pattern')}: the request used {services}"
-    return f"{text}, and no link between replicas" if plan.has_independent_replicas else text
-
-
-def _print_estimate(out: Console, search: Search, budget: ExplorationBudget, label: str) -> None:
-    """Print how many of the untried fault patterns fit into the budget."""
-    estimate = estimate_first_pass(search, budget)
-    if not estimate.shapes:
-        return
-    cost = f"about {estimate.minutes} min and {counted(estimate.runs, 'run')}"
-    fit = "this fits into the budget"
-    if estimate.fitting_shapes < estimate.shapes:
-        fit = f"[yellow]the budget allows {estimate.fitting_shapes} of them[/], and the next invocation continues"
-    elif budget.minutes is not None and estimate.minutes > budget.minutes:
-        fit = "each starts within the budget, but the last run may end after it"
-    elif budget.runs is not None and estimate.runs > budget.runs:
-        fit = "the budget allows each of them, but not all the runs with triggers"
-    print_indented(out, f"  {label}: {cost} for {counted(estimate.shapes, 'untried fault pattern')}; {fit}", "    ")
-
-
 def _describe_coverage(search: Search) -> Iterator[str]:
     """Yield a sentence for each system that says which of its fault patterns have not been tried."""
     for number, plan in enumerate(search.plans):
@@ -376,33 +223,8 @@ def _describe_coverage(search: Search) -> Iterator[str]:
             yield f"Not tried yet on {plan.subject.name}: {share} ({', '.join(untried)})."
         elif plan.shapes:
             yield f"Every fault pattern was tried on {plan.subject.name}."
-
-
-def _print_outcome(
-    out: Console, state: SearchState, trial: Trial, outcome: RunOutcome, finding: RealFinding | None
-) -> None:
-    verdict = f"[{VERDICT_STYLE.get(outcome.verdict, 'bold red')}]{outcome.verdict}[/]"
-    if outcome.flow_findings or (trial.purpose in ("repetition", "reduction") and outcome.verdict == "violation"):
-        out.print(f"  {verdict}: {escape(', '.join(outcome.anomalies))}")
-    else:
-        print_indented(out, f"  {verdict}: {escape(first_line(outcome.reason))}", "    ")
-    if (
-        trial.purpose == "step"
-        and outcome.exchanges
-        and sum(run.purpose == "step" for run in state.runs if run.subject == trial.subject) == 1
-    ):
-        print_indented(out, f"    {escape(describe_request(outcome.exchanges))}", "      ")
-    if trial.purpose == "first try" and outcome.verdict in ("violation", "unknown"):
-        out.print(
-            f"    {trial.words} gets no further runs. If the client is not meant for it, name the other workloads under "
-            "`workloads` in a campaign.",
-            markup=False,
-        )
-    if not (trial.examines_finding or outcome.flow_findings) and outcome.verdict == "violation":
-        new = f"[bold red]finding {len(state.findings)}[/]: {escape(', '.join(outcome.anomalies))}"
-        out.print(f"    {new if finding else 'same as an earlier finding'}")
-    if outcome.verdict != "valid" and not (trial.examines_finding or outcome.flow_findings):
-        print_plain(out, f"    run: {outcome.folder}")
+        if missed := [plan.describe(shape) for shape in search.shapes_without_stale_read_test(number)]:
+            yield f"On {plan.subject.name}, {MISSED_CHANCE} ({', '.join(missed)})."
 
 
 def _print_summary(out: Console, search: Search, outcome: CommandOutcome, directory: Path, remarks: list[str]) -> None:

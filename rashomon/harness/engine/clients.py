@@ -11,6 +11,7 @@ from rashomon.harness.engine.scenario import scenario_clients
 from rashomon.harness.history.events import Event
 from rashomon.harness.spec.run import ClientsSpec, ScenarioSpec
 from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, OperationKind, WorkloadClient
+from rashomon.harness.workloads.dedicated_readers import DedicatedReader
 from rashomon.harness.workloads.final_readers import FinalReadRound, ReplicaReader, used_keys
 from rashomon.harness.workloads.lease_clients import LeaseClient, SharedLocks
 from rashomon.harness.workloads.outcome_counts import OutcomeCounts
@@ -87,7 +88,11 @@ class Clients:
             locks = SharedLocks(self._context)
             self.lock_holders = locks.holders
             return [LeaseClient(self._context, process, pace, locks) for process in range(spec.concurrency)]
-        return [WorkloadClient(self._context, process, pace) for process in range(spec.concurrency)]
+        readers = spec.readers(len(self._context.replicas))
+        return [
+            (DedicatedReader if process in readers else WorkloadClient)(self._context, process, pace)
+            for process in range(spec.concurrency)
+        ]
 
     def start(self) -> None:
         for client in self._clients:

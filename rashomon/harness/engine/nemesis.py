@@ -36,6 +36,7 @@ from rashomon.harness.workloads.client_process import Task, Wait
 
 MAX_ACTIVE_FAULTS = 32
 MAX_ACTIVE_IN_SCENARIO = 250  # a shrunk scenario has a separate injection for each affected replica
+_SKIP_POLL_SECONDS = 0.02
 
 
 class Nemesis(InjectionListener):
@@ -58,6 +59,12 @@ class Nemesis(InjectionListener):
         """
         self.plan = list(planned)
         """The scheduled injections in time order, followed by the injections that were added during the run."""
+        self.may_skip = False
+        """Whether `skip_to` may be called. Set it before `start`."""
+        self._began = 0.0
+        self._skipped_seconds = 0.0
+        self._done: set[tuple[str, int]] = set()
+        """The steps `inject` and `heal` that are over, including their measurements, each with its injection's number."""
         self._spec = spec
         self._context = context
         self._tasks = tasks
@@ -111,9 +118,24 @@ class Nemesis(InjectionListener):
         `inject_after`.
         """
         faults = [(planned, make_fault(planned.fault, planned.options)) for planned in self.plan]
-        self._tasks.start("nemesis", self._follow_schedule(faults, self._injector.now()))
+        self._began = self._injector.now()
+        self._tasks.start("nemesis", self._follow_schedule(faults, self._began))
         for number, task in enumerate(triggered, 1):
             self._tasks.start(f"triggered fault {number}", task(self))
+
+    def schedule_seconds(self) -> float:
+        """Return the current position in the fault schedule."""
+        return self._injector.now() - self._began + self._skipped_seconds
+
+    def skip_to(self, seconds: float) -> None:
+        """Move the schedule forward to a position, unless it is there already. Triggered faults keep their durations."""
+        self._skipped_seconds += max(0.0, seconds - self.schedule_seconds())
+
+    def has_reached(self, injections: Sequence[PlannedInjection], seconds: float) -> bool:
+        """Return whether all injections and healings that were due by this position in the schedule are complete."""
+        due = {("inject", planned.number) for planned in injections if planned.at_seconds <= seconds}
+        due |= {("heal", planned.number) for planned in injections if planned.until_seconds <= seconds}
+        return due <= self._done
 
     def inject_after(
         self,
@@ -202,11 +224,14 @@ class Nemesis(InjectionListener):
                 return
             attempt = FaultAttempt(planned, fault)
             self._describe(planned, f"{planned.fault}: being injected")
-            if (yield from self._injector.inject(attempt, until, cause)).evidence.effective:
+            skipped_seconds = self._skipped_seconds if cause is None else 0.0
+            if (yield from self._injector.inject(attempt, until - skipped_seconds, cause)).evidence.effective:
                 self.verified.add(planned.number)
             self._record_step("inject", planned)
-            yield from self._wait_for("heal", planned, until)
+            self._done.add(("inject", planned.number))
+            yield from self._wait_for("heal", planned, until, is_scheduled=cause is None)
             yield from self._injector.heal(attempt)
+            self._done.add(("heal", planned.number))
         finally:
             self._record_step("inject", planned)
             self._record_step("heal", planned)
@@ -214,10 +239,17 @@ class Nemesis(InjectionListener):
                 self._running -= 1
                 self._finished += 1
 
-    def _wait_for(self, event: str, planned: PlannedInjection, at_seconds: float) -> Task[bool]:
+    def _wait_for(
+        self, event: str, planned: PlannedInjection, at_seconds: float, is_scheduled: bool = True
+    ) -> Task[bool]:
         """Wait until the injection is due to be injected or healed. Returns True if the nemesis was stopped instead."""
         if self._order is not None:
             return (yield from self._order.wait_for(event, planned.number))
+        if self.may_skip and is_scheduled:
+            while self._injector.now() + self._skipped_seconds < at_seconds:
+                if (yield Wait(_SKIP_POLL_SECONDS)):
+                    return True
+            return False
         return bool((yield Wait(max(0.0, at_seconds - self._injector.now()))))
 
     def _record_step(self, event: str, planned: PlannedInjection) -> None:

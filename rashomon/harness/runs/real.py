@@ -21,6 +21,7 @@ from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.disks.async_io import AsyncIoLimits
 from rashomon.harness.clusters.process_ids import allow_open_files
 from rashomon.harness.engine.flows.phases import FlowPhases
+from rashomon.harness.engine.idle_time import PhasesWithoutIdleTime
 from rashomon.harness.engine.monitor import (
     Leaders,
     append_samples,
@@ -44,7 +45,7 @@ from rashomon.harness.runs.client_probes import probe_clients
 from rashomon.harness.runs.kept_data import save_data
 from rashomon.harness.runs.results import RunRecord
 from rashomon.harness.runs.sent_messages import write_sent_messages
-from rashomon.harness.runs.violation_watch import ViolationWatch
+from rashomon.harness.runs.violation_watch import ViolationDisplay, ViolationWatch
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.interception import interceptions_of
@@ -145,22 +146,25 @@ class RealRun:
         spec = self.spec
         cluster.begin_run(secrets.token_hex(8), spec.seed)
         runtime = ThreadRuntime(self.interrupt, partial(cluster.connect, spec.clients.timeout_seconds))
-        leaders = Leaders(cluster) if _must_follow_leader(spec, system, cluster) else None
+        follows_leader = _must_follow_leader(spec, system, cluster)
+        leaders = Leaders(cluster) if follows_leader or spec.skip_idle_time else None
         write_samples = partial(append_samples, self.directory / "statuses.jsonl")
         monitoring = monitor_replicas(cluster, history, write_samples, leaders=leaders)
-        watch = ViolationWatch(spec, self.directory / "history.jsonl")
+        announce = self.progress.violation if isinstance(self.progress, ViolationDisplay) else None
+        watch = ViolationWatch(spec, self.directory / "history.jsonl", announce)
         order = step_order(spec, cluster)
 
         def is_enough() -> bool:
             # The name of an anomaly can still change during the final reads. If the case expects a specific anomaly, a
             # violation therefore ends only the work phase early, and the later phases run in full.
-            return watch.found.is_set() and not (spec.expected_anomalies and phases.seconds["work"] is not None)
+            return watch.ends_run and not (spec.expected_anomalies and phases.seconds["work"] is not None)
 
-        make_phases = FlowPhases if workload.runs_flows and self._make_phases is Phases else self._make_phases
-        phases = (RequestStepPhases if spec.has_request_steps else make_phases)(
+        phases = self._choose_phases(workload, leaders, watch)(
             spec,
             workload,
-            PhaseEnvironment(cluster, history, runtime, monitoring, leaders, is_traced=self._is_traced),
+            PhaseEnvironment(
+                cluster, history, runtime, monitoring, leaders if follows_leader else None, self._is_traced
+            ),
             PhaseControls(order=order, is_enough=is_enough),
             self.progress,
         )
@@ -187,7 +191,7 @@ class RealRun:
             for tasks in (observers, callers_observer):
                 tasks.stop()
                 tasks.join(_STOP_SECONDS)
-            if watch.found.is_set():
+            if watch.ends_run:
                 self._record.note(f"the run ended at its first violation, after {phases.seconds['work']:.1f} s")
             self._stalled_since = phases.stalled_since
             first, last = phases.clients.outcomes.first_ok_at, phases.clients.outcomes.last_return_at
@@ -195,13 +199,24 @@ class RealRun:
             first_operation = None if first is None else round(setup + first / 1e9, 3)
             self._record.seconds.update(phases.seconds, setup=setup, first_operation=first_operation)
 
+    def _choose_phases(self, workload: Workload, leaders: Leaders | None, watch: ViolationWatch) -> MakePhases:
+        if self.spec.has_request_steps:
+            return RequestStepPhases
+        if self._make_phases is not Phases:
+            return self._make_phases
+        if workload.runs_flows:
+            return FlowPhases
+        if self.spec.skip_idle_time and self.spec.scenario is None and leaders is not None:
+            return partial(PhasesWithoutIdleTime, leaders=leaders, has_violation=watch.found.is_set)
+        return Phases
+
     def _should_probe_clients(self, phases: Phases, watch: ViolationWatch) -> bool:
         """Return whether to test which replicas the user's client really contacts.
 
         This requires that each client is pinned to one replica, the cluster is responding, and the run was not
         interrupted.
         """
-        is_responding = phases.seconds["recovery"] is not None or watch.found.is_set()
+        is_responding = phases.seconds["recovery"] is not None or watch.ends_run
         is_pinned = self.spec.clients.mode == "pinned"
         return is_pinned and is_responding and not self.interrupt.is_set()
 

@@ -377,7 +377,7 @@ def _compare_operations(comparison: Comparison, specs: Specs, histories: Histori
 def _planned_operations(spec: RunSpec, events: list[Event]) -> dict[tuple[int, int], Any]:
     """Map (process, sequence number) to the part of each operation that the seed determines.
 
-    The probe and the final reads after healing are omitted, because they depend on which keys were used.
+    Dedicated readers, the probe and the final reads are omitted, because they depend on which keys were used.
     """
     workload = make_workload(spec)
     planned: dict[tuple[int, int], Any] = {}
@@ -388,6 +388,7 @@ def _planned_operations(spec: RunSpec, events: list[Event]) -> dict[tuple[int, i
         if event.get("type") == "invoke" and isinstance(process := event.get("process"), int):
             operation: Operation = {"f": event["f"], "key": event["key"], "value": event["value"]}
             client = client_of(process, spec.clients.concurrency)
-            planned[process, numbers[client]] = workload.planned_part(operation)
+            if client not in spec.clients.readers(spec.replicas):
+                planned[process, numbers[client]] = workload.planned_part(operation)
             numbers[client] += 1
     return planned

@@ -1,17 +1,19 @@
-"""Checks the history while the run is still in progress, for cases that stop at their first violation."""
+"""Checks the history while the run is still in progress, to show its first violation at once, or to stop there."""
 
 from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
+from typing import Protocol, runtime_checkable
 
 from rashomon.harness.campaign.checks import check_options, checker_names, make_checkers, run_checkers
 from rashomon.harness.campaign.expectation import anomalies_of
 from rashomon.harness.checkers.checker import Checker, CheckOptions, Limits
 from rashomon.harness.checkers.isolation.of_runs import Isolation
 from rashomon.harness.checkers.linearizable.checker import Linearizable
+from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.client_errors import ClientErrors
 from rashomon.harness.history.events import Event, SavedHistory
 from rashomon.harness.spec.run import RunSpec
@@ -20,23 +22,41 @@ _PAUSE_SECONDS = 0.5
 _MAX_CHECKING_FRACTION = 0.2  # of the elapsed time; checking competes with the clients for the processor
 
 
+PREFIX_CHECKERS = (Linearizable, Isolation)
+"""The checkers whose violations depend only on the order of operations. Later operations cannot undo them."""
+
+
+@runtime_checkable
+class ViolationDisplay(Protocol):
+    """The additional method of a `ProgressDisplay` that shows a violation while its run continues."""
+
+    def violation(self, result: CheckResult) -> None:
+        """Show the run's first violation. Its name may still change. This is called from another thread."""
+
+
 class ViolationWatch:
-    """Periodically checks a run's growing history in a thread, and sets the event `found` at the first violation.
+    """Periodically checks a run's growing history in a thread. At the first violation, it sets the event `found` and calls
+    `announce`.
 
     It checks only linearizability and transaction isolation. If a prefix of the history violates these, so does the
     complete history. If the case expects specific anomalies, only those anomalies count: a fault may cause a stale read
     long before it loses a write.
     """
 
-    def __init__(self, spec: RunSpec, history: Path) -> None:
+    def __init__(self, spec: RunSpec, history: Path, announce: Callable[[CheckResult], None] | None = None) -> None:
         self.found = threading.Event()
         self._spec = spec
         self._history = history
+        self._announce = None if spec.require else announce  # the checks would delay the operations that are measured
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._watch, name="violation watch", daemon=True)
         # A run with steps is short, and records a step only after healing its fault.
-        if spec.until_violation and not spec.has_request_steps and self._checkers():
+        if (spec.until_violation or self._announce) and not spec.has_request_steps and self._checkers():
             self._thread.start()
+
+    @property
+    def ends_run(self) -> bool:
+        return self._spec.until_violation and self.found.is_set()
 
     def stop(self) -> None:
         self._stop.set()
@@ -44,11 +64,10 @@ class ViolationWatch:
             self._thread.join()
 
     def _checkers(self) -> list[Checker]:
-        """Create the run's linearizability and isolation checkers, whose violations cannot be undone by later operations."""
         checkers: list[Checker] = [
-            checker for checker in make_checkers(self._spec) if isinstance(checker, Linearizable | Isolation)
+            checker for checker in make_checkers(self._spec) if isinstance(checker, PREFIX_CHECKERS)
         ]
-        if self._spec.expected_anomalies:  # anomaly names require a full check with findings
+        if self._spec.expected_anomalies or self._announce:  # anomaly names require a full check with findings
             return checkers
         return [
             Linearizable(verdict_only=True) if isinstance(checker, Linearizable) else checker for checker in checkers
@@ -60,23 +79,29 @@ class ViolationWatch:
             began = time.monotonic()
             limits = Limits(time_seconds=10, cancelled=self._stop.is_set, jobs=1)
             history, options = SavedHistory(self._history), check_options(self._spec, limits)
-            if self._is_found(history, options):
+            if violation := self._find(history, options):
                 self.found.set()
+                if self._announce:
+                    self._announce(violation)
                 return
             pause = max(_PAUSE_SECONDS, (time.monotonic() - began) / _MAX_CHECKING_FRACTION)
 
-    def _is_found(self, history: Sequence[Event], options: CheckOptions) -> bool:
-        """Return whether the history contains a violation that should end the run.
+    def _find(self, history: Sequence[Event], options: CheckOptions) -> CheckResult | None:
+        """Return the result of a checker that has found a violation that counts, or None.
 
         A bug in the client can cause a false violation. If the run has the `client` checker, a violation is therefore
         confirmed by a second check that includes this checker.
         """
-        if not self._shows_violation(self._checkers(), history, options):
-            return False
-        if ClientErrors.name not in checker_names(self._spec):
-            return True
-        return self._shows_violation([*self._checkers(), ClientErrors()], history, options)
+        violation = self._first_violation(self._checkers(), history, options)
+        if violation is None or ClientErrors.name not in checker_names(self._spec):
+            return violation
+        return self._first_violation([*self._checkers(), ClientErrors()], history, options)
 
-    def _shows_violation(self, checkers: Sequence[Checker], history: Sequence[Event], options: CheckOptions) -> bool:
-        found, expected = anomalies_of(run_checkers(checkers, history, options)), self._spec.expected_anomalies
-        return any(name in expected for name in found) if expected else bool(found)
+    def _first_violation(
+        self, checkers: Sequence[Checker], history: Sequence[Event], options: CheckOptions
+    ) -> CheckResult | None:
+        expected = self._spec.expected_anomalies
+        for result in run_checkers(checkers, history, options):
+            if any(name in expected or not expected for name in anomalies_of([result])):
+                return result
+        return None

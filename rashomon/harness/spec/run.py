@@ -93,7 +93,7 @@ class SystemSpec(Named):
 class ClientsSpec(ExtensibleSpec):
     """The number of clients, and how they send operations."""
 
-    added = ("bursts_at", "idle", "resend", "spread")
+    added = ("bursts_at", "idle", "resend", "spread", "dedicated_readers")
 
     concurrency: int = Field(
         default=10,
@@ -149,6 +149,11 @@ class ClientsSpec(ExtensibleSpec):
         description="Whether the clients send no operations before the final reads, to show what the replicas do on their "
         "own. Such a run finds little more than crashes.",
     )
+    dedicated_readers: bool = Field(
+        default=False,
+        description="Whether one client for each replica only reads, always the key that was last changed through another "
+        "replica. This finds stale reads while the writers are blocked. At most half of the clients become readers.",
+    )
 
     @field_validator("mode")
     @classmethod
@@ -167,6 +172,11 @@ class ClientsSpec(ExtensibleSpec):
     def min_replicas(self) -> int:
         """The smallest cluster size that includes the replica named in `mode`. It is 1 if `mode` names no replica."""
         return 1 if self.replica is None else max(1, int(self.replica[1:]))
+
+    def readers(self, replicas: int) -> range:
+        """Return the numbers of the dedicated readers. They are consecutive, so they start at different replicas."""
+        count = min(replicas, self.concurrency // 2) if self.dedicated_readers and replicas > 1 else 0
+        return range(self.concurrency - count, self.concurrency)
 
     def reach_all_replicas(self, replicas: int) -> bool:
         """Return whether the clients eventually try every replica of a cluster of this size while operations keep failing."""
@@ -243,6 +253,7 @@ class RunSpec(ExtensibleSpec):
         "interactive",
         "failover_plan",
         "must_succeed",
+        "skip_idle_time",
     )
 
     campaign: str = Field(description="The name of the campaign that the run belongs to.")
@@ -291,6 +302,12 @@ class RunSpec(ExtensibleSpec):
         default=20.0,
         gt=0,
         description="How long clients send operations and faults are injected, in seconds. A campaign can set at most one day.",
+    )
+    skip_idle_time: bool = Field(
+        default=False,
+        description="Whether the times of the faults and `duration_seconds` are only upper limits. A fault then ends once "
+        "clients have worked under a new leader, and the run moves on once all replicas serve again. Simulated runs and "
+        "scenarios ignore this key.",
     )
     recovery_seconds: float = Field(
         default=60.0,

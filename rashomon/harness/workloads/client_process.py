@@ -38,7 +38,7 @@ from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.spec.run import ClientsSpec
 from rashomon.harness.workloads.outcome_counts import OutcomeCounts
 from rashomon.harness.workloads.pacing import Pace, client_of, next_process
-from rashomon.harness.workloads.replica_activity import ReplicaActivity
+from rashomon.harness.workloads.replica_activity import AcknowledgedChange, ReplicaActivity
 from rashomon.harness.workloads.workload import Memory, Workload, keys_of, written_keys
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
@@ -435,7 +435,9 @@ class ClientProcess(ABC):
             if kinds[0].is_read or outcome.result is not False:
                 self.effective_kinds.add(kinds[0])
             if not kinds[0].is_read and outcome.result is not False:
-                self.changed_keys.update(written_keys(operation))
+                for key in written_keys(operation):
+                    self.changed_keys.add(key)
+                    context.activity.record_change(result.replica, AcknowledgedChange(completed["time"], called, key))
         elif outcome.type == "info":
             self.continue_as(next_process(self.process, context.spec.concurrency))
         return outcome

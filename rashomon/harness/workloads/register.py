@@ -18,6 +18,9 @@ clients are blocked on writes that get no response. At least one client in each 
 than writes, so readers would soon move on to keys that no client writes yet. With the option `shared_keys`, each group
 of clients keeps the same busy key for the whole run. Unless `readers` is set, every second client then only reads.
 Neighboring clients use different replicas, so a reader can detect that its replica has missed a neighbor's write.
+
+**Mixed keys.** On a shared key, another client's write soon hides a lost write. With the option `mixed_keys`, half of the
+operations on busy keys therefore go to keys that only one client writes. The others go to the group's shared key.
 """
 
 from __future__ import annotations
@@ -40,6 +43,7 @@ NEVER_WRITTEN = 999_999
 compare it.
 """
 _MISSING_KEY_FACTOR = 5
+_PRIVATE_SHARE = 0.5
 
 
 class RegisterOptions(KeyedOptions):
@@ -74,15 +78,22 @@ class RegisterOptions(KeyedOptions):
         "reads (unless `readers` is set). This finds stale reads in systems that read from a replica's local copy. For a "
         "system description, the default is true.",
     )
+    mixed_keys: bool = Field(
+        default=False,
+        description="If true, each client uses both a key that its group shares for the whole run, and private keys, on which "
+        "no other client's write can hide a lost write. `shared_keys` then has no effect.",
+    )
 
     @model_serializer(mode="wrap")
     def _leave_out_unused(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
         """Omit `readers: 0` from the stored options if `shared_keys` is set, because `shared_keys` then decides which
-        clients only read. The base class omits `near_values: 0`.
+        clients only read. Omit `mixed_keys: false`, which older runs lack. The base class omits `near_values: 0`.
         """
         options = super()._leave_out_unused(serialize)
         if self.shared_keys and not self.readers:
             del options["readers"]
+        if not self.mixed_keys:
+            del options["mixed_keys"]
         return options
 
     @model_validator(mode="after")
@@ -135,7 +146,8 @@ class Register(KeyedWorkload):
 
     def _function(self, process: int, number: int) -> str:
         options = self.options
-        if (options.readers or options.shared_keys) and self._only_reads(client_of(process, self.clients)):
+        has_readers = options.readers or (options.shared_keys and not options.mixed_keys)
+        if has_readers and self._only_reads(client_of(process, self.clients)):
             return "read"
         weights = {"read": options.read, "write": options.write, "cas": options.cas}
         return choose_by_weight(self.rng(process, number), weights)
@@ -147,8 +159,17 @@ class Register(KeyedWorkload):
         writer = members[int(random_share_for(self.seed, "writer", members.start) * len(members))]
         return client != writer and random_share_for(self.seed, "reader", client) < self.options.readers
 
+    def key(self, process: int, number: int) -> str:
+        key = super().key(process, number)
+        if not self.options.mixed_keys or self.is_resting(key):
+            return key
+        if random_share_for(self.seed, "private key", process, number) >= _PRIVATE_SHARE:
+            return key
+        own_group = self.group_count + client_of(process, self.clients)
+        return self.key_name(own_group, super().epoch(process, number), False)
+
     def epoch(self, process: int, number: int) -> int:
-        return 0 if self.options.shared_keys else super().epoch(process, number)
+        return 0 if self.options.shared_keys or self.options.mixed_keys else super().epoch(process, number)
 
     def bind(self, planned: Operation, memory: Mapping[str, Any]) -> Operation:
         if planned["f"] != "cas":

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 import threading
+from collections.abc import Collection
+from typing import NamedTuple
 
 from rashomon.harness.history.operation_errors import is_connect_failure
 from rashomon.node.protocol import Outcome
@@ -16,6 +18,12 @@ _FAULT_MARGIN_NS = 250_000_000
 def is_unreachable(outcome: Outcome) -> bool:
     """Return whether an attempt got no response from the replica."""
     return outcome.type == "info" or is_connect_failure(outcome.error)
+
+
+class AcknowledgedChange(NamedTuple):
+    acknowledged: int
+    called: int
+    key: str
 
 
 class ReplicaActivity:
@@ -32,7 +40,9 @@ class ReplicaActivity:
         """
         self._has_standbys = has_standbys
         self._lock = threading.Lock()
-        self._served: set[str] = set()
+        self._served: dict[str, int] = {}
+        """For each replica that has completed an operation, the invocation time of its last success."""
+        self._change_by_replica: dict[str, AcknowledgedChange] = {}
         self._early_errors: dict[str, dict[str, int]] = {}
         """For each replica, the errors that it returned before the first fault, each with the time of its first
         occurrence.
@@ -47,7 +57,7 @@ class ReplicaActivity:
         """Record the outcome of one attempt. `called` is the invocation time of the operation, on the history's clock."""
         with self._lock:
             if outcome.type == "ok":
-                self._served.add(replica)
+                self._served[replica] = called
             elif self._has_standbys and self._standby_errors is None and outcome.type == "fail":
                 errors = self._early_errors.setdefault(replica, {})
                 if len(errors) < _MAX_ERRORS_PER_REPLICA:
@@ -56,6 +66,21 @@ class ReplicaActivity:
                 self._contacted_after_healing.add(replica)
                 if self.is_healthy_response(outcome):
                     self._working_after_healing.add(replica)
+
+    def record_change(self, replica: str, change: AcknowledgedChange) -> None:
+        with self._lock:
+            self._change_by_replica[replica] = change
+
+    def latest_change(self, without: Collection[str] = ()) -> AcknowledgedChange | None:
+        """Return the last change that any replica has acknowledged, except for the replicas in `without`."""
+        with self._lock:
+            changes = [change for replica, change in self._change_by_replica.items() if replica not in without]
+        return max(changes, default=None)
+
+    def all_serve_again(self, since: int) -> bool:
+        """Return whether each replica that has ever served clients has completed an operation that began after `since`."""
+        with self._lock:
+            return all(called >= since for called in self._served.values())
 
     def faults_began(self, time: int) -> None:
         """Record that a fault is active at `time`, on the history's clock. Only the first call has an effect."""

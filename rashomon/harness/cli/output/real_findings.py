@@ -129,8 +129,11 @@ def describe_trial(trial: Trial) -> str:
         rest = "" if trial.settled is None else "the rest of "
         return f"{rest}the flow {case.workload.options['flow']}{faults} ({counted(case.replicas, 'replica')})"
     size = f"{counted(case.replicas, 'replica')}, {counted(case.clients.concurrency, 'client')}"
-    length = counted(len(case.nemesis.streams), "step") if case.has_request_steps else f"{case.duration_seconds:g} s"
+    seconds = f"up to {case.duration_seconds:g} s" if case.skip_idle_time else f"{case.duration_seconds:g} s"
+    length = counted(len(case.nemesis.streams), "step") if case.has_request_steps else seconds
     size = f"({size}, {length})"
+    if trial.is_confirmation:
+        return f"{case.case}, again without other clusters {size}"
     if trial.purpose == "regression":
         return f"{case.case}, which showed {trial.words} before {size}"
     if trial.purpose in ("control", "isolation"):

@@ -75,7 +75,7 @@ class _VirtualPlan(Plan):
         shape = others[(number - turn - 1) % len(others)] if position else self.shapes[0]
         entry = self._run_of_shape(workload, shape, "light" if rng.random() < _TWO_FAULTS_SHARE else "short", rng).entry
         clients = _FEW_CLIENTS if position else _MANY_CLIENTS
-        entry["clients"] = {**clients, **subject.fixed_keys.get("clients", {})}
+        entry["clients"] = {**entry["clients"], **clients, **subject.fixed_keys.get("clients", {})}
         if subject.networks:
             entry["simulation"] = rng.choice(_NETWORKS)
         if (number + 1) % _TWO_CPUS_EVERY:

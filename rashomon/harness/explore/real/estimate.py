@@ -9,8 +9,10 @@ from typing import NamedTuple
 from rashomon.harness.explore.exploration import ExplorationBudget
 from rashomon.harness.explore.real.search import SHAPES_PER_TRIGGER, Search
 from rashomon.harness.explore.real.state import SearchState
+from rashomon.harness.explore.real.subject import Entry
 
-_ASSUMED_OVERHEAD_SECONDS = 6.0
+_ASSUMED_OVERHEAD_SECONDS = 4.0
+_SECONDS_WITHOUT_IDLE_TIME = 6.0
 
 
 class FirstPassEstimate(NamedTuple):
@@ -23,8 +25,15 @@ class FirstPassEstimate(NamedTuple):
     minutes: int
 
 
+def expected_seconds(entry: Entry) -> float:
+    """Return how long the clients of a run work, if the system reacts quickly."""
+    return float(
+        min(entry["duration_seconds"], _SECONDS_WITHOUT_IDLE_TIME if entry.get("skip_idle_time") else math.inf)
+    )
+
+
 def measured_overhead(state: SearchState, subject: int) -> float | None:
-    """Return the seconds that a system's runs take in addition to their duration, or None if that is not known yet.
+    """Return the seconds that a system's runs take beyond `expected_seconds`, or None if that is not known yet.
 
     Only valid runs count, because other runs often wait for `recovery_seconds` to expire.
     """
@@ -33,7 +42,7 @@ def measured_overhead(state: SearchState, subject: int) -> float | None:
     return median(seconds) if seconds else None
 
 
-def estimate_first_pass(search: Search, budget: ExplorationBudget) -> FirstPassEstimate:
+def estimate_first_pass(search: Search, budget: ExplorationBudget, jobs: int = 1) -> FirstPassEstimate:
     """Estimate the rest of the first pass, including the runs that precede it and the triggered runs in between."""
     trials = [*search.regressions, *search.targeted_trials(), *search.first_tries()]
     for number, trial in enumerate(search.first_pass()):
@@ -49,5 +58,6 @@ def estimate_first_pass(search: Search, budget: ExplorationBudget) -> FirstPassE
         if trial.purpose == "shape" and has_time and (budget.runs is None or number < budget.runs):
             reached.add((trial.subject, trial.words))
         overhead = measured_overhead(search.state, trial.subject)
-        seconds += trial.entry["duration_seconds"] + (_ASSUMED_OVERHEAD_SECONDS if overhead is None else overhead)
+        run_seconds = expected_seconds(trial.entry) + (_ASSUMED_OVERHEAD_SECONDS if overhead is None else overhead)
+        seconds += run_seconds / jobs if trial.may_share_machine else run_seconds
     return FirstPassEstimate(len(untried), len(untried & reached), len(trials), math.ceil(seconds / 60))

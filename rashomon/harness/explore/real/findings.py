@@ -16,13 +16,17 @@ def add_finding(
     """Record a violation. Return the new finding, or None if the violation duplicates a known finding.
 
     `anomalies` restricts the finding to some of the run's anomalies. A violation is a duplicate if it shares an anomaly with
-    a known finding, and its run has all kinds of faults that the known finding needs.
+    a known finding, and its run has all kinds of faults that the known finding needs. If the finding has occurred before
+    any fault, it is enough that the run shows no new anomaly.
     """
     faults, anomalies = _kinds_of_faults(trial.entry), anomalies or outcome.anomalies
+    seen = {name for known in state.findings if known.subject == trial.subject for name in known.anomalies}
     for known in state.findings:
         is_similar = known.subject == trial.subject and not set(anomalies).isdisjoint(known.anomalies)
         needed = _kinds_of_faults(known.best.entry)
-        if is_similar and set(needed) <= set(faults):
+        needs_no_fault = (known.precedes_faults or outcome.precedes_faults) and seen.issuperset(anomalies)
+        if is_similar and (needs_no_fault or set(needed) <= set(faults)):
+            known.precedes_faults |= outcome.precedes_faults
             known.runs += 1
             return None
     if trial.purpose == "shape":
@@ -32,6 +36,7 @@ def add_finding(
         anomalies=list(anomalies),
         sentence=outcome.reason,
         folder=outcome.folder,
+        precedes_faults=outcome.precedes_faults,
         best=Version(entry=trial.entry),
         isolation=StepIsolation() if has_steps(trial.entry) else None,
     )

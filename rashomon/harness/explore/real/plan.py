@@ -4,9 +4,12 @@ A run has either a fault pattern from `playbook.yaml`, called a shape, or a faul
 first pass tries each shape in one short run. After that, each shape is run under two loads, which find different bugs.
 A power loss is injected once, under the light load only, and so are the shapes with `once_for_seconds`.
 
-    short    10 clients     ..====..                 one fault
-    light    10 clients     ..====....====....       two short faults
+    opening  30 clients     .====..                  the first run, whose fault waits long for a failover
+    short    10 clients     .====..                  one fault
+    light    10 clients     .====..====..            two short faults
     heavy    100 clients    ..============....       one long fault, during which the other replicas compact their logs
+
+All but the heavy runs have `skip_idle_time`, so their times are upper limits.
 """
 
 from __future__ import annotations
@@ -17,6 +20,7 @@ from typing import Any, Literal, NamedTuple
 
 from rashomon.faults.cluster import CLIENT
 from rashomon.faults.randomness import rng_for
+from rashomon.harness.campaign.stale_reads import looks_for_stale_reads
 from rashomon.harness.clusters.capabilities import why_not_on_this_processor
 from rashomon.harness.explore.real.playbook import (
     CLUSTER_SHAPES,
@@ -28,12 +32,13 @@ from rashomon.harness.explore.real.playbook import (
     Faults,
     Reaction,
 )
-from rashomon.harness.explore.real.subject import Entry, FaultItem, Subject, named, why_impossible
+from rashomon.harness.explore.real.subject import Entry, FaultItem, Subject, load_entry, named, why_impossible
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.history.request_steps import Exchange, name_of
 from rashomon.harness.workloads import WORKLOADS
 
 _LIGHT_CLIENTS = {"concurrency": 10, "rate_per_second": 200}
+_OPENING_CLIENTS = {"concurrency": 30, "rate_per_second": 300}
 _HEAVY_CLIENTS = {"concurrency": 100, "rate_per_second": 1000, "timeout_seconds": 5}
 # Programs are mostly prototypes, which are not written for throughput.
 _LIGHT_PROGRAM_CLIENTS = {"concurrency": 10, "rate_per_second": 30}
@@ -45,12 +50,11 @@ _QUIET_SECONDS = 4  # before, between and after faults
 # Every fourth run uses the first fault pattern, because isolating and then reconnecting the leader has exposed more
 # bugs than any other pattern.
 _FIRST_SHAPE_EVERY = 4
-_FIRST_SHAPE_AGAIN = 6  # the position of its second run in the first pass, since one run often misses a bug
+_TRIGGER_ONLY_SECONDS = 10
+# A campaign that sets one of these options has decided which clients read which keys.
+_KEY_OPTIONS = frozenset({"shared_keys", "processes_per_key", "readers", "read"})
 
-SEPARATE_KEYS = {"shared_keys": False, "processes_per_key": 1}
-"""The workload options that give each client its own key."""
-
-_Variant = Literal["short", "light", "heavy"]
+_Variant = Literal["opening", "short", "light", "heavy"]
 
 
 class GeneratedRun(NamedTuple):
@@ -119,18 +123,15 @@ class Plan:
     def first_pass(self, workloads: Sequence[str]) -> list[GeneratedRun]:
         """Return runs that try every fault pattern as soon as possible. The workloads take turns.
 
-        The first pattern runs under the heavy load. If the campaign has limits, every third run has them, as in
-        `generate`.
+        If the campaign has limits, every third run has them, as in `generate`.
         """
-        shapes, runs = list(self.shapes), list[GeneratedRun]()
-        if len(shapes) > _FIRST_SHAPE_AGAIN:
-            shapes.insert(_FIRST_SHAPE_AGAIN, shapes[0])
-        for number, shape in enumerate(shapes):
+        runs: list[GeneratedRun] = []
+        for number, shape in enumerate(self.shapes):
             rng, turn = rng_for(self._seed, self.subject.name, "first pass", number), number % len(workloads)
             if self.subject.require and len(runs) % _LIMITS_EVERY == 0:
                 runs.append(self._with_limits(workloads[turn], len(runs) // _LIMITS_EVERY, rng))
             for workload in (*workloads[turn:], *workloads[:turn]):
-                run = self._run_of_shape(workload, shape, "heavy" if shape == shapes[0] else "short", rng)
+                run = self._run_of_shape(workload, shape, "short" if number else "opening", rng)
                 if not why_impossible(run.entry):
                     runs.append(run)
                     break
@@ -173,18 +174,18 @@ class Plan:
         entry = self._with_shape(workload, shape, variant, rng)
         if entry is None or shape in self.subject.campaign_faults:
             faults = self.subject.campaign_faults.get(shape, [])
-            is_heavy = variant == "heavy" and not any(case.needs_sync_tracing for case in self.subject.cases)
-            entry = self._entry(workload, is_heavy, rng, self.subject.cases[0].duration_seconds, shape, faults)
+            load = "light" if any(case.needs_sync_tracing for case in self.subject.cases) else variant
+            entry = self._entry(workload, load, rng, self.subject.cases[0].duration_seconds, shape, faults)
         return GeneratedRun(shape, entry)
 
     def without_faults(self, workload: str) -> Entry:
         """Return a short run without faults, which tests whether the system's client works correctly with this workload."""
-        return self._entry(workload, False, rng_for(self._seed, self.subject.name, workload), _QUIET_SECONDS, "", [])
+        return self._entry(workload, "light", rng_for(self._seed, self.subject.name, workload), _QUIET_SECONDS, "", [])
 
     def with_steps(self, workload: str, name: str, faults: list[FaultItem]) -> Entry:
         """Return a run whose faults are triggered by the steps of a request. Its duration is only an estimate."""
         seconds = estimate_seconds(faults)
-        entry = self._entry(workload, False, rng_for(self._seed, self.subject.name, name), seconds, name, faults)
+        entry = self._entry(workload, "light", rng_for(self._seed, self.subject.name, name), seconds, name, faults)
         clients = {"concurrency": self.subject.cases[0].replicas} | (
             {"resend": True} if self.subject.has_request_ids else {}
         )
@@ -209,6 +210,8 @@ class Plan:
             faults = [item]
         entry = with_faults(seen_in, f"{reaction.words} when {describe_trigger(trigger)}", faults)
         entry.pop("require", None)  # the limits describe only the campaign's own faults
+        if len(faults) == 1 and entry.pop("skip_idle_time", False):
+            entry["duration_seconds"] = min(entry["duration_seconds"], _TRIGGER_ONLY_SECONDS)
         if reaction.is_alone:
             entry["replicas"] = 1
         return None if why_impossible(entry) else entry
@@ -224,11 +227,10 @@ class Plan:
         # A power loss needs strace, which is too slow for heavy load. It is injected only once, because discarding the
         # unsynced writes takes an unpredictable time.
         loses_power = any(options.get("power") for item in tried for options in item.values())
-        is_restricted = loses_power or pattern.once_for_seconds is not None
-        is_heavy = variant == "heavy" and not is_restricted
-        times = 2 if variant == "light" and not is_restricted else 1
-        shortest, longest = _LONG_SECONDS if is_heavy else _SHORT_SECONDS
-        seconds = float(pattern.once_for_seconds or (longest if variant == "short" else rng.randint(shortest, longest)))
+        if loses_power or pattern.once_for_seconds is not None:
+            variant = "short"
+        times = 2 if variant == "light" else 1
+        seconds = float(pattern.once_for_seconds or _fault_seconds(pattern, variant, rng))
         afterwards = pattern.afterwards if self.subject.can_overlap([*pattern.faults, *pattern.afterwards]) else {}
         end = self.quiet_seconds + times * (seconds + self.quiet_seconds)
         duration = end + self.quiet_seconds * bool(afterwards)
@@ -236,7 +238,10 @@ class Plan:
         starts = [self.quiet_seconds + number * (seconds + self.quiet_seconds) for number in range(times)]
         items = list(self._items(pattern.faults, [start * scale for start in starts], seconds * scale, rng))
         items += self._items(afterwards, [end * scale], 0, rng)
-        return self._entry(workload, is_heavy, rng, duration * scale, self.describe(shape), items)
+        entry = self._entry(workload, variant, rng, duration * scale, self.describe(shape), items)
+        if variant != "heavy" and not self.subject.cases[0].cluster_kind.is_simulated:
+            entry.setdefault("skip_idle_time", True)
+        return entry
 
     def _allowed_items(self, faults: Faults) -> list[FaultItem]:
         return list(self._items(faults, [], 1, random.Random(0)))
@@ -258,29 +263,42 @@ class Plan:
             yield item
 
     def _entry(
-        self, workload: str, is_heavy: bool, rng: random.Random, seconds: float, name: str, faults: list[FaultItem]
+        self, workload: str, variant: _Variant, rng: random.Random, seconds: float, name: str, faults: list[FaultItem]
     ) -> Entry:
         subject = self.subject
         randomized = {option: rng.choice(values) for option, values in subject.explore.options.items()}
+        stated = rng.choice(subject.workloads[workload])
+        chooses_keys = _KEY_OPTIONS.isdisjoint(stated)
+        mixes_keys = chooses_keys and "mixed_keys" in WORKLOADS[workload].Options.model_fields
         entry = {
             "systems": named(subject.cases[0].system.name, {**randomized, **subject.system_options}),
-            "workloads": named(
-                workload, {**_workload_options(workload, rng), **rng.choice(subject.workloads[workload])}
-            ),
+            "workloads": named(workload, {"mixed_keys": True, **stated} if mixes_keys else stated),
             "replicas": rng.choice(subject.replicas),
             **subject.fixed_keys,
             "duration_seconds": round(min(seconds, subject.fixed_keys.get("duration_seconds", seconds)), 2),
-            "clients": {**self._load(is_heavy), **subject.fixed_keys.get("clients", {})},
+            "clients": {**self._load(variant), **subject.fixed_keys.get("clients", {})},
             "seeds": rng.randrange(1, 1_000_000),
         }
         if subject.networks:
             entry["simulation"] = dict(rng.choice(subject.networks))
+        if chooses_keys:
+            self._add_readers(entry)
         return with_faults(entry, name, faults)
 
-    def _load(self, is_heavy: bool) -> Mapping[str, Any]:
+    def _add_readers(self, entry: Entry) -> None:
+        """Give each replica a dedicated reader and a writer, if the run can show stale reads."""
+        simplest = {**entry, "faults": "none", "seeds": 1, "duration_seconds": 1}  # most runs share it, so it is cached
+        if why_impossible(simplest):
+            return
+        (case,) = load_entry(simplest)
+        if case.replicas > 1 and looks_for_stale_reads(case):
+            readers = {"concurrency": max(case.clients.concurrency, 2 * case.replicas), "dedicated_readers": True}
+            entry["clients"] |= {**readers, **self.subject.fixed_keys.get("clients", {})}
+
+    def _load(self, variant: _Variant) -> Mapping[str, Any]:
         if self.subject.cases[0].cluster_kind.runs_programs:
-            return _HEAVY_PROGRAM_CLIENTS if is_heavy else _LIGHT_PROGRAM_CLIENTS
-        return _HEAVY_CLIENTS if is_heavy else _LIGHT_CLIENTS
+            return _HEAVY_PROGRAM_CLIENTS if variant == "heavy" else _LIGHT_PROGRAM_CLIENTS
+        return {"heavy": _HEAVY_CLIENTS, "opening": _OPENING_CLIENTS}.get(variant, _LIGHT_CLIENTS)
 
 
 def _service_patterns(services: Sequence[str]) -> dict[str, FaultPattern]:
@@ -293,13 +311,14 @@ def _service_patterns(services: Sequence[str]) -> dict[str, FaultPattern]:
     }
 
 
-def _workload_options(workload: str, rng: random.Random) -> dict[str, Any]:
-    """Choose between shared keys, which reveal stale reads, and one client per key, where no later write hides a lost
-    write.
-    """
-    if "shared_keys" in WORKLOADS[workload].Options.model_fields and rng.random() < 0.5:
-        return dict(SEPARATE_KEYS)
-    return {}
+def _fault_seconds(pattern: FaultPattern, variant: _Variant, rng: random.Random) -> int:
+    """Choose how long the faults of a pattern last. In the first pass, only an outage waits for the system's timeouts."""
+    shortest, longest = _LONG_SECONDS if variant in ("opening", "heavy") else _SHORT_SECONDS
+    if variant in ("light", "heavy"):
+        return rng.randint(shortest, longest)
+    lasting = [fault_traits(fault) for fault, options in pattern.faults.items() if "for_seconds" not in options]
+    is_outage = any(traits.outage_phrase or traits.target_state or traits.category == "client" for traits in lasting)
+    return longest if is_outage else _SHORT_SECONDS[0]
 
 
 def faults_of(entry: Entry) -> list[FaultItem]:

@@ -3,9 +3,11 @@
 
 Each run has one of these purposes, in order of priority:
 
+- the second attempt at a run whose outcome may be due to the load of other clusters. It runs alone.
 - `regression`: repeats a run that failed in an earlier invocation, with the same seed.
 - the purposes of a `TargetedSearch`, such as `step`, which tries the steps of a request (`step_search.py`).
 - `first try`: runs a workload that the campaign does not name, without faults, to see whether the client supports it.
+  Only the opening run, which has the first workload, precedes it.
 - `repetition`: repeats a new finding with another seed, to measure in how many of `REPETITIONS` runs it occurs.
 - `reduction`: tries a smaller version of a finding, in every second run. The version is kept if it reproduces the
   finding as often.
@@ -14,13 +16,13 @@ Each run has one of these purposes, in order of priority:
 - `shape`: injects the next fault pattern of the plan.
 
 The first pass lasts until every fault pattern has been tried. It has no repetitions or reductions, and only one
-`moment` for every `SHAPES_PER_TRIGGER` patterns.
+`moment` for every `SHAPES_PER_TRIGGER` patterns. A pattern whose run missed its chance to see a stale read is repeated once.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from itertools import chain, zip_longest
 
@@ -56,6 +58,8 @@ class Search:
         self.state = state
         self.regressions = list(regressions)
         """The runs that failed before, and that this invocation has not repeated yet."""
+        self.confirmations: list[Trial] = []
+        """The runs that have to be repeated alone, even if the budget is used up."""
         self.plans = [
             Plan(subject, state.seed, state.exchanges.get(number, ())) for number, subject in enumerate(subjects)
         ]
@@ -70,11 +74,11 @@ class Search:
         search._races.skip_earlier_runs()
         return search.next_trial() is None
 
-    def next_trial(self) -> Trial | None:
+    def next_trial(self, running: Collection[Trial] = ()) -> Trial | None:
         """Return the next run to execute, or None if every fault pattern has a finding and nothing else remains to be
-        tried.
+        tried. `running` are the runs that have started, but are not recorded yet.
         """
-        trial = self._choose_trial()
+        trial = self._choose_trial(running)
         if trial is None:
             return None
         findings = [self.state.findings[trial.number]] if trial.examines_finding else []
@@ -84,16 +88,20 @@ class Search:
         absent = tuple(name for known in findings for name in known.absent_without_faults)
         return replace(trial, absent_without_faults=absent)
 
-    def _choose_trial(self) -> Trial | None:
-        if self.regressions:
-            return self.regressions[0]
-        if trial := next(chain(self.targeted_trials(), self.first_tries()), None):
+    def _choose_trial(self, running: Collection[Trial]) -> Trial | None:
+        if trial := next(chain(self.confirmations, self.regressions, self.targeted_trials()), None):
             return trial
-        purposes = [run.purpose for run in self.state.runs if run.purpose != "regression"]
+        purposes: list[str] = [run.purpose for run in self.state.runs if run.purpose != "regression"]
+        purposes += [trial.purpose for trial in running]
         searches = [purpose for purpose in purposes if purpose in ("shape", "moment")]
-        if first_pass := self.first_pass():
+        first_pass = [trial for trial in self.first_pass() if trial not in running]
+        if (searches or not first_pass) and (trial := next(self.first_tries(), None)):
+            return trial
+        busy_events = {trial.number for trial in running if trial.purpose == "moment"}
+        triggered = (trial for trial in self._triggered_trials() if trial.number not in busy_events)
+        if first_pass:
             is_trigger_due = "moment" not in searches[-SHAPES_PER_TRIGGER:]
-            return next(self._triggered_trials(), first_pass[0]) if is_trigger_due else first_pass[0]
+            return next(triggered, first_pass[0]) if is_trigger_due else first_pass[0]
         findings = list(enumerate(self.state.findings))
         for number, finding in findings:
             if not finding.is_repeated:
@@ -103,7 +111,7 @@ class Search:
             for number, finding in findings
             if finding.smaller is not None
         )
-        sources = [self._shapes(), self._triggered_trials()]
+        sources = [(trial for trial in self._shapes() if trial not in running), triggered]
         if searches[-1:] == ["shape"]:
             sources.reverse()
         sources.insert(len(sources) if purposes[-1:] == ["reduction"] else 0, reductions)
@@ -121,6 +129,11 @@ class Search:
         state.runs.append(
             Run(subject=trial.subject, purpose=trial.purpose, case=case.case, settings=settings, **outcome_fields)
         )
+        if trial.is_confirmation:
+            del self.confirmations[0]
+        if outcome.set_aside == "load":
+            self.confirmations.append(replace(trial, is_confirmation=True))
+            return add_finding(state, trial, outcome) if outcome.verdict == "violation" else None
         if trial.purpose == "regression":
             return self._count_regression(trial, outcome)
         if outcome.verdict == "failed" and trial.purpose not in ("shape", "moment"):
@@ -134,9 +147,7 @@ class Search:
         if trial.purpose == "first try":
             state.first_tries[f"{trial.subject} {trial.words}"] = "" if outcome.verdict == "valid" else outcome.reason
         elif trial.purpose == "shape":
-            if not trial.is_first_pass:
-                state.draws = trial.number + 1
-            state.runs_by_shape[trial.shape_key] = state.runs_by_shape.get(trial.shape_key, 0) + 1
+            self._count_shape(trial, outcome)
             self._learn(trial, outcome)
         else:
             state.moments[trial.number].tried += 1
@@ -174,14 +185,14 @@ class Search:
             runs = plan.first_pass([workload for subject, workload in self.workloads() if subject == number])
             passes.append([Trial("shape", number, entry, shape, is_first_pass=True) for shape, entry in runs])
         trials = [trial for trial in chain(*zip_longest(*passes)) if trial is not None]
-        if trials and not self.state.draws and not why_impossible((first := self.shape(0)).entry):
-            trials[0] = first  # both have the same pattern and load
         remaining, planned = [], Counter[str]()
         for trial in trials:
             key = trial.shape_key
             planned[key] += 1
             if planned[key] > self.state.runs_by_shape.get(key, 0) and key not in self.state.shapes_with_findings:
                 remaining.append(trial)
+            elif self.state.misses_by_shape.get(key) == self.state.runs_by_shape.get(key, 0) == 1:
+                remaining.append(replace(trial, entry={**trial.entry, "seeds": trial.entry["seeds"] + 1}))
         return remaining
 
     def untried_shapes(self) -> list[tuple[int, str]]:
@@ -189,6 +200,12 @@ class Search:
         shapes = [(number, shape) for number, plan in enumerate(self.plans) for shape in plan.shapes]
         tried = {*self.state.runs_by_shape, *self.state.shapes_with_findings}
         return [(number, shape) for number, shape in shapes if f"{number} {shape}" not in tried]
+
+    def shapes_without_stale_read_test(self, subject: int) -> list[str]:
+        """Return the fault patterns of which every run missed its chance to see a stale read."""
+        state = self.state
+        missed = {key for key, misses in state.misses_by_shape.items() if misses == state.runs_by_shape.get(key)}
+        return [shape for shape in self.plans[subject].shapes if f"{subject} {shape}" in missed]
 
     def targeted_trials(self) -> Iterator[Trial]:
         """Yield the remaining runs of the targeted searches."""
@@ -235,6 +252,15 @@ class Search:
                     event.trigger, reactions[index], event.seen_in, event.keeps_faults
                 ):
                     yield Trial("moment", event.subject, entry, number=number, reaction=index)
+
+    def _count_shape(self, trial: Trial, outcome: RunOutcome) -> None:
+        state = self.state
+        key = trial.shape_key
+        if not trial.is_first_pass:
+            state.draws = max(state.draws, trial.number + 1)
+        state.runs_by_shape[key] = state.runs_by_shape.get(key, 0) + 1
+        if outcome.has_missed_stale_reads:
+            state.misses_by_shape[key] = state.misses_by_shape.get(key, 0) + 1
 
     def _learn(self, trial: Trial, outcome: RunOutcome) -> None:
         if self.plans[trial.subject].subject.explore.triggers == {}:

@@ -36,7 +36,7 @@ class Run(BaseModel):
     set_aside: SetAside | None = "earlier"
     """The reason for disregarding the run if it has no verdict, or None. Earlier versions did not store it."""
     overhead_seconds: float | None = Field(default=None, ge=0, le=1e9)
-    """The time that the run took outside its working phase: for the start, the final reads and the checks."""
+    """The time that the run took beyond its expected working phase: mostly for the start, the final reads and the checks."""
 
     def as_executed(self, number: int) -> ExecutedRun:
         set_aside = self.set_aside if self.verdict in ("unknown", "failed") else None
@@ -118,6 +118,8 @@ class RealFinding(BaseModel):
     """None unless a run with steps discovered the finding."""
     accompanying: list[str] = []
     """The other anomalies of the runs that showed the finding."""
+    precedes_faults: bool = False
+    """Whether a run has shown one of the anomalies before its first fault."""
     is_final: bool = False
     """Whether the run itself has repeated the finding, and `best` cannot be reduced, as with a race in a flow."""
 
@@ -165,6 +167,8 @@ class SearchState(BaseModel):
     """The fault patterns that have produced a finding, each with the index of its system: `0 the leader is paused`."""
     runs_by_shape: dict[str, int] = {}
     """The number of runs of each fault pattern, with keys as in `shapes_with_findings`. Earlier versions did not store it."""
+    misses_by_shape: dict[str, int] = {}
+    """The number of runs of each fault pattern that missed their chance to see a stale read."""
     exchanges: dict[int, list[Exchange]] = {}
     """The exchanges of a request, by the index of the system."""
     step_runs: list[str] = []

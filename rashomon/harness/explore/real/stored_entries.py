@@ -10,13 +10,15 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from rashomon.harness.explore.real.plan import SEPARATE_KEYS, faults_of, has_steps, with_faults
+from rashomon.harness.explore.real.plan import faults_of, has_steps, with_faults
 from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS, OPTIONAL_SHAPES
 from rashomon.harness.explore.real.subject import Entry, FaultItem, Subject, named, why_impossible
 from rashomon.harness.sources import short_name
 from rashomon.harness.workloads.flows import FlowsWorkload
 
 _CLIENT_NUMBERS = ("concurrency", "rate_per_second", "timeout_seconds")
+_CHOSEN_OPTIONS = {"mixed_keys": True, "shared_keys": False, "processes_per_key": 1}
+"""The workload options that a search sets. Only earlier versions set the last two."""
 _SCHEDULE_KEYS = {"every_seconds", "first_seconds", "at_seconds", "trigger"}
 _CHOSEN_KEYS = {*_SCHEDULE_KEYS, "for_seconds", "weight", "target"}
 
@@ -59,6 +61,8 @@ def _rebuild(saved: Entry, subject: Subject, has_campaign_changed: bool) -> Entr
     }
     if saved["clients"].get("resend") is True and subject.has_request_ids:
         clients["resend"] = True
+    if saved["clients"].get("dedicated_readers") is True:
+        clients["dedicated_readers"] = True
     clients |= fixed.get("clients", {})
     clients["concurrency"] = min(clients["concurrency"], saved["clients"]["concurrency"])
     entry = {
@@ -70,6 +74,8 @@ def _rebuild(saved: Entry, subject: Subject, has_campaign_changed: bool) -> Entr
         "clients": clients,
         "seeds": int(saved["seeds"]),
     }
+    if saved.get("skip_idle_time") is True:
+        entry.setdefault("skip_idle_time", True)
     if saved.get("simulation") in subject.networks:
         entry["simulation"] = saved["simulation"]
     faults = [_fault(item, subject, has_campaign_changed) for item in faults_of(saved)]
@@ -86,7 +92,7 @@ def _workload(saved: Any, subject: Subject) -> Any:
     name, options = _split(saved)
     stated = subject.workloads[name]
     matching = [choice for choice in stated if all(options.get(key) == value for key, value in _plain(choice).items())]
-    chosen = {key: value for key, value in SEPARATE_KEYS.items() if key in options and options[key] == value}
+    chosen = {key: value for key, value in _CHOSEN_OPTIONS.items() if key in options and options[key] == value}
     closest = next((choice for choice in matching if options == _plain({**chosen, **choice})), (matching or stated)[0])
     return named(name, {**chosen, **closest})
 

@@ -1,0 +1,107 @@
+"""Measures the seconds until `rashomon explore` prints its first violation, for the failures of the campaign `known-bugs`.
+
+    python bench/known_bugs.py                          the seven main cases, with three seeds each
+    python bench/known_bugs.py --others --seeds 1       the remaining cases that need no optional fault
+    python bench/known_bugs.py etcd redis --checkout ../other
+
+The search gets only the system and its options. The time is wall time from the start of the command in an empty directory, so
+it includes the check of the client. Use an idle machine. `scripts/install-systems` installs the systems.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import re
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from pathlib import Path
+from statistics import median
+from typing import Any, NamedTuple
+
+import yaml
+
+MAIN_CASES: dict[str, Any] = {
+    "etcd": {"etcd": {"serializable": True}},
+    "consul": {"consul": {"reads": "stale"}},
+    "tarantool": {"tarantool": {"local_reads": True}},
+    "nats": {"nats": {"direct_reads": True}},
+    "pysyncobj": {"pysyncobj": {"local_reads": True}},
+    "redis": "redis",
+    "pysyncobj-snapshots": {"pysyncobj": {"snapshot_entries": 50}},
+}
+OTHER_CASES: dict[str, Any] = {
+    "galera-reads": {"galera": {"sync_wait": 0}},
+    "galera-flush": {"galera": {"flush": 0}},
+    "mongodb-writes": {"mongodb": {"write_concern": "1"}},
+    "mongodb-reads": {"mongodb": {"read_concern": "local"}},
+    "nats-cas": "nats",
+    "postgresql": "postgresql",
+    "patroni-3.0.2": {"postgresql": {"synchronous": True, "patroni": "3.0.2"}},
+    "pysyncobj-0.3.14": {"pysyncobj": {"version": "0.3.14"}},
+    "pysyncobj-large-state": {"pysyncobj": {"snapshot_entries": 50, "state_kb": 500}},
+    "tarantool-synchronous": {"tarantool": {"synchronous": True}},
+    "zookeeper": "zookeeper",
+    "zookeeper-sync": {"zookeeper": {"sync": True}},
+}
+VIOLATION = re.compile(r"\s+violation\b")
+
+
+class Measurement(NamedTuple):
+    seconds: float
+    line: str | None
+    """The line that reported the violation, or None if the search found none."""
+
+
+def measure(system: Any, seed: int, directory: Path, options: argparse.Namespace) -> Measurement:
+    """Run a search, and interrupt it at its first violation or at the time limit. Its output goes to `log.txt`."""
+    directory.mkdir()
+    (directory / "campaign.yaml").write_text(yaml.safe_dump({"systems": system}))
+    command = [sys.executable, "-m", "rashomon", "explore", "campaign.yaml", "--seed", str(seed)]
+    environment = {**os.environ, "PYTHONPATH": str(options.checkout.resolve()), "COLUMNS": "200"}
+    found = None
+    began = time.monotonic()
+    search = subprocess.Popen(
+        command, cwd=directory, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+    )
+    limit = threading.Timer(options.seconds, search.send_signal, [signal.SIGINT])
+    limit.start()
+    with search, (directory / "log.txt").open("w", buffering=1) as log:
+        for line in search.stdout or ():
+            seconds = time.monotonic() - began
+            log.write(f"{seconds:6.1f} {line}")
+            if found is None and seconds < options.seconds and VIOLATION.match(line):
+                found = Measurement(seconds, line.strip())
+                limit.cancel()
+                search.send_signal(signal.SIGINT)
+    limit.cancel()
+    return found or Measurement(min(time.monotonic() - began, options.seconds), None)
+
+
+def main() -> None:
+    cases = MAIN_CASES | OTHER_CASES
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("cases", nargs="*", metavar="CASE", help=", ".join(cases))
+    parser.add_argument("--others", action="store_true")
+    parser.add_argument("--seeds", type=int, nargs="+", default=[1, 2, 3])
+    parser.add_argument("--seconds", type=float, default=600, help="the time limit of each search")
+    parser.add_argument("--checkout", type=Path, default=Path(__file__).parents[1], help="the version to measure")
+    options = parser.parse_args()
+    root = Path(tempfile.mkdtemp(prefix="known-bugs-"))
+    root.chmod(0o755)  # some servers run as another user
+    print(f"runs and logs: {root}", flush=True)
+    times = []
+    for name in options.cases or (OTHER_CASES if options.others else MAIN_CASES):
+        for seed in options.seeds:
+            seconds, line = measure(cases[name], seed, root / f"{name}-{seed}", options)
+            times.append(seconds if line else float("inf"))
+            print(f"{name}, seed {seed}: {seconds:.1f} s, {line or 'nothing found'}", flush=True)
+    print(f"median {median(times):.1f} s, maximum {max(times):.1f} s")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,226 @@
+"""Executes the runs that a search in real systems chooses, one at a time or several at once."""
+
+from __future__ import annotations
+
+import math
+import threading
+import time
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
+from contextvars import copy_context
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+
+from rich.console import Console
+from rich.markup import escape
+from rich.text import Text
+
+from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.cli.case import RunProgress
+from rashomon.harness.cli.output.real_findings import FindingPrinter, describe_trial
+from rashomon.harness.cli.output.real_progress import (
+    describe_failures,
+    describe_new_plan,
+    print_early_violation,
+    print_estimate,
+    print_outcome,
+)
+from rashomon.harness.cli.output.terminal import LiveDisplay, print_indented
+from rashomon.harness.engine.flows.phases import FlowPhases
+from rashomon.harness.engine.phases import Phases
+from rashomon.harness.errors import RashomonError
+from rashomon.harness.explore.exploration import ExplorationBudget
+from rashomon.harness.explore.real.estimate import measured_overhead
+from rashomon.harness.explore.real.outcomes import discount_own_load, outcome_of
+from rashomon.harness.explore.real.resume import (
+    save_state,
+)
+from rashomon.harness.explore.real.search import Search
+from rashomon.harness.explore.real.subject import load_entry
+from rashomon.harness.explore.real.trials import RunOutcome, Trial
+from rashomon.harness.explore.real.trigger_events import TriggerEventCounter
+from rashomon.harness.runs.directories import make_run_directory
+from rashomon.harness.runs.real import MakePhases
+from rashomon.harness.runs.run import run
+
+_MAX_CONSECUTIVE_FAILURES = 3
+_SIGNAL_SECONDS = 0.25  # the maximum delay before Ctrl-C is noticed
+
+
+class _WatchedProgress(RunProgress):
+    """The progress of a run whose first violation is printed at once. It is a `ViolationDisplay`."""
+
+    def __init__(
+        self, out: Console, seconds: float, interrupt: threading.Event, show: Callable[[CheckResult], None]
+    ) -> None:
+        super().__init__(out, seconds, interrupt)
+        self._show = show
+        self.has_announced = False
+
+    def violation(self, result: CheckResult) -> None:
+        self.has_announced = True
+        self._show(result)
+
+
+@dataclass
+class SearchRunner:
+    """Executes the runs of one invocation, and saves and prints their outcomes."""
+
+    out: Console
+    search: Search
+    budget: ExplorationBudget
+    directory: Path
+    printer: FindingPrinter
+    results: Path
+    interrupt: threading.Event
+    client_bugs: Mapping[str, str]
+    jobs: int
+
+    def __post_init__(self) -> None:
+        self._began = time.monotonic()
+        self._seconds_before = self.search.state.seconds
+        self._new_runs = 0
+        self._failures = 0
+        self._has_printed_finding = False
+        self._output_lock = threading.Lock()
+
+    def run(self) -> int:
+        """Execute runs until the budget is used up. Return the number of failed runs in a row if they fail the search,
+        or 0.
+
+        However short the time is, one run is executed, so that earlier invocations never decide the verdict alone.
+        A run that is in progress at the time limit is allowed to finish. The runs of flows share the time, and end with it.
+        """
+        state = self.search.state
+        save_state(self.directory, state)
+        while trial := self._next_trial([]):
+            if self.jobs > 1 and trial.may_share_machine:
+                self._run_together(trial)
+            else:
+                self._print_title(trial)
+                self._record(trial, self._execute(trial, is_alone=True))
+        if self._failures >= _MAX_CONSECUTIVE_FAILURES or (0 < self._failures == self._new_runs < len(state.runs)):
+            self.out.print(
+                f"[bold red]{describe_failures(self._failures)}[/]: fix that first. If the system is a single server, use "
+                "a campaign with `replicas: 1`."
+            )
+            return self._failures
+        return 0
+
+    @property
+    def _seconds_left(self) -> float:
+        return math.inf if self.budget.minutes is None else self._began + self.budget.minutes * 60 - time.monotonic()
+
+    def _next_trial(self, running: Sequence[Trial]) -> Trial | None:
+        if self._failures >= _MAX_CONSECUTIVE_FAILURES or self.interrupt.is_set() or len(running) >= self.jobs:
+            return None
+        started = self._new_runs + len(running)
+        is_used_up = (started and self._seconds_left <= 0) or started >= (self.budget.runs or math.inf)
+        return None if is_used_up and not self.search.confirmations else self.search.next_trial(running)
+
+    def _run_together(self, first: Trial) -> None:
+        """Keep `jobs` clusters running, until the search asks for a run that needs the machine for itself."""
+        running: dict[Future[RunOutcome], Trial] = {}
+
+        def view() -> Text:
+            lines = [f"  running: {describe_trial(trial)}" for trial in list(running.values())]
+            return Text("\n".join(lines), style="dim", no_wrap=True, overflow="ellipsis")
+
+        with LiveDisplay(self.out, view), ThreadPoolExecutor(self.jobs) as pool:
+            trial: Trial | None = first
+            while True:
+                if trial is not None and trial.may_share_machine:
+                    running[pool.submit(copy_context().run, self._execute, trial, False)] = trial
+                elif running:
+                    self._record_finished(running)
+                else:
+                    return
+                trial = self._next_trial([*running.values()])
+
+    def _record_finished(self, running: dict[Future[RunOutcome], Trial]) -> None:
+        """Wait until a run ends, and record it."""
+        while not (finished := wait(running, _SIGNAL_SECONDS, FIRST_COMPLETED).done):
+            pass
+        for future in finished:
+            trial = running.pop(future)
+            with self._output_lock:
+                self._print_title(trial)
+                self._record(trial, discount_own_load(future.result()))
+
+    def _print_title(self, trial: Trial) -> None:
+        if self._has_printed_finding:
+            self.out.print()
+        number = len(self.search.state.runs) + 1
+        print_indented(self.out, f"[bold]run {number}[/]  {escape(describe_trial(trial))}", "  ")
+
+    def _execute(self, trial: Trial, is_alone: bool) -> RunOutcome:
+        (case,) = load_entry({**trial.entry, "absent_without_faults": list(trial.absent_without_faults)})
+        directory = make_run_directory(self.results, case)
+        trigger_events = TriggerEventCounter()
+        observe = trigger_events.observe if trial.purpose == "shape" or case.replicas == 1 else None
+        phases: MakePhases = Phases
+        seconds = case.duration_seconds
+        if trial.purpose == "flow":
+            observe = None
+            flows = sum(other.purpose == "flow" and other.settled is None for other in self.search.targeted_trials())
+            share_seconds = self._seconds_left / max(1, flows)
+            phases = partial(FlowPhases, deadline=time.monotonic() + share_seconds, settled=trial.settled or ())
+            seconds = min(seconds, share_seconds)
+        client_bug = self.client_bugs.get(case.system.name)
+        try:
+            with self._progress(trial, seconds, is_alone) as progress:
+                result = run(
+                    case,
+                    directory,
+                    progress,
+                    self.interrupt,
+                    observe=observe,
+                    make_phases=phases,
+                    client_bug=client_bug,
+                )
+        except RashomonError as error:
+            return RunOutcome("failed", str(error), str(directory))
+        outcome = outcome_of(trial, case, result, list(self.printer.early.sentence_by_key))
+        was_announced = is_alone and isinstance(progress, _WatchedProgress) and progress.has_announced
+        return replace(outcome, moments=trigger_events.counts, was_announced=was_announced)
+
+    def _progress(self, trial: Trial, seconds: float, is_alone: bool) -> RunProgress:
+        if trial.purpose == "flow" or trial.examines_finding:
+            return RunProgress(
+                self.out, seconds, self.interrupt, announce=partial(self.printer.announce, trial.subject)
+            )
+
+        def show(result: CheckResult) -> None:
+            with self._output_lock:
+                if not is_alone:
+                    print_indented(self.out, f"[bold]running[/]  {escape(describe_trial(trial))}", "  ")
+                known = {name for finding in self.search.state.findings for name in finding.anomalies}
+                print_early_violation(self.out, result, known)
+
+        return _WatchedProgress(
+            self.out if is_alone else Console(quiet=True, force_terminal=False), seconds, self.interrupt, show
+        )
+
+    def _record(self, trial: Trial, outcome: RunOutcome) -> None:
+        if self.interrupt.is_set() and outcome.verdict != "violation":
+            self.out.print("[yellow]Interrupted[/]: the next invocation will repeat this run.")
+            return
+        search = self.search
+        self._failures = self._failures + 1 if outcome.verdict == "failed" else 0
+        self._new_runs += 1
+        was_measured = measured_overhead(search.state, trial.subject) is not None
+        plan = search.plans[trial.subject]
+        finding = search.record(trial, outcome)
+        search.state.seconds = round(self._seconds_before + time.monotonic() - self._began, 3)
+        save_state(self.directory, search.state)
+        print_outcome(self.out, search.state, trial, outcome, finding)
+        if trial.purpose == "flow":
+            self.printer.finish_flow(trial, outcome)
+        self._has_printed_finding = bool(outcome.flow_findings)
+        if search.plans[trial.subject].shapes != plan.shapes:
+            print_indented(self.out, f"  {escape(describe_new_plan(search.plans[trial.subject]))}", "    ")
+        if not was_measured and measured_overhead(search.state, trial.subject) is not None:
+            runs_left = self.budget.runs and self.budget.runs - self._new_runs
+            minutes_left = self.budget.minutes and self._seconds_left / 60
+            print_estimate(self.out, search, ExplorationBudget(runs_left, minutes_left), "at this speed", self.jobs)

@@ -1,0 +1,81 @@
+"""Derives what a search needs to know from the result of a run."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import replace
+
+from rashomon.harness.campaign.expectation import anomalies_of
+from rashomon.harness.checkers.flows.finding_keys import FindingKey
+from rashomon.harness.explore.real.estimate import expected_seconds
+from rashomon.harness.explore.real.races import flow_findings, unfinished_flow
+from rashomon.harness.explore.real.trials import RunOutcome, Trial
+from rashomon.harness.history.events import SavedHistory
+from rashomon.harness.history.request_steps import find_steps
+from rashomon.harness.outcome import run_set_aside
+from rashomon.harness.report.explanation.request_steps import attribute_findings
+from rashomon.harness.report.summary import flow_notes
+from rashomon.harness.run_result import RunResult
+from rashomon.harness.runs.stale_read_chance import MISSED_CHANCE
+from rashomon.harness.runs.violation_watch import PREFIX_CHECKERS
+from rashomon.harness.spec.run import RunSpec
+
+
+def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence[FindingKey]) -> RunOutcome:
+    """Return the outcome of a run. `printed` are the findings of flows that were shown while it lasted."""
+    order_checkers = [checker.name for checker in PREFIX_CHECKERS]
+    outcome = RunOutcome(
+        result.verdict,
+        result.reason,
+        str(result.directory),
+        result.anomalies,
+        operations=result.operations.total,
+        has_doubts=any(check.verdict == "unknown" for check in result.checks),
+        set_aside=run_set_aside(result),
+        has_missed_stale_reads=result.verdict == "valid" and any(MISSED_CHANCE in text for text in result.caveats),
+        order_anomalies=anomalies_of(check for check in result.checks if check.checker in order_checkers),
+        precedes_faults=_has_finding_before_faults(result),
+    )
+    if result.verdict == "violation" and result.faults and 0 < result.faults.ineffective == result.faults.injected:
+        outcome = replace(outcome, reason=f"{result.reason}\nNo fault of this run took effect.")
+    if trial.purpose != "flow" and not case.has_request_steps:  # other runs have only an estimated duration
+        overhead = (result.seconds.total or 0.0) - expected_seconds(trial.entry)
+        return replace(outcome, overhead_seconds=round(max(0.0, overhead), 1))
+    history = SavedHistory(result.directory / "history.jsonl")
+    if trial.purpose == "flow":
+        return replace(
+            outcome,
+            flow_findings=flow_findings(result, printed),
+            unfinished_flow=unfinished_flow(history),
+            notes=flow_notes(result),
+        )
+    found = attribute_findings(case, result.checks, history)
+    exchanges, steps = find_steps(history)
+    reason = outcome.reason
+    if result.verdict == "valid" and (missed := len(case.nemesis.streams) - len(steps)):
+        reason += f"; no request reached {missed} of the steps"
+    return replace(outcome, reason=reason, exchanges=exchanges, step_findings=found)
+
+
+def _has_finding_before_faults(result: RunResult) -> bool:
+    first_fault = min((injection.begun_at for injection in result.injections), default=0)
+    proofs = [finding.operations for finding in result.findings if finding.operations]
+    return any(all((operation.get("return") or math.inf) < first_fault for operation in proof) for proof in proofs)
+
+
+def discount_own_load(outcome: RunOutcome) -> RunOutcome:
+    """Return the outcome of a run that shared the machine with other clusters.
+
+    Their load cannot excuse a wrong order of operations. It can cause a stall, a crash or a failed start, so such a run is
+    set aside, and the search repeats it alone.
+    """
+    if outcome.verdict == "valid" or outcome.set_aside == "faults":
+        return outcome
+    proved = outcome.order_anomalies if outcome.verdict == "violation" else ()
+    if proved and {*proved} == {*outcome.anomalies}:
+        return outcome
+    if proved:
+        return replace(outcome, anomalies=proved, set_aside="load")
+    reason = f"to be repeated without the load of other clusters: {outcome.reason}"
+    return replace(outcome, verdict="unknown", reason=reason, anomalies=(), set_aside="load")

@@ -1,0 +1,84 @@
+"""Finds out from its history whether a run could have seen a stale read.
+
+A partition or a pause offers that chance if a change succeeds on one side of it. The run takes the chance if a read of the
+changed key is then sent to the other side before the healing. The read need not succeed, since a correct system rejects it.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, field
+
+from rashomon.harness.campaign.stale_reads import looks_for_stale_reads
+from rashomon.harness.fault_catalog import recorded_fault_traits
+from rashomon.harness.history.events import Event
+from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.workloads import WORKLOADS
+from rashomon.harness.workloads.workload import keys_of, written_keys
+from rashomon.node.machine import Operation
+
+MISSED_CHANCE = "stale reads were not tested: no read of a newly written key went to a cut-off replica"
+
+
+@dataclass
+class _Cut:
+    """A period in which some replicas could not hear each other."""
+
+    began: int
+    ended: float
+    other_side_by_replica: dict[str, set[str]]
+    outdated_by_key: dict[str, set[str]] = field(default_factory=dict)
+    """The replicas that were cut off from an acknowledged change of each key."""
+
+
+def has_missed_chance(
+    spec: RunSpec, history: Sequence[Event], injections: Sequence[RecordedInjection], leader_role: str | None
+) -> bool:
+    """Return whether faults offered a chance to see a stale read, and the run never took it."""
+    if spec.scenario is not None or spec.interactive:  # the user chose each operation
+        return False
+    only_role = leader_role if spec.clients.mode == "leader" else None
+    cuts = [_cut_of(injection, spec.replica_names, only_role) for injection in injections if _separates(injection)]
+    if not cuts or not looks_for_stale_reads(spec):
+        return False
+    is_read = WORKLOADS[spec.workload.name].is_read
+    called_by_process: dict[int, int] = {}
+    for event in history:
+        if not isinstance(event.get("process"), int) or "replica" not in event:
+            continue
+        if event["type"] == "invoke":
+            called_by_process[event["process"]] = event["time"]
+        called = called_by_process.get(event["process"], 0)
+        for cut in (cut for cut in cuts if cut.began <= called and event["time"] <= cut.ended):
+            operation = Operation(f=event["f"], key=event["key"], value=event["value"])
+            if is_read(operation):
+                outdated = (cut.outdated_by_key.get(key, ()) for key in keys_of(operation))
+                if event["type"] == "invoke" and any(event["replica"] in replicas for replicas in outdated):
+                    return False
+            elif event["type"] == "ok" and event.get("result") is not False:
+                for key in written_keys(operation):
+                    cut.outdated_by_key.setdefault(key, set()).update(
+                        cut.other_side_by_replica.get(event["replica"], ())
+                    )
+    return any(replicas for cut in cuts for replicas in cut.outdated_by_key.values())
+
+
+def _separates(injection: RecordedInjection) -> bool:
+    traits = recorded_fault_traits(injection.fault)
+    return injection.proof == "verified" and traits.outage_phrase is not None and traits.target_state != "down"
+
+
+def _cut_of(injection: RecordedInjection, replicas: Collection[str], only_role: str | None) -> _Cut:
+    """Return the sides of a fault. If clients use only the replica with `only_role`, no other replica counts as cut off."""
+
+    def is_cut_off(replica: str, writer: str) -> bool:
+        if only_role is not None and injection.roles.get(replica) != only_role:
+            return False
+        if injection.links:
+            return f"{writer}->{replica}" in injection.links or f"{replica}->{writer}" in injection.links
+        return replica in injection.targets and writer not in injection.targets
+
+    sides = {writer: {replica for replica in replicas if is_cut_off(replica, writer)} for writer in replicas}
+    return _Cut(injection.began, injection.healing_at or math.inf, sides)

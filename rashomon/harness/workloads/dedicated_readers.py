@@ -1,0 +1,26 @@
+"""The clients of `clients.dedicated_readers`, which keep reading on both sides of a fault while writers are blocked."""
+
+from __future__ import annotations
+
+from rashomon.harness.workloads.client_process import BeforeRetry, ReplicaSelector, Task, WorkloadClient, back_off
+from rashomon.harness.workloads.workload import Workload, keys_of
+from rashomon.node.machine import Operation
+from rashomon.node.protocol import Outcome
+
+
+def read_of(workload: Workload, key: str) -> Operation | None:
+    """Return an operation that shows the state of a key without changing it, or None if the workload has none."""
+    operations = (final.operation for final in workload.final_operations([key], [""]))
+    return next(filter(workload.is_read, operations), None)
+
+
+class DedicatedReader(WorkloadClient):
+    """Replaces each planned operation with a read of the key that was last changed through another replica."""
+
+    def perform(
+        self, operation: Operation, selector: ReplicaSelector | None = None, before_retry: BeforeRetry = back_off
+    ) -> Task[Outcome | None]:
+        activity = self.context.activity
+        change = activity.latest_change(without=[self.selector.replica]) or activity.latest_change()
+        key = change.key if change else keys_of(operation)[0]
+        return super().perform(read_of(self.context.workload, key) or operation, selector, before_retry)
