@@ -31,8 +31,8 @@ def test_every_shape_is_tried_before_a_finding_is_repeated(tmp_path):
     purposes = [trial.purpose for trial in trials]
     before = trials[: purposes.index("repetition")]
     assert [trial.words for trial in before if trial.purpose == "shape"] == search.plans[0].shapes
-    assert [number for number, purpose in enumerate(purposes) if purpose == "moment"] == [1, 8]
-    assert trials[0] == search.shape(0) and not search.untried_shapes()
+    assert [number for number, purpose in enumerate(purposes) if purpose == "moment"] == [4]
+    assert not search.untried_shapes()
 
 
 def test_the_only_fault_of_a_rare_finding_is_removed_once(tmp_path):

@@ -97,4 +97,6 @@ def test_the_watch_waits_for_a_violation_that_the_run_will_accept(
         {"type": "invoke", "process": 1, **read, "time": 3},
         {"type": "info", "process": 1, **read, "error": error, "time": 4},
     ]
-    assert bool(ViolationWatch(spec, tmp_path / "history.jsonl")._find(history, check_options(spec))) == is_found
+    assert (
+        ViolationWatch(spec, tmp_path / "history.jsonl")._find(history, check_options(spec)) is not None
+    ) == is_found

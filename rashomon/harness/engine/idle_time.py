@@ -7,7 +7,7 @@ has reacted and the clients have worked in the new state:
     without a fault   at most one replica leads, a change has succeeded, and each replica that served clients does so again
 
 A fault to which the system shows no reaction keeps its whole duration, because a timeout may still be running. If
-the run has a violation already, the wait ends a few seconds later.
+the run has a violation already, the wait ends a few seconds later, and no fault is repeated.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from typing import Any
 
 from rashomon.harness.engine.monitor import Leaders
 from rashomon.harness.engine.phases import Phases, show_phase
+from rashomon.harness.fault_catalog import fault_traits
 
 _WORK_SECONDS = 1.0
 _AFTER_VIOLATION_SECONDS = 3.0
@@ -31,6 +32,7 @@ class PhasesWithoutIdleTime(Phases):
         self._current_leaders = leaders
         self._has_violation = has_violation
         self._scheduled = list(self.nemesis.plan)
+        self._stage_end = 0.0
         self.nemesis.may_skip = True
 
     def _work(self) -> None:
@@ -38,41 +40,58 @@ class PhasesWithoutIdleTime(Phases):
         began = self._runtime.now()
         times = {time for planned in self._scheduled for time in (planned.at_seconds, planned.until_seconds)}
         for start, end in pairwise(sorted({0.0, *times, self._spec.duration_seconds})):
-            self._run_stage(start, end)
-            if self._must_end():
+            self._stage_end = end
+            self._run_stage(start)
+            if self._must_end() or (self._has_violation() and self._has_tried_all_faults(start)):
                 break
             self.nemesis.skip_to(end)
         self.seconds["work"] = round(self._runtime.now() - began, 3)
 
-    def _run_stage(self, start: float, end: float) -> None:
-        """Wait until the stage between two times of the schedule has nothing more to show, or until its time is up."""
-
-        def wait(until: Callable[[], bool] | None, seconds: float = math.inf) -> None:
-            self._runtime.wait(min(seconds, end - self.nemesis.schedule_seconds()), until, self._tick_with_total)
-
-        activity = self.clients.activity
+    def _run_stage(self, start: float) -> None:
+        """Wait until the stage that begins at this time of the schedule has nothing more to show."""
         old_leaders = set(self._current_leaders())
+        self._wait(lambda: self.nemesis.has_reached(self._scheduled, start))
+        active = [planned for planned in self._scheduled if planned.at_seconds <= start < planned.until_seconds]
+        if active:
+            self._work_under_fault(old_leaders, all(fault_traits(planned.fault).is_gradual for planned in active))
+        elif self._scheduled:
+            self._work_without_fault()
+        else:
+            self._wait(None)
+        self._wait(lambda: self.clients.outcomes.counts()["ok"] >= self._spec.minimum_operations)
 
-        def has_new_leader() -> bool:
+    def _work_under_fault(self, old_leaders: set[str], is_gradual: bool) -> None:
+        injected = self._history.now()
+
+        def has_reacted() -> bool:
+            if is_gradual and self.clients.activity.all_serve_again(injected):  # a rolling restart is over
+                return True
             return bool(old_leaders) and not old_leaders.issuperset(self._current_leaders())
 
-        wait(lambda: self.nemesis.has_reached(self._scheduled, start))
-        if any(planned.at_seconds <= start < planned.until_seconds for planned in self._scheduled):
-            wait(lambda: has_new_leader() or self._has_violation())
-            wait(has_new_leader, _AFTER_VIOLATION_SECONDS)
-            elected = self._history.now()
-            wait(lambda: self._has_changed(elected, without=old_leaders) or self._has_violation())
-            # A reader on the other side may be blocked until its timeout, and only then reads the new changes.
-            wait(None, self._spec.clients.timeout_seconds + _READ_MARGIN_SECONDS)
-        elif self._scheduled:
-            healed = self._history.now()
-            wait(lambda: self._has_changed(healed) and activity.all_serve_again(healed))
-            wait(lambda: len(self._current_leaders()) <= 1)
-            wait(None, _WORK_SECONDS)
-            wait(lambda: self.nemesis.finished_injections() is not None)  # a triggered fault may be active
-        else:
-            wait(None)
-        wait(lambda: self.clients.outcomes.counts()["ok"] >= self._spec.minimum_operations)
+        self._wait(lambda: has_reacted() or self._has_violation())
+        self._wait(has_reacted, _AFTER_VIOLATION_SECONDS)
+        reacted = self._history.now()
+        self._wait(lambda: self._has_changed(reacted, without=old_leaders) or self._has_violation())
+        # A reader on the other side may be blocked until its timeout, and only then reads the new changes.
+        self._wait(None, self._spec.clients.timeout_seconds + _READ_MARGIN_SECONDS)
+
+    def _work_without_fault(self) -> None:
+        healed = self._history.now()
+        self._wait(lambda: self._has_changed(healed) and self.clients.activity.all_serve_again(healed))
+        self._wait(lambda: len(self._current_leaders()) <= 1)
+        self._wait(None, _WORK_SECONDS)
+        self._wait(lambda: not self.nemesis.active())  # a triggered fault
+
+    def _wait(self, until: Callable[[], bool] | None, seconds: float = math.inf) -> None:
+        """Wait for a condition or for `seconds`, but never beyond the end of the stage."""
+        self._runtime.wait(
+            min(seconds, self._stage_end - self.nemesis.schedule_seconds()), until, self._tick_with_total
+        )
+
+    def _has_tried_all_faults(self, seconds: float) -> bool:
+        """Return whether each kind of fault was injected before this time of the schedule, and none is active."""
+        healed = {planned.fault for planned in self._scheduled if planned.until_seconds <= seconds}
+        return all(planned.fault in healed for planned in self._scheduled) and not self.nemesis.active()
 
     def _has_changed(self, since: int, without: Collection[str] = ()) -> bool:
         change = self.clients.activity.latest_change(without)

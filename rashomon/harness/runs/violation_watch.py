@@ -79,7 +79,7 @@ class ViolationWatch:
             began = time.monotonic()
             limits = Limits(time_seconds=10, cancelled=self._stop.is_set, jobs=1)
             history, options = SavedHistory(self._history), check_options(self._spec, limits)
-            if violation := self._find(history, options):
+            if (violation := self._find(history, options)) is not None:
                 self.found.set()
                 if self._announce:
                     self._announce(violation)

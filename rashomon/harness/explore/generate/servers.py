@@ -22,13 +22,14 @@ from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.text import counted
 from rashomon.harness.workloads import WORKLOADS
 
-_FEW_CLIENTS = {"concurrency": 10, "rate_per_second": 20}
+# At this rate, evenly spread operations would never overlap, and replication would be complete before each read.
+_FEW_CLIENTS = {"concurrency": 10, "rate_per_second": 20, "spread": 0.05}
 # Many patient clients leave requests pending at an isolated replica, while the others continue to make progress.
 _MANY_CLIENTS = {"concurrency": 30, "rate_per_second": 50, "timeout_seconds": 5}
 _FIRST_SHAPE_EVERY = 4
 _TWO_CPUS_EVERY = 7  # has no common factor with `_FIRST_SHAPE_EVERY`
 _TWO_FAULTS_SHARE = 0.2
-_NETWORKS: tuple[dict[str, float], ...] = ({}, {}, {"jitter_ms": 5})
+_NETWORKS: tuple[dict[str, float], ...] = ({}, {"jitter_ms": 5}, {"jitter_ms": 5})
 
 
 class ExploredServers(RunSpec):
@@ -75,7 +76,7 @@ class _VirtualPlan(Plan):
         shape = others[(number - turn - 1) % len(others)] if position else self.shapes[0]
         entry = self._run_of_shape(workload, shape, "light" if rng.random() < _TWO_FAULTS_SHARE else "short", rng).entry
         clients = _FEW_CLIENTS if position else _MANY_CLIENTS
-        entry["clients"] = {**entry["clients"], **clients, **subject.fixed_keys.get("clients", {})}
+        entry["clients"] |= {**clients, **subject.fixed_keys.get("clients", {})}
         if subject.networks:
             entry["simulation"] = rng.choice(_NETWORKS)
         if (number + 1) % _TWO_CPUS_EVERY:

@@ -7,7 +7,7 @@ from statistics import median
 from typing import NamedTuple
 
 from rashomon.harness.explore.exploration import ExplorationBudget
-from rashomon.harness.explore.real.search import SHAPES_PER_TRIGGER, Search
+from rashomon.harness.explore.real.search import RUNS_BEFORE_TRIGGER, Search
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.subject import Entry
 
@@ -43,13 +43,14 @@ def measured_overhead(state: SearchState, subject: int) -> float | None:
 
 
 def estimate_first_pass(search: Search, budget: ExplorationBudget, jobs: int = 1) -> FirstPassEstimate:
-    """Estimate the rest of the first pass, including the runs that precede it and the triggered runs in between."""
+    """Estimate the rest of the first pass, including the runs that precede it and the triggered run in between."""
     trials = [*search.regressions, *search.targeted_trials(), *search.first_tries()]
+    done = sum(search.state.runs_by_shape.values())
     for number, trial in enumerate(search.first_pass()):
         subject = search.plans[trial.subject].subject
         has_triggers = subject.system.can_be_watched and subject.explore.triggers != {}
         # A triggered run is as long as the run in which its event was seen.
-        trials += [trial] * (2 if has_triggers and number % SHAPES_PER_TRIGGER == 0 else 1)
+        trials += [trial] * (2 if has_triggers and number + done == RUNS_BEFORE_TRIGGER - 1 else 1)
     # A pattern has no run if it needs a workload that the search has dropped.
     untried = set(search.untried_shapes()) & {(trial.subject, trial.words) for trial in trials}
     reached, seconds = set(), 0.0

@@ -4,10 +4,11 @@ A run has either a fault pattern from `playbook.yaml`, called a shape, or a faul
 first pass tries each shape in one short run. After that, each shape is run under two loads, which find different bugs.
 A power loss is injected once, under the light load only, and so are the shapes with `once_for_seconds`.
 
-    opening  30 clients     .====..                  the first run, whose fault waits long for a failover
-    short    10 clients     .====..                  one fault
-    light    10 clients     .====..====..            two short faults
-    heavy    100 clients    ..============....       one long fault, during which the other replicas compact their logs
+    opening   30 clients     .====..                 the first run, whose fault waits long for a failover
+    repeated  30 clients     .==.==.==.==.==.        the same pattern again, because many bugs are races during a failover
+    short     10 clients     .====..                 one fault
+    light     10 clients     .====..====..           two short faults
+    heavy     100 clients    ..============....      one long fault, during which the other replicas compact their logs
 
 All but the heavy runs have `skip_idle_time`, so their times are upper limits.
 """
@@ -54,7 +55,9 @@ _TRIGGER_ONLY_SECONDS = 10
 # A campaign that sets one of these options has decided which clients read which keys.
 _KEY_OPTIONS = frozenset({"shared_keys", "processes_per_key", "readers", "read"})
 
-_Variant = Literal["opening", "short", "light", "heavy"]
+_Variant = Literal["opening", "repeated", "short", "light", "heavy"]
+_CLIENTS_BY_VARIANT = {"opening": _OPENING_CLIENTS, "repeated": _OPENING_CLIENTS, "heavy": _HEAVY_CLIENTS}
+_INJECTIONS_BY_VARIANT = {"repeated": 5, "light": 2}
 
 
 class GeneratedRun(NamedTuple):
@@ -134,8 +137,14 @@ class Plan:
                 run = self._run_of_shape(workload, shape, "short" if number else "opening", rng)
                 if not why_impossible(run.entry):
                     runs.append(run)
+                    if number == 0 and self._has_time_for_failovers(shape):
+                        runs.append(self._run_of_shape(workload, shape, "repeated", rng))
                     break
         return runs
+
+    def _has_time_for_failovers(self, shape: str) -> bool:
+        has_leader = self.subject.system.leader_role is not None
+        return has_leader and shape in SHAPES and "duration_seconds" not in self.subject.fixed_keys
 
     def generate(self, workload: str, number: int) -> GeneratedRun:
         """Return the run with this sequence number.
@@ -229,7 +238,7 @@ class Plan:
         loses_power = any(options.get("power") for item in tried for options in item.values())
         if loses_power or pattern.once_for_seconds is not None:
             variant = "short"
-        times = 2 if variant == "light" else 1
+        times = _INJECTIONS_BY_VARIANT.get(variant, 1)
         seconds = float(pattern.once_for_seconds or _fault_seconds(pattern, variant, rng))
         afterwards = pattern.afterwards if self.subject.can_overlap([*pattern.faults, *pattern.afterwards]) else {}
         end = self.quiet_seconds + times * (seconds + self.quiet_seconds)
@@ -298,7 +307,7 @@ class Plan:
     def _load(self, variant: _Variant) -> Mapping[str, Any]:
         if self.subject.cases[0].cluster_kind.runs_programs:
             return _HEAVY_PROGRAM_CLIENTS if variant == "heavy" else _LIGHT_PROGRAM_CLIENTS
-        return {"heavy": _HEAVY_CLIENTS, "opening": _OPENING_CLIENTS}.get(variant, _LIGHT_CLIENTS)
+        return _CLIENTS_BY_VARIANT.get(variant, _LIGHT_CLIENTS)
 
 
 def _service_patterns(services: Sequence[str]) -> dict[str, FaultPattern]:
@@ -317,7 +326,7 @@ def _fault_seconds(pattern: FaultPattern, variant: _Variant, rng: random.Random)
     if variant in ("light", "heavy"):
         return rng.randint(shortest, longest)
     lasting = [fault_traits(fault) for fault, options in pattern.faults.items() if "for_seconds" not in options]
-    is_outage = any(traits.outage_phrase or traits.target_state or traits.category == "client" for traits in lasting)
+    is_outage = any(traits.outage_phrase or traits.category in ("client", "restart") for traits in lasting)
     return longest if is_outage else _SHORT_SECONDS[0]
 
 

@@ -16,7 +16,7 @@ Each run has one of these purposes, in order of priority:
 - `shape`: injects the next fault pattern of the plan.
 
 The first pass lasts until every fault pattern has been tried. It has no repetitions or reductions, and only one
-`moment` for every `SHAPES_PER_TRIGGER` patterns. A pattern whose run missed its chance to see a stale read is repeated once.
+`moment`. A pattern whose run missed its chance to see a stale read is repeated once.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ from rashomon.harness.explore.real.trials import RunOutcome, TargetedSearch, Tri
 from rashomon.harness.explore.real.trigger_events import MAX_TRIGGER_EVENTS, is_from_harness
 from rashomon.harness.outcome import CommandOutcome, conclude, settings_of
 
-SHAPES_PER_TRIGGER = 6
+RUNS_BEFORE_TRIGGER = 4
 _MIN_SIGHTINGS = 2  # an event that was seen only once may contain a random name, and never occur again
 _MAX_SKIPPED = 100  # consecutive planned runs that may be skipped because their shape already has a finding
 
@@ -100,7 +100,7 @@ class Search:
         busy_events = {trial.number for trial in running if trial.purpose == "moment"}
         triggered = (trial for trial in self._triggered_trials() if trial.number not in busy_events)
         if first_pass:
-            is_trigger_due = "moment" not in searches[-SHAPES_PER_TRIGGER:]
+            is_trigger_due = len(searches) >= RUNS_BEFORE_TRIGGER and "moment" not in searches
             return next(triggered, first_pass[0]) if is_trigger_due else first_pass[0]
         findings = list(enumerate(self.state.findings))
         for number, finding in findings:
@@ -185,13 +185,15 @@ class Search:
             runs = plan.first_pass([workload for subject, workload in self.workloads() if subject == number])
             passes.append([Trial("shape", number, entry, shape, is_first_pass=True) for shape, entry in runs])
         trials = [trial for trial in chain(*zip_longest(*passes)) if trial is not None]
-        remaining, planned = [], Counter[str]()
+        total = Counter(trial.shape_key for trial in trials)
+        planned = Counter[str]()
+        remaining = []
         for trial in trials:
             key = trial.shape_key
             planned[key] += 1
             if planned[key] > self.state.runs_by_shape.get(key, 0) and key not in self.state.shapes_with_findings:
                 remaining.append(trial)
-            elif self.state.misses_by_shape.get(key) == self.state.runs_by_shape.get(key, 0) == 1:
+            elif self.state.misses_by_shape.get(key) == self.state.runs_by_shape.get(key, 0) == total[key] == 1:
                 remaining.append(replace(trial, entry={**trial.entry, "seeds": trial.entry["seeds"] + 1}))
         return remaining
 
