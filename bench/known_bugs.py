@@ -4,8 +4,9 @@
     python bench/known_bugs.py --others --seeds 1       the remaining cases that need no optional fault
     python bench/known_bugs.py etcd redis --checkout ../other
 
-The search gets only the system and its options. The time is wall time from the start of the command in an empty directory, so
-it includes the check of the client. Use an idle machine. `scripts/install-systems` installs the systems.
+The search gets only the system and its options. The time is wall time from the start of the command in an empty directory.
+The first search of each system includes the check of its client, which Rashomon then remembers. Use an idle machine.
+`scripts/install-systems` installs the systems.
 """
 
 from __future__ import annotations
@@ -62,7 +63,12 @@ def measure(system: Any, seed: int, directory: Path, options: argparse.Namespace
     directory.mkdir()
     (directory / "campaign.yaml").write_text(yaml.safe_dump({"systems": system}))
     command = [sys.executable, "-m", "rashomon", "explore", "campaign.yaml", "--seed", str(seed)]
-    environment = {**os.environ, "PYTHONPATH": str(options.checkout.resolve()), "COLUMNS": "200"}
+    environment = {
+        **os.environ,
+        "PYTHONPATH": str(options.checkout.resolve()),
+        "COLUMNS": "200",
+        "TMPDIR": str(directory.parent),
+    }
     found = None
     began = time.monotonic()
     search = subprocess.Popen(

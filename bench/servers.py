@@ -1,11 +1,11 @@
 """Measures the CPU time of unmodified servers in virtual time.
 
-    python bench/servers.py                       speed, and explored runs in virtual time
-    python bench/servers.py speed search real     also the same search in real time
+    python bench/servers.py                       virtual seconds per CPU second
+    python bench/servers.py etcd                  the runs until a search finds etcd's stale read, for ten starting seeds
     python bench/servers.py redis pysyncobj       find, replay and shrink a known bug, with the commands of a user
     python bench/servers.py rabbitmq              form a cluster of three RabbitMQ nodes, and replay that run
 
-`--systems` and `--runs` choose a smaller or larger sample. CPU time includes the servers, the clients and the harness.
+`--systems` chooses the systems whose speed is measured. CPU time includes the servers, the clients and the harness.
 """
 
 from __future__ import annotations
@@ -31,9 +31,7 @@ import yaml
 from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.cli.explore_servers import load_server_cases
 from rashomon.harness.errors import MissingAbility
-from rashomon.harness.explore.real.resume import new_state
-from rashomon.harness.explore.real.search import Search
-from rashomon.harness.explore.real.subject import load_entry, subjects_of
+from rashomon.harness.explore.real.subject import load_entry
 from rashomon.harness.explore.simulate_and_check import explore_run
 from rashomon.harness.runs.run import run_quietly
 from rashomon.harness.simulator.run import simulate
@@ -75,36 +73,13 @@ def write_campaign(directory: Path, keys: dict[str, Any]) -> Path:
     return directory / "bench.yaml"
 
 
-def speed(system: str, runs: int, directory: Path) -> str:
+def speed(system: str) -> str:
     (spec,) = load_entry({"systems": system, "cluster": "simulated", "replicas": 3, "faults": "partition"})
     with measured() as cost:
         virtual_seconds = simulate(spec).virtual_seconds
     return (
         f"{virtual_seconds:.1f} virtual seconds in {cost.cpu_seconds:.1f} CPU-s, with start-up and 30 operations a second: "
         f"{virtual_seconds / cost.cpu_seconds:.1f} per CPU-s"
-    )
-
-
-def search(system: str, runs: int, directory: Path) -> str:
-    with measured() as cost:
-        (case,) = load_server_cases(write_campaign(directory, {"systems": system}), None)
-        results = [explore_run(case, seed) for seed in range(1, runs + 1)]
-    undecided = sum(bool(result.undecided) for result in results)
-    return f"{describe_search(runs, sum(bool(result.findings) for result in results), cost)}; {undecided} undecided"
-
-
-def real(system: str, runs: int, directory: Path) -> str:
-    subjects = subjects_of(write_campaign(directory, {"systems": system, "workloads": "register"}))
-    specs = [load_entry(trial.entry)[0] for trial in Search(subjects, new_state(subjects, 1)).first_pass()[:runs]]
-    with measured() as cost:
-        results = [run_quietly(spec, directory, threading.Event())[0] for spec in specs]
-    return describe_search(len(specs), sum(bool(getattr(result, "findings", ())) for result in results), cost)
-
-
-def describe_search(runs: int, findings: int, cost: Cost) -> str:
-    return (
-        f"{runs} runs, {findings} with a finding: {60 * runs / cost.cpu_seconds:.1f} runs per CPU-minute, "
-        f"{60 * runs / cost.seconds:.1f} per minute"
     )
 
 
@@ -137,6 +112,15 @@ def replay_and_shrink(run: str, times: int, directory: Path) -> None:
     print(f"  the shrunk run has its violation in {repeated['violations']} of {times} replays, {cost}", flush=True)
 
 
+def etcd(directory: Path) -> None:
+    (case,) = load_server_cases(write_campaign(directory, {"systems": {"etcd": {"serializable": True}}}), None)
+    for first in range(1, 11):
+        with measured() as cost:
+            found = (runs for runs in range(1, 11) if explore_run(case, first + runs - 1).findings)
+            runs = next(found, "more than 10")
+        print(f"etcd, from seed {first}: {runs} runs, {cost.cpu_seconds:.0f} CPU-s", flush=True)
+
+
 def redis(directory: Path) -> None:
     campaign = str(write_campaign(directory, REDIS_BUG))
     check_client(directory, "redis")
@@ -167,12 +151,10 @@ def rabbitmq(directory: Path) -> None:
 
 
 def main() -> None:
-    by_system = {"speed": speed, "search": search, "real": real}
-    examples = {"redis": redis, "pysyncobj": pysyncobj, "rabbitmq": rabbitmq}
+    examples = {"etcd": etcd, "redis": redis, "pysyncobj": pysyncobj, "rabbitmq": rabbitmq}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("parts", nargs="*", default=["speed", "search"], help=", ".join([*by_system, *examples]))
+    parser.add_argument("parts", nargs="*", default=["speed"], help=", ".join(["speed", *examples]))
     parser.add_argument("--systems", default="etcd,redis")
-    parser.add_argument("--runs", type=int, default=8)
     arguments = parser.parse_args()
     ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
     for part in arguments.parts:
@@ -183,9 +165,7 @@ def main() -> None:
                     if part in examples:
                         examples[part](Path(directory))
                     else:
-                        print(
-                            f"{system}, {part}: {by_system[part](system, arguments.runs, Path(directory))}", flush=True
-                        )
+                        print(f"{system}: {speed(system)}", flush=True)
                 except MissingAbility as error:
                     print(f"{system} is skipped: {error}")
 

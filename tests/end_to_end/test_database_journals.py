@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import ExitStack, closing, contextmanager, suppress
+from pathlib import Path
 
 import pytest
 
@@ -13,13 +14,14 @@ from rashomon.harness.engine.flows.database.net_change import net_change
 from rashomon.harness.engine.flows.database.postgresql import PostgresJournal
 from rashomon.harness.engine.flows.database.value_changes import TrialPeriod
 from tests.end_to_end.test_compose_applications import docker
-from tests.end_to_end.test_external_systems import ALL_SYSTEMS
 from tests.support.database_services import database_service
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.long, pytest.mark.docker(images=False)]
 
-needs_mariadb = pytest.mark.skipif(not ALL_SYSTEMS, reason="needs MariaDB: run `make test-systems`")
+needs_mariadb = pytest.mark.skipif(
+    not Path("/usr/sbin/mariadbd").exists(), reason="needs MariaDB: `sudo scripts/install-systems mariadb`"
+)
 
 
 class ObservedServer:

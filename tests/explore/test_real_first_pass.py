@@ -102,3 +102,35 @@ def test_a_search_that_an_earlier_version_saved_for_a_built_in_system_resumes(tm
     directory.mkdir(parents=True)
     (directory / STATE).write_text(json.dumps(state))
     assert find_resumption(subjects_of(path), tmp_path).directory == directory
+
+
+@pytest.mark.parametrize("replicas", [2, 3, 7])
+def test_every_run_has_mixed_keys_and_a_reader_for_each_replica(tmp_path, replicas):
+    done = play(search_of(describe(tmp_path), replicas=replicas), lambda case: VALID, 20)
+    for _, case in done:
+        assert case.workload.options["mixed_keys"]
+        assert {client % replicas for client in case.clients.readers(replicas)} == set(range(replicas))
+    assert any(not case.skip_idle_time and case.nemesis.streams[0].choices[0].for_seconds >= 20 for _, case in done)
+
+
+def test_stated_keys_and_times_keep_their_meaning(tmp_path):
+    search = search_of(describe(tmp_path), workloads={"register": {"processes_per_key": 1}}, skip_idle_time=False)
+    for _, case in play(search, lambda case: VALID, 3):
+        assert not (case.skip_idle_time or case.clients.dedicated_readers or "mixed_keys" in case.workload.options)
+
+
+@pytest.mark.parametrize("misses", [0, 1, 2])
+def test_a_pattern_that_could_not_show_a_stale_read_is_repeated_once_and_then_named(tmp_path, misses):
+    search = search_of(describe(tmp_path))
+    shape = "the leader is paused"
+    outcomes = iter([replace(VALID, has_missed_stale_reads=True)] * misses)
+    done = play(search, lambda case: next(outcomes, VALID) if case.nemesis.name == shape else VALID, 8)
+    assert len({case.seed for trial, case in done if trial.words == shape}) == (2 if misses else 1)
+    assert search.shapes_without_stale_read_test(0) == ([shape] if misses == 2 else [])
+
+
+@pytest.mark.parametrize(("precedes_faults", "findings"), [(True, 1), (False, 3)])
+def test_an_anomaly_that_needs_no_fault_is_not_a_new_finding_under_each_fault(tmp_path, precedes_faults, findings):
+    search = search_of(describe(tmp_path))
+    play(search, lambda case: replace(LOST, precedes_faults=precedes_faults), 3)
+    assert len(search.state.findings) == findings

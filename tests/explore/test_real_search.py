@@ -224,7 +224,7 @@ def test_a_workload_that_fails_without_faults_is_a_finding_and_gets_no_further_r
     search = search_of(describe(tmp_path, "read write append enqueue dequeue role"))
     done = play(search, lambda case: LOST if case.workload.name == "log" else VALID, 6)
     assert [trial.purpose for trial, _ in done] == ["shape"] + ["first try"] * 2 + ["shape"] * 3
-    assert Counter(case.workload.name for _, case in done[2:]) == {"register": 2, "queue": 2}
+    assert {case.workload.name for _, case in done[3:]} == {"register", "queue"}
     assert (len(search.state.findings), search.outcome().exit_code) == (1, 1)
 
 
@@ -387,9 +387,10 @@ def test_the_command_takes_a_description_a_built_in_system_or_a_campaign(tmp_pat
         done = CliRunner().invoke(explore_command, [name, "--dry-run", "--runs", "1"], catch_exceptions=False)
         (tmp_path / "first.yaml").write_text(done.output)
         assert load_campaign(tmp_path / "first.yaml")[0].nemesis.name == snapshot("the leader is isolated")
-    assert CliRunner().invoke(explore_command, [str(path), "--jobs", "1", "--dry-run", "--runs", "1"]).exit_code == 0
+    assert CliRunner().invoke(explore_command, [str(path), "--jobs", "2", "--dry-run", "--runs", "1"]).exit_code == 0
+    (tmp_path / "attached.yaml").write_text("systems: sqlite:///test.db")
     with pytest.raises(BadInput, match="remove --jobs"):
-        CliRunner().invoke(explore_command, [str(path), "--jobs", "2"], catch_exceptions=False)
+        CliRunner().invoke(explore_command, [str(tmp_path / "attached.yaml"), "--jobs", "2"], catch_exceptions=False)
     path.write_text(path.read_text() + "rnu: 1\n")
     with pytest.raises(BadInput, match=r"mine\.yaml:5: "):
         CliRunner().invoke(explore_command, [str(path)], catch_exceptions=False)

@@ -1,0 +1,85 @@
+"""A search with several clusters at once never blames the system for its own load. No replicas are started."""
+
+from __future__ import annotations
+
+import json
+import threading
+from dataclasses import replace
+
+import pytest
+from click.testing import CliRunner
+
+from rashomon.harness.cli import explore_real, real_runs
+from rashomon.harness.cli.main import main
+from rashomon.harness.explore.real.trials import RunOutcome
+from tests.explore.test_real_search import LOST, VALID, describe, has_strace, search_of  # noqa: F401
+
+pytestmark = pytest.mark.slow
+
+STALL = RunOutcome("violation", "stalled", "folder", ["no progress"])
+PROVED = replace(LOST, order_anomalies=["lost write"])
+
+
+@pytest.mark.parametrize(
+    ("together", "alone", "runs", "anomalies"),
+    [
+        (VALID, None, 2, set()),
+        (PROVED, None, 2, {"lost write"}),
+        (STALL, VALID, 4, set()),
+        (STALL, STALL, 4, {"no progress"}),
+        (RunOutcome("failed", "no leader", "folder"), VALID, 4, set()),
+        (replace(PROVED, anomalies=["lost write", "no progress"]), VALID, 4, {"lost write"}),
+    ],
+)
+def test_what_load_could_explain_counts_only_if_it_recurs_alone(
+    tmp_path, monkeypatch, together, alone, runs, anomalies
+):
+    both_running = threading.Barrier(2, timeout=60)
+    running = []
+
+    def execute(self, trial, is_alone):
+        if is_alone:
+            assert not running
+            return alone
+        running.append(trial)
+        both_running.wait()
+        running.remove(trial)
+        return together
+
+    monkeypatch.setattr(explore_real, "check_new_clients", lambda *arguments: (0, {}))
+    monkeypatch.setattr(real_runs.SearchRunner, "_execute", execute)
+    arguments = [
+        str(describe(tmp_path)),
+        "--jobs",
+        "2",
+        "--runs",
+        "2",
+        "--json",
+        "--results",
+        str(tmp_path / "results"),
+    ]
+    result = CliRunner().invoke(main, ["explore", *arguments])
+    state = json.loads(result.stdout)
+    assert len(state["runs"]) == runs
+    assert {name for run in state["runs"] for name in run["anomalies"]} == anomalies
+    assert {name for finding in state["findings"] for name in finding["anomalies"]} == anomalies
+    assert result.exit_code == (1 if anomalies else 0)
+
+
+def test_runs_that_end_in_any_order_are_not_handed_out_twice(tmp_path):
+    search = search_of(describe(tmp_path))
+    started = []
+    for _ in range(8):
+        running = []
+        for _ in range(3):
+            running.append(search.next_trial(running))
+        for trial in reversed(running):
+            search.record(trial, VALID)
+        started += running
+    assert len({json.dumps(trial.entry) for trial in started}) == 24
+    assert not search.untried_shapes()
+
+
+def test_runs_with_limits_have_the_machine_for_themselves(tmp_path):
+    trials = search_of(describe(tmp_path), faults="kill", require={"failover_seconds": 3}).first_pass()
+    assert {("require" in trial.entry, trial.may_share_machine) for trial in trials} == {(True, False), (False, True)}
