@@ -264,6 +264,7 @@ class Syscall(IntEnum):
     FUTEX_REQUEUE = 456
     SETXATTRAT = 463
     REMOVEXATTRAT = 466
+    FILE_SETATTR = 469
 
 
 # Indexes into `struct user_regs_struct` of <sys/user.h>, as an array of 64-bit words.

@@ -26,6 +26,8 @@ SCRIPTS = {
     "programs": 'cp /bin/echo say; ./say a; echo "#!$PWD/say" > script; chmod +x script; ./script; rm say script',
     "odd names": 'ln -s "$PWD/x (deleted)" $OWN/odd; echo a > $OWN/odd',
     "removed directory": "ln -s $PWD $OWN/out; mkdir $OWN/gone; cd $OWN/gone; rmdir ../gone; unlink ../out/file",
+    "working directory": f"""cd $OWN; mkdir own; cd own; {PYTHON} -Sc 'import ctypes
+ctypes.CDLL(None).syscall(452, -100, b"", 0o710, 0x1000)'; stat -c %a .""",
     "permissions": "echo a >> protected; touch closed/x",
     "other calls": f"""{PYTHON} -Sc 'import os; from _socket import *
 listener = socket(AF_UNIX); listener.bind("socket"); listener.listen(); socket(AF_UNIX).connect("socket")
@@ -77,6 +79,35 @@ def test_a_file_that_is_linked_by_its_descriptor_is_copied(machines: Machines, t
     )
     assert machines.run() == ["0", "new"]
     assert times_of_change(outside) == before
+
+
+ATTRIBUTE_CALLS = {  # each flag is the one of `chattr +d`
+    "FS_IOC_SETFLAGS": ("16, file, 0x40086602, pack('q', 0x80040)", 0),
+    "FS_IOC_FSSETXATTR": ("16, file, 0x401C5820, pack('I24x', 0x80)", 0),
+    "FS_IOC_SETVERSION": ("16, file, 0x40087602, pack('q', 7)", 0),
+    "file_setattr": ("469, -100, b'file', pack('Q16x', 0x80), 24, 0", -1),
+    "fchmodat2": ("452, -100, b'', 0o700, 0x1000", 0),
+    "utimensat": ("280, -100, b'', None, 0x1000", 0),
+}
+
+
+@pytest.mark.parametrize(("arguments", "result"), ATTRIBUTE_CALLS.values(), ids=ATTRIBUTE_CALLS)
+def test_real_files_keep_their_attributes(machines: Machines, tmp_path: Path, arguments: str, result: int) -> None:
+    outside = make_tree(tmp_path / "outside")
+    before = times_of_change(outside)
+    machines.python(
+        "n1",
+        f"""
+        import ctypes
+        from struct import pack
+        os.chdir("{outside}")
+        file = os.open("file", os.O_RDONLY)
+        print(ctypes.CDLL(None).syscall({arguments}))
+        """,
+    )
+    output = machines.run()
+    assert times_of_change(outside) == before
+    assert output == [str(result)]
 
 
 def test_a_wipe_does_not_follow_a_link_that_replaces_the_directory(machines: Machines, tmp_path: Path) -> None:

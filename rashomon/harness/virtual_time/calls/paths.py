@@ -39,7 +39,7 @@ _PATH_ARGUMENTS: dict[int, tuple[int, ...]] = {
 _WITHOUT_DIRECTORY_DESCRIPTOR = (Syscall.RENAME, Syscall.LINK, Syscall.SYMLINK, Syscall.INOTIFY_ADD_WATCH)
 _SYMLINK_CALLS = (Syscall.SYMLINK, Syscall.SYMLINKAT)
 _LINKED_DIRECTORIES = (VIRTUAL_DIRECTORY, VIRTUAL_RUN_DIRECTORY.encode())
-_AT_FDCWD = -100
+AT_FDCWD = -100
 
 
 def real_path(program: TracedProgram, path: bytes) -> bytes:
@@ -60,8 +60,8 @@ def path_index(call: SystemCall) -> int:
 def path_for_tracer(call: SystemCall, path: bytes, index: int = 0) -> bytes:
     """Return an absolute path for a real path that the call has in the argument `index`, and that may be relative."""
     has_descriptor = index > 0 and call.number not in _WITHOUT_DIRECTORY_DESCRIPTOR
-    descriptor = linux.int32(call.arguments[index - 1]) if has_descriptor else _AT_FDCWD
-    link = b"cwd" if descriptor == _AT_FDCWD else b"fd/%d" % descriptor
+    descriptor = linux.int32(call.arguments[index - 1]) if has_descriptor else AT_FDCWD
+    link = b"cwd" if descriptor == AT_FDCWD else b"fd/%d" % descriptor
     return path if path.startswith(b"/") else b"/proc/%d/%b/%b" % (call.tracee.tid, link, path)
 
 

@@ -113,6 +113,10 @@ def change_attributes(call: SystemCall) -> int | None:
     """Handle the calls that can change a file through a descriptor for reading. They have no effect on a real file."""
     if call.number in _WITH_OPTIONAL_PATH and call.arguments[1] and call.memory.read_path(call.arguments[1]):
         return paths.use_path(call)
+    if call.number in _WITH_OPTIONAL_PATH and int32(call.arguments[0]) == paths.AT_FDCWD:
+        names_directory = call.number != Syscall.FUTIMESAT and call.arguments[3] & AT_EMPTY_PATH
+        directory = os.path.realpath(paths.path_for_tracer(call, b""))
+        return 0 if names_directory and call.host.files.overlay.is_real(directory) else None
     file = call.process.descriptors.get(int32(call.arguments[0]))
     is_real = file is not None and call.host.files.overlay.is_real(file.path) and os.fstat(file.descriptor).st_nlink
     return 0 if is_real else None

@@ -27,6 +27,7 @@ _ABSENT = (
     Syscall.GETDENTS,
     Syscall.SETXATTRAT,
     Syscall.REMOVEXATTRAT,
+    Syscall.FILE_SETATTR,
 )
 """Calls that fail with ENOSYS, so that C libraries and runtimes use the older calls that are handled."""
 
@@ -36,6 +37,13 @@ _FORBIDDEN = (Syscall.UNSHARE, Syscall.SETNS, Syscall.MOUNT, Syscall.CHROOT, Sys
 """Calls that fail with EPERM, as they do in a container. They would undo the translation of paths, or measure real time."""
 
 _SET_OWNER = (8, 15)  # F_SETOWN and F_SETOWN_EX
+_CHATTR = (0x40086602, 0x401C5820, 0x40087602, 0x40086604)
+"""The ioctls FS_IOC_SETFLAGS, FS_IOC_FSSETXATTR, FS_IOC_SETVERSION and EXT4_IOC_SETVERSION."""
+
+
+def _ioctl(call: SystemCall) -> int:
+    """Handle a request about interfaces, or ignore `chattr`, which could change a real file or make a file unremovable."""
+    return 0 if int32(call.arguments[1]) in _CHATTR else interfaces.ioctl(call)
 
 
 def _fcntl(call: SystemCall) -> int | WaitingResult:
@@ -59,7 +67,7 @@ _FIRST_CALLS = table.PROGRAM_CALLS.extended(
     _HANDLERS,
     absent=_ABSENT,
     conditional={
-        Syscall.IOCTL: (interfaces.ioctl, [interfaces.SOCKET_IOCTLS]),
+        Syscall.IOCTL: (_ioctl, [interfaces.SOCKET_IOCTLS, *(ArgumentTest(1, request) for request in _CHATTR)]),
         Syscall.FCNTL: (_fcntl, [*storage.WAITING_LOCKS, *(ArgumentTest(1, command) for command in _SET_OWNER)]),
     },
 )
