@@ -219,6 +219,7 @@ def _complete_clients(case: RunSpec, system: System) -> ClientsSpec:
     clients = case.clients
     if case.cluster_kind.runs_servers and "rate_per_second" not in clients.model_fields_set:
         clients = clients.model_copy(update={"rate_per_second": SIMULATED_SERVER_RATE})
+        clients.model_fields_set.remove("rate_per_second")  # the client check keeps only a stated rate
     if not system.redirects_to_leader and "mode" not in clients.model_fields_set:
         has_leader = system.leader_role is not None and WORKLOADS[case.workload.name].has_transactions()
         return clients.model_copy(update={"mode": "leader" if has_leader else "pinned"})

@@ -14,7 +14,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Literal
 
-from rashomon.harness.campaign.defaults import SIMULATED_SERVER_RATE
 from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.checkers.run.client_errors import ClientErrors
 from rashomon.harness.checkers.run.error_counts import ErrorCount
@@ -182,7 +181,8 @@ def _with_lowest_load(check: RunSpec, cases: Sequence[RunSpec]) -> RunSpec:
     clients = [case.clients for case in (check, *cases)]
     rates = [spec.rate_per_second for spec in clients if spec.rate_per_second]
     if check.cluster_kind.runs_servers:
-        rates = [_VIRTUAL_RATE if rate == SIMULATED_SERVER_RATE else rate for rate in rates]
+        rates = [spec.rate_per_second for spec in clients if "rate_per_second" in spec.model_fields_set]
+        rates = [_VIRTUAL_RATE, *filter(None, rates)]
     rate = min(rates, default=0.0)
     load = {"concurrency": min(spec.concurrency for spec in clients), "rate_per_second": rate}
     minimum = min(check.minimum_operations, math.ceil(rate * check.duration_seconds / 10) or check.minimum_operations)

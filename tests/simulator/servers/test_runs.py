@@ -15,6 +15,7 @@ import yaml
 from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import Overrides, load_campaign
+from rashomon.harness.cli.explore_servers import load_server_cases
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.checked_clients import has_passed, mark_failed
@@ -186,6 +187,21 @@ def test_the_client_of_a_simulated_run_is_checked_in_virtual_time(tmp_path: Path
     assert (checked.blocking, checked.bug_by_system) == (None, {})
     assert has_passed(spec.system.name, in_virtual_time=True) and not has_passed(spec.system.name)
     assert "cluster: simulated" in next(tmp_path.glob("results/*/*/run.yaml")).read_text()
+
+
+@pytest.mark.parametrize(("clients", "rate"), [({}, 500), ({"rate_per_second": 30}, 30)])
+def test_the_client_check_keeps_a_stated_rate(tmp_path: Path, clients: dict[str, int], rate: int) -> None:
+    rates = []
+
+    class Check(ClientCheck):
+        def run_case(self, title, case):
+            rates.append(case.clients.rate_per_second)
+            return BadInput("not run"), tmp_path
+
+    spec = load(tmp_path, {"description": str(tmp_path)}, clients=clients)
+    for cases in ([spec], load_server_cases(tmp_path / "campaign.yaml", None)):
+        Check(tmp_path, threading.Event()).check_new(cases)
+    assert rates == [rate, rate]
 
 
 @pytest.mark.long
