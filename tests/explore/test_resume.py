@@ -14,7 +14,11 @@ from click.testing import CliRunner
 from rashomon.harness.cli import explore as command
 from rashomon.harness.cli.main import main
 from rashomon.harness.explore.exploration import Exploration
+from rashomon.harness.explore.generate.run import GENERATOR_VERSION
 from rashomon.harness.explore.resume import MAX_REGRESSION_SEEDS
+from rashomon.harness.home.entry import ResultEntry
+from rashomon.harness.home.explorations import read_exploration
+from rashomon.harness.home.findings import FindingTracker
 from tests.support import fake_runs
 
 PROTOCOL = "from rashomon.node.protocols.raft import Raft\n\nclass Ours(Raft):\n    pass\n"
@@ -107,4 +111,22 @@ def test_a_seed_of_an_earlier_generator_is_not_called_a_test_of_the_fix(explore)
     content = json.loads(saved.read_text())
     del content["cases"][0]["generator"]
     saved.write_text(json.dumps(content))
-    assert "generated other runs from the seeds that failed (1)" in explore("--runs", "1")[1]
+    for _ in range(2):
+        output = explore("--runs", "1")[1]
+        assert "generated other runs from the seeds that failed (1)" in output
+        assert "1 not retested" in output and "now passing" not in output
+    explore("--runs", "1", failing=[1])
+    assert "1 now passing" in explore("--runs", "1")[1]
+
+
+@pytest.mark.parametrize(("generator", "state"), [(GENERATOR_VERSION, "gone"), (1, "new")])
+def test_only_a_seed_of_the_same_generator_clears_a_finding_on_the_home_page(explore, generator, state):
+    explore("--runs", "1", failing=[1])
+    (saved,) = Path().glob("results/*/*/explore.json")
+    (case,) = json.loads(saved.read_text())["cases"]
+    saved.write_text(json.dumps({"format": 1, "cases": [{**case, "generator": generator, "digests": None}]}))
+    explore("--runs", "1")
+    (later,) = set(Path().glob("results/*/*/explore.json")) - {saved}
+    run = ResultEntry("run", 0, "violation", "", case=case["case"], cluster="simulated", seed="1", anomalies=("stale",))
+    tracker = FindingTracker([run, read_exploration(later, "later")], {"run": read_exploration(saved, "first")})
+    assert [finding.state for finding in tracker.findings] == [state]

@@ -70,6 +70,7 @@ class CaseStart(NamedTuple):
     first_seed: int
     regression_seeds: tuple[int, ...] = ()
     digests: Mapping[str, str] | None = None
+    outdated_seeds: tuple[int, ...] = ()
 
 
 @dataclass
@@ -101,6 +102,8 @@ class CaseResult:
     """The seeds that failed in earlier explorations. They run first."""
     digests: Mapping[str, str] | None = None
     """The digests by which a later exploration recognizes this case, or None if it should not resume from here."""
+    outdated_seeds: tuple[int, ...] = ()
+    """The regression seeds that generated other runs when they failed, so that a pass says nothing about a fix."""
     client_bug: str | None = None
     """The bug that the client check found in the system's client. No run is `valid` then."""
     findings: dict[FindingKind, DistinctFinding] = field(default_factory=dict)

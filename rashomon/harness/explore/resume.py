@@ -86,9 +86,10 @@ def _start_of(case: RunSpec, earlier: Sequence[_SavedCase]) -> tuple[CaseStart, 
     known = [saved.digests for saved in earlier if saved.digests is not None]
     phrases = [describe_retried_seeds(failed)] if failed else []
     current = {seed for saved in earlier if saved.generator == GENERATOR_VERSION for seed in saved.seeds_to_retry}
-    if outdated := ", ".join(str(seed) for seed in failed if seed not in current):
+    if outdated := tuple(seed for seed in failed if seed not in current):
+        listed = ", ".join(map(str, outdated))
         phrases.append(
-            f"another version of Rashomon generated other runs from the seeds that failed ({outdated}); to test a fix, use "
+            f"another version of Rashomon generated other runs from the seeds that failed ({listed}); to test a fix, use "
             "`rashomon replay` on the saved runs"
         )
     if first_seed > case.seed:
@@ -97,4 +98,4 @@ def _start_of(case: RunSpec, earlier: Sequence[_SavedCase]) -> tuple[CaseStart, 
         phrases.append(
             f"cannot resume, because {describe_changes(known[0], digests)}; starting again at seed {first_seed}"
         )
-    return CaseStart(first_seed, failed, digests), phrases
+    return CaseStart(first_seed, failed, digests, outdated), phrases

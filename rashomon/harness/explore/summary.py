@@ -11,6 +11,7 @@ The file is one JSON object::
                 "set_aside": the number of runs for each reason in rashomon.harness.outcome.SET_ASIDE,
                 "virtual_seconds", "next_seed": where the next exploration resumes,
                 "regression_seeds": [{"seed": a seed that failed before, "verdict": its verdict now, or null}],
+                "outdated_seeds": the regression seeds that generated other runs when they failed,
                 "failing_seeds": the seeds that failed now, "digests": see rashomon.harness.explore.saved_searches,
                 "generator": the version of the rules that turn a seed into a run; 1 if it is missing,
                 "findings": [{"checker", "anomaly", "sentence", "seed", "runs": runs with this finding,
@@ -73,6 +74,7 @@ def _case_as_json(case: CaseResult) -> dict[str, Any]:
         "regression_seeds": [
             {"seed": seed, "verdict": case.regression_verdicts.get(seed)} for seed in case.regression_seeds
         ],
+        "outdated_seeds": list(case.outdated_seeds),
         "failing_seeds": case.failing_seeds,
         "digests": case.digests,
         "generator": GENERATOR_VERSION,

@@ -36,6 +36,8 @@ class ExploredCase:
     """The start and end of a range of seeds whose randomized runs were all valid."""
     valid_regression_seeds: tuple[int, ...] = ()
     """The seeds that failed in earlier explorations, and whose runs were valid in this one."""
+    outdated_seeds: tuple[int, ...] = ()
+    """The seeds that generated other runs when they failed. They clear no finding."""
 
 
 @dataclass(frozen=True)

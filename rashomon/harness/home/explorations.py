@@ -60,6 +60,7 @@ def _simulated_case(case: Mapping[str, Any]) -> ExploredCase:
     names = (anomaly_name(plain_text(found.get("checker")), plain_text(found.get("anomaly"))) for found in findings)
     retried = as_dictionaries(case.get("regression_seeds"))
     passed = (as_integer(run.get("seed")) for run in retried if run.get("verdict") == "valid")
+    outdated = case.get("outdated_seeds")
     return ExploredCase(
         case=plain_text(case.get("case")),
         status="failed" if has_failed and verdict != "violation" else verdict,
@@ -69,6 +70,7 @@ def _simulated_case(case: Mapping[str, Any]) -> ExploredCase:
         anomalies=tuple(dict.fromkeys(names)),
         valid_seeds=(first_seed, as_integer(case.get("next_seed")) or first_seed + runs) if all_valid else (0, 0),
         valid_regression_seeds=tuple(seed for seed in passed if seed is not None),
+        outdated_seeds=tuple(seed for seed in outdated if type(seed) is int) if isinstance(outdated, list) else (),
     )
 
 

@@ -19,7 +19,7 @@ from dataclasses import dataclass, field
 from typing import Literal, NamedTuple
 
 from rashomon.harness.campaign.case_names import SHRUNK, without_seed
-from rashomon.harness.home.entry import ResultEntry
+from rashomon.harness.home.entry import ExploredCase, ResultEntry
 
 FindingState = Literal["new", "known", "gone"]
 FINDING_LABELS: Mapping[FindingState, str] = {"new": "new", "known": "known", "gone": "no longer seen"}
@@ -117,10 +117,9 @@ class FindingTracker:
     def _add_exploration(self, exploration: ResultEntry) -> None:
         """Clear the findings whose seeds the exploration has repeated. Its own findings are those of its saved runs."""
         for explored in exploration.cases:
-            seeds = range(*explored.valid_seeds)
-            if seeds or explored.valid_regression_seeds:
+            if range(*explored.valid_seeds) or explored.valid_regression_seeds:
                 case = _CaseKey(exploration.campaign, explored.case, exploration.cluster)
-                self._clear(case, exploration, _is_randomized_with(seeds, explored.valid_regression_seeds))
+                self._clear(case, exploration, _was_valid_in(explored))
 
     def _clear(self, case: _CaseKey, entry: ResultEntry, was_valid: Callable[[_Schedule], bool]) -> None:
         for finding in self._findings_by_case[case].values():
@@ -135,11 +134,12 @@ class FindingTracker:
         marks += _not_yet_marked(self.marks_by_path[run.path], marks)
 
 
-def _is_randomized_with(seeds: range, more_seeds: tuple[int, ...]) -> Callable[[_Schedule], bool]:
+def _was_valid_in(explored: ExploredCase) -> Callable[[_Schedule], bool]:
     return lambda schedule: (
         schedule.variant == "randomized"
         and schedule.seed.isdecimal()
-        and (int(schedule.seed) in seeds or int(schedule.seed) in more_seeds)
+        and (seed := int(schedule.seed)) not in explored.outdated_seeds
+        and (seed in range(*explored.valid_seeds) or seed in explored.valid_regression_seeds)
     )
 
 

@@ -19,6 +19,7 @@ _REGRESSION_PHRASES = {
     "violation": "still failing",
     "failed": "ended with an error",
     "valid": "now passing, and kept for later explorations",
+    "outdated": "not retested, because this version generates other runs (use `rashomon replay` on the saved runs)",
     "unknown": "without a verdict",
     None: "not reached",
 }
@@ -28,8 +29,12 @@ def describe_regression_seeds(cases: Sequence[CaseResult]) -> Iterator[str]:
     """Yield a sentence for each case with regression seeds, which says how their runs ended."""
     for case in cases:
         parts = []
+        verdicts = {
+            seed: "outdated" if verdict == "valid" and seed in case.outdated_seeds else verdict
+            for seed, verdict in case.regression_verdicts.items()
+        }
         for verdict, phrase in _REGRESSION_PHRASES.items():
-            if seeds := [seed for seed in case.regression_seeds if case.regression_verdicts.get(seed) == verdict]:
+            if seeds := [seed for seed in case.regression_seeds if verdicts.get(seed) == verdict]:
                 parts.append(f"{', '.join(map(str, seeds))} {phrase}")
         if parts:
             yield f"Seeds that failed before in {case.spec.case}: {'; '.join(parts)}."
