@@ -18,7 +18,7 @@ from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.assertions import Assertions
-from rashomon.harness.engine.assertions import check_assertions
+from rashomon.harness.engine.assertions import check_assertions, run_command
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.assertion import Assertion, place_of
 from rashomon.harness.systems.by_name import make_system
@@ -33,7 +33,7 @@ class Shell:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
 
-    def run_on(self, replica, script, seconds, *, is_interruptible, command):
+    def run_on(self, replica, script, seconds, *, is_interruptible, command, variables=None):
         streams = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
         ended = subprocess.run(
             ["sh", "-euc", script, "sh", *command], cwd=self.directory, text=True, check=False, **streams
@@ -124,6 +124,7 @@ def checked(
         (["grep", "-q", "x", "/dev/null"], "", "unknown"),
         (["sh", "-c", "echo a | grep b"], "", "valid"),
         (["test", "3", "=", "0"], "", "unknown"),
+        ("sh -c 'cat --no-such-option | wc -l'", "0", "unknown"),
         # Errors of the shell itself.
         ("echo $UNSET_VARIABLE | wc -l", "0", "unknown"),
         ("echo $UNSET_VARIABLE | cat", None, "unknown"),
@@ -139,6 +140,65 @@ def checked(
 )
 def test_only_a_command_that_ran_can_prove_anything(tmp_path, shell, run, output, verdict):
     assert checked(Shell(tmp_path), run, output).verdict == verdict
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "script",
+    [
+        "QUERY | wc -l",
+        "QUERY 2>/dev/null|wc -l",
+        "true | QUERY 2>&1 | head -1 | wc -l",
+        "cd . && A='|' QUERY \\\n -d test |  # it's a | b\n wc -l",
+        "QUERY | grep -c x || true",
+        "! QUERY | grep -q x; echo 0",
+        'rows="$(QUERY | wc -l)"; echo $rows',
+        "echo `QUERY | wc -l`",
+        "(QUERY; true) | wc -l",
+        "{ QUERY; } | wc -l",
+        "for table in a done; do QUERY; done | wc -l",
+        "if true; then QUERY | wc -l; fi",
+        "count() { QUERY | wc -l; }; count",
+        "case a in b|c) ;; (a|d) QUERY | wc -l;; esac | cat",
+        "QUERY <<-'END' | wc -l\n\tit's a | b\n\tEND\n",
+    ],
+)
+def test_a_failure_inside_a_pipeline_proves_nothing(tmp_path, shell, script):
+    for query, verdict in (("env true", "valid"), ("env false", "unknown")):
+        text = script.replace("QUERY", query)
+        for run in (text, ["sh", "-ec", text]):
+            assert checked(Shell(tmp_path), run).verdict == verdict
+            output, problem = run_command(Assertion(run=run), Shell(tmp_path), 10, {})
+            assert (output, bool(problem)) == (("0", False) if verdict == "valid" else ("", True))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("run", "output"),
+    [
+        ("grep x /dev/null | wc -l", "0"),
+        ("echo a | LC_ALL=C grep x | sort | wc -l", "0"),
+        ("echo /dev/null | xargs grep x | wc -l", "0"),
+        ("echo a | diff - /dev/null | grep -c a$", "1"),
+        ("echo a | while read row; do [ $row = b ] && echo $row; done | wc -l", "0"),
+        ("ls *.tmp 2>/dev/null | wc -l", "0"),
+        ("yes | cat | head -1", "y"),
+        ("yes | grep -q y", None),
+        ("{ false || true; } | wc -l", "0"),
+        ("until cat ready 2>/dev/null | grep a; do echo a >| ready; done", "a"),
+        ('echo $(((1) | 2)) ${UNSET:-a|b} "c|d" e\\|f g#h | cat', "3 a|b c|d e|f g#h"),
+        ("cat <<END | cat\na | b\nEND", "a | b"),
+        (["bash", "-c", "rows=(a b); [[ a =~ a|b ]] && ((1|2)) && cat <(echo a) - <<<b |& wc -l"], "2"),
+    ],
+)
+def test_a_correct_pipeline_holds(tmp_path, shell, run, output):
+    assert checked(Shell(tmp_path), run, output).verdict == "valid"
+
+
+def test_a_failure_inside_a_pipeline_is_explained(tmp_path):
+    assert checked(Shell(tmp_path), "grep -s x missing | wc -l").sentence == snapshot(
+        'the assertion "paid" could not be checked in n1: its command has a pipeline in which `grep` exited with code 2; fix that command, or write `{ COMMAND || true; } | ...` if it may fail'
+    )
 
 
 def test_the_exit_code_1_is_explained(tmp_path):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 import shlex
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from rashomon.faults import timing
@@ -13,6 +13,7 @@ from rashomon.faults.cluster import ClusterError
 from rashomon.faults.scripts import ScriptResult, ScriptRunner
 from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.checkers.run.assertions import assertion_event
+from rashomon.harness.engine.pipelines import split_pipeline_failure, with_checked_pipelines
 from rashomon.harness.engine.runtime import History
 from rashomon.harness.systems.assertion import Assertion, ServiceCommand
 from rashomon.harness.systems.death import last_output_of
@@ -38,16 +39,18 @@ _CANNOT_EXECUTE = (126, 127)
 _ERROR = re.compile(
     r"^((\S*[/.])?(ba|da|a|k|z)?sh|\S+: (line )?\d+): |^curl: \("  # every message of a shell begins like this
     r"|not found|no such file|permission denied|timed out|bad address|failed to "
+    r"|(unrecognized|invalid|illegal|unknown) (option|flag)|^usage: "
     r"|(could not|couldn't|cannot|can't|unable to) (connect|open|resolve)|\b(error|fatal|traceback|refused)\b",
     re.IGNORECASE | re.MULTILINE,
 )
-"""Recognizes a failure in the standard error, because the exit code of a pipeline is only that of its last command."""
+"""Recognizes a failure in the standard error, because a script can lose an exit code, as in `echo $(COMMAND)`."""
 _HARMLESS = re.compile(
     r"\b(0|no) (error|failed)\b(?!:)|\b(error|failed)[:=] ?0\b|^.*\bwarning: (setlocale|command).*", re.I | re.M
 )
 _FINAL_GREP = "--- final grep ---"
 """A script prints this line on standard error when it reaches its final `grep`. An earlier command can exit with 1 too."""
 _QUOTED_OR_COMMENT = re.compile(r"""\\.|'[^']*'|"(?:\\.|[^"\\])*"|`[^`]*`|\$\([^()]*\)|(?<!\S)#[^\n]*""", re.DOTALL)
+_PIPELINE_HINT = "fix that command, or write `{ COMMAND || true; } | ...` if it may fail"
 _NO_SHELL = '"sh": executable file not found'
 """How Docker reports that an image has no shell."""
 
@@ -93,24 +96,29 @@ def run_command(
 ) -> tuple[str, str]:
     """Run a command that must succeed. Returns its standard output, and a phrase that says how it failed, if it did."""
     result = _execute(command.run, command.service, scripts, seconds, variables=variables)
-    before, is_complete, errors = result.text.rpartition(_END)
+    printed, failure = split_pipeline_failure(result.text)
+    before, is_complete, errors = printed.rpartition(_END)
     output, errors = before.split(_BEGIN, 1)[-1].strip(), errors.replace(_BEGIN, "").strip()
     if not is_complete and _NO_SHELL in result.text:
         return "", "needs `sh`, which the image lacks: write `run` as a list, such as [/app, count]"
     if is_complete and _BEGIN not in result.text:
         return "", "printed more than 64 KB: select less data"
+    message = f" ({last_output_of(redact(errors or output), 2)})" if errors or output else ""
+    if failure:
+        return "", f"{failure}{message if errors else ''}; {_PIPELINE_HINT}"
     if is_complete and result.exit_code == 0 and not _is_error(_HARMLESS.sub("", errors).strip(), 0, None):
         return output, ""
     ending = "reported an error" if result.exit_code == 0 else str(ScriptResult(result.exit_code, ""))
-    return "", ending + f" ({last_output_of(redact(errors or output), 2)})" * bool(errors or output)
+    return "", ending + message
 
 
 def _attempt(assertion: Assertion, scripts: ScriptRunner, seconds: float) -> ScriptResult:
-    run = assertion.run if assertion.output is None else _with_marked_grep(assertion.run)
+    run = assertion.run if assertion.output is None else _rewritten(assertion.run, _with_marked_grep)
     return _execute(run, assertion.service, scripts, seconds)
 
 
 def _execute(run: str | list[str], service: str, scripts: ScriptRunner, seconds: float, **options: Any) -> ScriptResult:
+    run = _rewritten(run, with_checked_pipelines)
     wrapped, command = (shlex.join(["sh", "-euc", run]), []) if isinstance(run, str) else ('"$@"', run)
     try:
         script = _SEPARATE_STREAMS % wrapped
@@ -119,11 +127,16 @@ def _execute(run: str | list[str], service: str, scripts: ScriptRunner, seconds:
         return ScriptResult(1, str(error), text=str(error))
 
 
-def _with_marked_grep(run: str | list[str]) -> str | list[str]:
-    """Return a command that also prints `_FINAL_GREP`, if it is a script whose last command is a `grep` with output."""
+def _rewritten(run: str | list[str], rewrite: Callable[[str], str]) -> str | list[str]:
+    """Return a command with `rewrite` applied to its shell script, if it has a script."""
     if isinstance(run, list):
-        is_script = len(run) > 2 and run[0].endswith("sh") and re.fullmatch(r"-\w*c", run[1])
-        return [*run[:2], str(_with_marked_grep(run[2])), *run[3:]] if is_script else run
+        is_script = len(run) > 2 and re.fullmatch(r"(.*/)?(ba|da|a|k|z)?sh", run[0]) and re.fullmatch(r"-\w*c", run[1])
+        return [*run[:2], rewrite(run[2]), *run[3:]] if is_script else run
+    return rewrite(run)
+
+
+def _with_marked_grep(run: str) -> str:
+    """Return a script that also prints `_FINAL_GREP`, if its last command is a `grep` with output."""
     masked = _QUOTED_OR_COMMENT.sub(
         lambda part: (" " if part[0].startswith(("#", "\\\n")) else "_") * len(part[0]), run
     )
@@ -140,7 +153,8 @@ def _is_printing_grep(words: Sequence[str]) -> bool:
 
 
 def _outcome(name: str, assertion: Assertion, result: ScriptResult, seconds: float) -> _AttemptOutcome:
-    before, is_complete, errors = result.text.rpartition(_END)
+    printed, failure = split_pipeline_failure(result.text)
+    before, is_complete, errors = printed.rpartition(_END)
     is_grep = _FINAL_GREP in errors or (isinstance(assertion.run, list) and _is_printing_grep(assertion.run))
     output, errors = before.split(_BEGIN, 1)[-1].strip(), re.sub(f"{_BEGIN}|{_FINAL_GREP}", "", errors).strip()
     expected, code = None if assertion.output is None else assertion.output.strip(), result.exit_code
@@ -150,6 +164,9 @@ def _outcome(name: str, assertion: Assertion, result: ScriptResult, seconds: flo
             "unknown", f"{unchecked}, whose image has no `sh`: write `run` as a list, such as [/app, count]"
         )
     message = f" ({last_output_of(redact(errors or output), 2)})" if errors or output else ""
+    if failure:
+        details = message if errors else ""
+        return _AttemptOutcome("unknown", f"{unchecked}: its command {failure}{details}; {_PIPELINE_HINT}")
     if not is_complete or code not in (0, 1) or _is_error(_HARMLESS.sub("", errors).strip(), code, expected):
         ending = "reported an error" if code == 0 else str(ScriptResult(code, ""))
         return _AttemptOutcome(
