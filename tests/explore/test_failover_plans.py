@@ -87,6 +87,14 @@ def test_a_plan_uses_only_what_the_campaign_allows(tmp_path: Path, keys: dict[st
     assert {getattr(step, "fault", step.do) for step in steps if step.do in ("inject", "hold")} == expected
 
 
+@pytest.mark.long
+def test_the_replay_of_a_plan_tries_a_missing_operation_after_healing(tmp_path: Path) -> None:
+    spec = raft_run(tmp_path, [], [[LEADER, request("write", 1), RESPONSES, *DEPOSE]])
+    events = simulate(spec.model_copy(update={"must_succeed_after": [("write", False, 2)]})).events
+    assert sum((event["f"], event["type"]) == ("write", "ok") for event in events) > 1
+    assert not any("cannot show" in str(event.get("value")) for event in events)
+
+
 def test_a_plan_is_stored_with_its_run(tmp_path: Path) -> None:
     run = planned_runs(tmp_path)[0]
     run.save(tmp_path / "run.yaml")

@@ -134,9 +134,10 @@ class Clients:
         """Return the keys with an acknowledged change."""
         return {key for client in self._clients for key in client.changed_keys}
 
-    def effective_kinds(self) -> set[OperationKind]:
-        """Return the kinds of operations that have taken effect or returned data."""
-        return {kind for client in self._clients for kind in client.effective_kinds}
+    def last_effect_at(self, kind: OperationKind) -> int | None:
+        """Return the invocation time of the last operation of a kind that took effect or returned data, or None."""
+        times = (client.last_effect_at[kind] for client in self._clients if kind in client.last_effect_at)
+        return max(times, default=None)
 
     def probe(self, timeout_seconds: float, required: Collection[OperationKind] = ()) -> dict[OperationKind, str]:
         """Test whether the system works again. Returns the error of each kind of operation that keeps failing."""

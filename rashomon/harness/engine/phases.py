@@ -27,7 +27,6 @@ from rashomon.faults.services import services_of
 from rashomon.harness.checkers.run.conditions import (
     CAUGHT_UP,
     DATA_SEEN_AGAIN,
-    FIX_EXERCISED,
     WORKS_AGAIN,
     condition_event,
 )
@@ -42,15 +41,13 @@ from rashomon.harness.engine.recovery.evidence import VerifiedFinalReads
 from rashomon.harness.engine.recovery.final_reads import PatientFinalReads
 from rashomon.harness.engine.recovery.replicas import ReplicaRecovery
 from rashomon.harness.engine.recovery.stall_doubts import doubt_about_clients
+from rashomon.harness.engine.required_operations import RequiredOperations
 from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.engine.script_steps import ScriptSteps
 from rashomon.harness.errors import NOTICES, BadInput, RunFailed
 from rashomon.harness.history.events import FINAL_READS, WORK_OVER
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.workloads.client_process import (
-    OperationKind,
-    Task,
-)
+from rashomon.harness.workloads.client_process import Task
 from rashomon.harness.workloads.workload import Workload
 
 _log = logging.getLogger(__name__)
@@ -201,7 +198,9 @@ class Phases:
         if self._stall is not None:
             self._record_stall(*self._stall)
         recovered = recovered and not self._must_end() and self._scripts.wait_until_ready(self._tick)
-        errors = self._probe_after_scenario(recovered)
+        required = RequiredOperations(self._spec, self._workload, self.clients, self._history)
+        if not self._must_end():
+            required.retry(has_final_reads=recovered)
         if self._verifies_recovery and not self._must_end():
             if recovered:
                 self._probe()
@@ -211,7 +210,7 @@ class Phases:
             self._stay_quiet()
         if recovered and not self._must_end():
             self._run_final_reads()
-        self._record_unexercised(errors)
+        required.record()
         if self._spec.checks.assertions and (recovered or self._spec.scenario) and not self._must_end():
             show_phase(self._progress, "assertions")
             self._scripts.check_assertions(self._spec, self._unhealed, self._tick)
@@ -378,33 +377,6 @@ class Phases:
             )
         if not self._must_end():
             self._history.append(condition_event(WORKS_AGAIN, problem))
-
-    def _unexercised(self) -> set[OperationKind]:
-        return {OperationKind(*kind) for kind in self._spec.must_succeed} - self.clients.effective_kinds()
-
-    def _probe_after_scenario(self, has_final_reads: bool) -> dict[OperationKind, str]:
-        """Try the operations that must succeed once more, because a correct system may refuse them during a fault.
-
-        An unchanged system has completed them, or will do so in the final reads, so its history stays the same.
-        """
-        kinds = self._unexercised()
-        if kinds and has_final_reads:
-            keys, replicas = self.clients.used_keys(), self.clients.present_replicas
-            finals = self._workload.final_operations(keys, replicas)
-            finals = finals or self._workload.further_final_operations(keys, replicas, self._history.recorded)
-            kinds -= {OperationKind(final["f"], self._workload.is_read(final)) for final, _ in finals}
-        if not kinds or self._spec.scenario is None or self._must_end():
-            return {}
-        return self.clients.probe(self._spec.recovery_seconds, kinds)
-
-    def _record_unexercised(self, errors: Mapping[OperationKind, str]) -> None:
-        if kinds := sorted(self._unexercised()):
-            error = next((f" ({errors[kind]})" for kind in kinds if kind in errors), "")
-            problem = (
-                f"no {' or '.join(dict.fromkeys(kind.f for kind in kinds))} succeeded, even after healing{error}, so "
-                "this replay cannot show that the original finding is fixed"
-            )
-            self._history.append(condition_event(FIX_EXERCISED, problem))
 
     def _record_no_recovery(self) -> None:
         problem = f"{self._stall_sentence}: raise `recovery_seconds` if the system needs more time"

@@ -135,6 +135,13 @@ def find_injections(history: Iterable[Event]) -> list[RecordedInjection]:
     return injections
 
 
+def fault_step_times(history: Iterable[Event]) -> list[int]:
+    """Return the times at which a fault took effect or began to be healed, in ascending order."""
+    injections = [injection for injection in find_injections(history) if injection.proof != "failed"]
+    times = (time for injection in injections for time in (injection.began, injection.healing_at))
+    return sorted(time for time in times if time is not None)
+
+
 def _has_own_packets(injection: RecordedInjection, injections: Iterable[RecordedInjection]) -> bool:
     """Return whether the injection affected packets that no other fault can account for.
 

@@ -9,8 +9,9 @@ from __future__ import annotations
 
 import shlex
 import sys
+from bisect import bisect_right
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import zip_longest
 from pathlib import Path
@@ -22,10 +23,13 @@ from rashomon.faults.schedule import PlannedInjection
 from rashomon.faults.targets import has_replaced_target, names_role
 from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.campaign.validate import check_case
+from rashomon.harness.checkers.result import Finding
+from rashomon.harness.engine.required_operations import operation_of
 from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import reject_links
 from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, WORK_OVER, BadHistory, Event, read_history
+from rashomon.harness.history.faults import fault_step_times
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.report.text import plain_text
 from rashomon.harness.runs.compare_simulated import Label, compare_simulated
@@ -43,6 +47,7 @@ from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.text import list_first
 from rashomon.harness.workloads import make_workload
 from rashomon.harness.workloads.pacing import client_of
+from rashomon.harness.workloads.workload import keys_of
 from rashomon.harness.yaml_document import explain, read_document
 from rashomon.node.machine import Operation
 from rashomon.node.registry import find_code
@@ -178,15 +183,36 @@ def require_proving_operations(spec: RunSpec, directory: Path, may_differ: bool)
     proving = {str(operation.get("f")) for finding in original.findings for operation in finding.operations}
     needs_all = not all(finding.operations for finding in original.findings)
     kinds = set()
-    for event in _read_events(directory):
+    events = _read_events(directory)
+    for event in events:
         if isinstance(event.get("process"), int) and (needs_all or event["f"] in proving):
-            is_read = workload.is_read(Operation(f=event["f"], key=event["key"], value=event["value"]))
+            is_read = workload.is_read(operation_of(event))
             if may_differ or (event["type"] == "ok" and (is_read or event.get("result") is not False)):
                 kinds.add((event["f"], is_read))
     if may_differ and not kinds and not spec.clients.idle:
         planned = (workload.plan(0, number) for number in range(_SAMPLED_OPERATIONS))
         kinds = {(operation["f"], workload.is_read(operation)) for operation in planned}
-    return spec.model_copy(update={"must_succeed": sorted(kinds)})
+    spec = spec.model_copy(update={"must_succeed": sorted(kinds)})
+    return _with_order_of_proof(spec, original.findings, events) if may_differ else spec
+
+
+def _with_order_of_proof(spec: RunSpec, findings: Sequence[Finding], events: list[Event]) -> RunSpec:
+    """Return a spec in which a success counts only after the faults that preceded that operation in the findings' proofs."""
+    workload = make_workload(spec)
+    times = fault_step_times(events)
+    required = set()
+    keys: set[str] = set()
+    if not all(finding.operations for finding in findings):
+        required = {(f, is_read, len(times)) for f, is_read in spec.must_succeed}
+    proofs_by_index = {proof.get("index"): proof for finding in findings for proof in finding.operations}
+    for event in events:
+        if isinstance(event.get("process"), int) and (proof := proofs_by_index.get(event["index"])):
+            is_read = workload.is_read(operation := operation_of(event))
+            if (steps := bisect_right(times, event["time"])) or proof.get("type") == "ok":
+                required.add((event["f"], is_read, steps))
+            if is_read and (spec.failover_plan or (spec.scenario and not spec.patient_final_reads)):
+                keys.update(keys_of(operation))  # in any other run, the final reads cover these keys
+    return spec.model_copy(update={"must_succeed_after": sorted(required), "must_read": sorted(keys)})
 
 
 def verify_custom_code(spec: RunSpec, directory: Path, names: Iterable[str], trust: bool = False) -> None:

@@ -243,6 +243,8 @@ class RunSpec(ExtensibleSpec):
         "interactive",
         "failover_plan",
         "must_succeed",
+        "must_succeed_after",
+        "must_read",
     )
 
     campaign: str = Field(description="The name of the campaign that the run belongs to.")
@@ -331,6 +333,11 @@ class RunSpec(ExtensibleSpec):
         description="The kinds of operations that must succeed for the run to be `valid`, each as a function and whether "
         "it only reads. `rashomon replay` sets this to the operations that proved the original finding.",
     )
+    must_succeed_after: list[tuple[str, bool, int]] = Field(
+        default_factory=list,
+        description="Like `must_succeed`, with the number of injections and healings that must precede the operation.",
+    )
+    must_read: list[str] = Field(default_factory=list, description="The keys whose last read must succeed in a replay.")
     simulation: SimulationSpec = Field(
         default_factory=SimulationSpec,
         description="The network, disks and clocks of a simulated cluster. The default is a fast and reliable local network.",

@@ -348,8 +348,8 @@ class ClientProcess(ABC):
         self.last_used: dict[str, int] = {}
         """Maps each key that the client has used to the invocation time of its latest operation on that key."""
         self.successful_kinds: set[OperationKind] = set()
-        self.effective_kinds: set[OperationKind] = set()
-        """Like `successful_kinds`, but a change that was rejected, such as a `cas` that returned false, does not count."""
+        self.last_effect_at: dict[OperationKind, int] = {}
+        """The invocation time of each kind's last success. A rejected change, such as a false `cas`, does not count."""
         self.changed_keys: set[str] = set()
         """The keys on which the client has made an acknowledged change."""
         self._number = 0
@@ -433,7 +433,7 @@ class ClientProcess(ABC):
             context.workload.observe(operation, outcome.result, self._memory)
             self.successful_kinds.update(kinds := self.kinds_of(operation))
             if kinds[0].is_read or outcome.result is not False:
-                self.effective_kinds.add(kinds[0])
+                self.last_effect_at[kinds[0]] = called
             if not kinds[0].is_read and outcome.result is not False:
                 self.changed_keys.update(written_keys(operation))
         elif outcome.type == "info":

@@ -79,7 +79,7 @@ class ProbeClient(ClientProcess):
             if is_change:
                 next_for_changes = None if outcome.type == "ok" else self.selector.replica
             sent += 1
-            if outcome.type == "ok" and not (self._needs_effect and kinds - self.effective_kinds):
+            if outcome.type == "ok" and not (self._needs_effect and kinds - self.last_effect_at.keys()):
                 self._untested -= kinds
                 self.errors = {kind: error for kind, error in self.errors.items() if kind not in kinds}
             elif kinds:

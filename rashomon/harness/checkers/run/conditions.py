@@ -7,7 +7,7 @@ evidence. Every entry point gets its verdict through this module.
     WORKS_AGAIN          after healing, the workload's operations succeed on fresh keys     `workloads/probe_client.py`
     DATA_SEEN_AGAIN      after healing, the keys with acknowledged changes can be read      `engine/recovery/evidence.py`
     CAUGHT_UP            no replica that serves reads still lacks an acknowledged write     the same
-    FIX_EXERCISED        in a replay, the operations that proved the finding succeeded      `engine/phases.py`
+    FIX_EXERCISED        in a replay, the operations that proved the finding succeeded      `engine/required_operations.py`
     TEST_SOUND           the run was complete, a fault took effect, and the client passed its check
 
 A history that does not come from a run needs only the first condition.
