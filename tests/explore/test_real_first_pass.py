@@ -123,14 +123,14 @@ def test_stated_keys_and_times_keep_their_meaning(tmp_path):
 def test_a_pattern_that_could_not_show_a_stale_read_is_repeated_once_and_then_named(tmp_path, misses):
     search = search_of(describe(tmp_path))
     shape = "the leader is paused"
-    outcomes = iter([replace(VALID, has_missed_stale_reads=True)] * misses)
+    outcomes = iter([replace(VALID, missed_chance="missed")] * misses)
     done = play(search, lambda case: next(outcomes, VALID) if case.nemesis.name == shape else VALID, 8)
     assert len({case.seed for trial, case in done if trial.words == shape}) == (2 if misses else 1)
     assert search.shapes_without_stale_read_test(0) == ([shape] if misses == 2 else [])
 
 
-@pytest.mark.parametrize(("precedes_faults", "findings"), [(True, 1), (False, 3)])
-def test_an_anomaly_that_needs_no_fault_is_not_a_new_finding_under_each_fault(tmp_path, precedes_faults, findings):
+@pytest.mark.parametrize(("before_faults", "findings"), [(["lost write"], 1), (["stale read"], 3), ([], 3)])
+def test_an_anomaly_that_needs_no_fault_is_not_a_new_finding_under_each_fault(tmp_path, before_faults, findings):
     search = search_of(describe(tmp_path))
-    play(search, lambda case: replace(LOST, precedes_faults=precedes_faults), 3)
+    play(search, lambda case: replace(LOST, before_faults=before_faults), 4)
     assert len(search.state.findings) == findings

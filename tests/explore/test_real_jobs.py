@@ -11,8 +11,10 @@ from click.testing import CliRunner
 
 from rashomon.harness.cli import explore_real, real_runs
 from rashomon.harness.cli.main import main
+from rashomon.harness.explore.real.outcomes import discount_own_load
+from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.trials import RunOutcome
-from tests.explore.test_real_search import LOST, VALID, describe, has_strace, search_of  # noqa: F401
+from tests.explore.test_real_search import LOST, VALID, after_first_pass, describe, has_strace, search_of  # noqa: F401
 
 pytestmark = pytest.mark.slow
 
@@ -83,3 +85,13 @@ def test_runs_that_end_in_any_order_are_not_handed_out_twice(tmp_path):
 def test_runs_with_limits_have_the_machine_for_themselves(tmp_path):
     trials = search_of(describe(tmp_path), faults="kill", require={"failover_seconds": 3}).first_pass()
     assert {("require" in trial.entry, trial.may_share_machine) for trial in trials} == {(True, False), (False, True)}
+
+
+def test_a_stall_that_was_not_repeated_leaves_the_verdict_unknown_and_is_resumed(tmp_path):
+    search = after_first_pass(describe(tmp_path))
+    stalled = search.next_trial()
+    search.record(search.next_trial([stalled]), VALID)
+    search.record(stalled, discount_own_load(STALL))
+    assert search.outcome().verdict == "unknown"
+    search.give_back(search.confirmations)
+    assert Search([search.plans[0].subject], search.state).next_trial() == stalled

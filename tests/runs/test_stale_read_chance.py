@@ -7,7 +7,6 @@ from collections import defaultdict
 
 import pytest
 
-from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real.subject import load_entry
 from rashomon.harness.history.events import WORK_OVER, SavedHistory
 from rashomon.harness.history.faults import RecordedInjection
@@ -25,7 +24,7 @@ def has_missed(operations, fault="partition", role="leader", proof="verified", *
     links = ["n1->n2", "n2->n1", "n1->n3", "n3->n1"] if fault == "partition" else []
     injection = RecordedInjection(1, fault, 10, 10, 20, 20, ["n1"], links, {"n1": role}, proof=proof)
     history = []
-    for process, (f, key, replica, time, outcome) in enumerate(operations):
+    for process, (f, key, replica, time, outcome) in enumerate([("read", "x", "n1", 0, "ok"), *operations]):
         event = {"process": process, "f": f, "key": key, "value": None, "replica": replica}
         history += [{"type": "invoke", "time": time, **event}, {"type": outcome, "time": time + 1, **event}]
     return has_missed_chance(spec_of(**{"clients": PINNED, **changes}), history, [injection], "leader")
@@ -83,9 +82,14 @@ def test_dedicated_readers_take_the_chance_that_private_keys_miss(tmp_path, work
     assert {client for client in functions if functions[client] == {"read"}} == ({3, 4, 5} if has_readers else set())
 
 
-def test_a_workload_without_reads_rejects_dedicated_readers():
-    with pytest.raises(BadInput, match="remove `dedicated_readers`"):
-        load_entry({"systems": "raft", "workloads": "queue", "clients": {"dedicated_readers": True}})
+def test_a_workload_without_reads_gets_no_readers():
+    cases = load_entry({"systems": "raft", "workloads": ["register", "queue"], "clients": {"dedicated_readers": True}})
+    assert [case.clients.dedicated_readers for case in cases] == [True, False]
+
+
+@pytest.mark.parametrize(("clients", "readers"), [(2, []), (3, []), (4, [3]), (10, [7, 8, 9])])
+def test_each_replica_keeps_a_writer(clients, readers):
+    assert list(spec_of(clients={"concurrency": clients, "dedicated_readers": True}).clients.readers(3)) == readers
 
 
 def test_with_mixed_keys_each_client_writes_a_shared_and_a_private_key():

@@ -22,7 +22,7 @@ from rashomon.harness.campaign.defaults import complete_case, complete_scenario,
 from rashomon.harness.campaign.expectation import Expectation, check_anomaly_names, parse_expectation
 from rashomon.harness.campaign.fault_syntax import parse_nemesis
 from rashomon.harness.campaign.flows import complete_flows
-from rashomon.harness.campaign.stale_reads import check_dedicated_readers
+from rashomon.harness.campaign.stale_reads import without_useless_readers
 from rashomon.harness.campaign.validate import (
     check_checker_options,
     check_client,
@@ -177,7 +177,7 @@ def make_cases(
             case = complete_flows(case, "duration_seconds" in entry.model_fields_set)
         check_fit(case, system, system_number, nemesis_number)
         check_anomaly_names(case)
-        check_dedicated_readers(case)
+        case = without_useless_readers(case)
         if case.scenario is not None:
             check_scenario(case, system)
             check_point(case, case.scenario)

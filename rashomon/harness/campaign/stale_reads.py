@@ -7,7 +7,6 @@ from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import make_workload
 from rashomon.harness.workloads.dedicated_readers import read_of
 from rashomon.harness.workloads.workload import keys_of
-from rashomon.harness.yaml_document import validation_error
 
 
 def looks_for_stale_reads(spec: RunSpec) -> bool:
@@ -20,10 +19,8 @@ def looks_for_stale_reads(spec: RunSpec) -> bool:
     return any(read_of(workload, key) for key in keys_of(workload.plan(0, 0)))
 
 
-def check_dedicated_readers(case: RunSpec) -> None:
-    if case.clients.dedicated_readers and not looks_for_stale_reads(case):
-        sentence = (
-            f"the workload {case.workload.name} has no final reads here, or its checkers allow stale reads: "
-            "remove `dedicated_readers`"
-        )
-        raise validation_error(sentence, "clients", "dedicated_readers")
+def without_useless_readers(case: RunSpec) -> RunSpec:
+    """Turn off `dedicated_readers` if the case cannot show stale reads. One campaign may have workloads of both kinds."""
+    if not case.clients.dedicated_readers or looks_for_stale_reads(case):
+        return case
+    return case.model_copy(update={"clients": case.clients.model_copy(update={"dedicated_readers": False})})

@@ -56,10 +56,8 @@ class _WatchedProgress(RunProgress):
     ) -> None:
         super().__init__(out, seconds, interrupt)
         self._show = show
-        self.has_announced = False
 
     def violation(self, result: CheckResult) -> None:
-        self.has_announced = True
         self._show(result)
 
 
@@ -83,6 +81,7 @@ class SearchRunner:
         self._new_runs = 0
         self._failures = 0
         self._has_printed_finding = False
+        self._interrupted: list[Trial] = []
         self._output_lock = threading.Lock()
 
     def run(self) -> int:
@@ -100,6 +99,8 @@ class SearchRunner:
             else:
                 self._print_title(trial)
                 self._record(trial, self._execute(trial, is_alone=True))
+        self.search.give_back([*self._interrupted, *self.search.confirmations])
+        save_state(self.directory, state)
         if self._failures >= _MAX_CONSECUTIVE_FAILURES or (0 < self._failures == self._new_runs < len(state.runs)):
             self.out.print(
                 f"[bold red]{describe_failures(self._failures)}[/]: fix that first. If the system is a single server, use "
@@ -168,8 +169,9 @@ class SearchRunner:
             phases = partial(FlowPhases, deadline=time.monotonic() + share_seconds, settled=trial.settled or ())
             seconds = min(seconds, share_seconds)
         client_bug = self.client_bugs.get(case.system.name)
+        announced = threading.Event()
         try:
-            with self._progress(trial, seconds, is_alone) as progress:
+            with self._progress(trial, seconds, is_alone, announced) as progress:
                 result = run(
                     case,
                     directory,
@@ -180,18 +182,20 @@ class SearchRunner:
                     client_bug=client_bug,
                 )
         except RashomonError as error:
+            if announced.is_set():  # a failed run would be set aside, and the search could still pass
+                return RunOutcome("unknown", f"the run failed after its violation: {error}", str(directory))
             return RunOutcome("failed", str(error), str(directory))
         outcome = outcome_of(trial, case, result, list(self.printer.early.sentence_by_key))
-        was_announced = is_alone and isinstance(progress, _WatchedProgress) and progress.has_announced
-        return replace(outcome, moments=trigger_events.counts, was_announced=was_announced)
+        return replace(outcome, moments=trigger_events.counts, was_announced=is_alone and announced.is_set())
 
-    def _progress(self, trial: Trial, seconds: float, is_alone: bool) -> RunProgress:
+    def _progress(self, trial: Trial, seconds: float, is_alone: bool, announced: threading.Event) -> RunProgress:
         if trial.purpose == "flow" or trial.examines_finding:
             return RunProgress(
                 self.out, seconds, self.interrupt, announce=partial(self.printer.announce, trial.subject)
             )
 
         def show(result: CheckResult) -> None:
+            announced.set()
             with self._output_lock:
                 if not is_alone:
                     print_indented(self.out, f"[bold]running[/]  {escape(describe_trial(trial))}", "  ")
@@ -205,6 +209,7 @@ class SearchRunner:
     def _record(self, trial: Trial, outcome: RunOutcome) -> None:
         if self.interrupt.is_set() and outcome.verdict != "violation":
             self.out.print("[yellow]Interrupted[/]: the next invocation will repeat this run.")
+            self._interrupted.append(trial)
             return
         search = self.search
         self._failures = self._failures + 1 if outcome.verdict == "failed" else 0

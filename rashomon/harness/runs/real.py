@@ -206,7 +206,7 @@ class RealRun:
             return self._make_phases
         if workload.runs_flows:
             return FlowPhases
-        if self.spec.skip_idle_time and self.spec.scenario is None and leaders is not None:
+        if self.spec.skip_idle_time and self.spec.scenario is None and not self.spec.require and leaders is not None:
             return partial(PhasesWithoutIdleTime, leaders=leaders, has_violation=watch.found.is_set)
         return Phases
 

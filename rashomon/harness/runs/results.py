@@ -36,7 +36,7 @@ from rashomon.harness.report.log_summary import new_warnings
 from rashomon.harness.run_result import Durations, FaultCounts, LogWarning, RunResult, SurvivingWrite
 from rashomon.harness.runs.checked_clients import has_passed
 from rashomon.harness.runs.evidence_summary import CRASH, LEADER, NETWORK, caveats, summarize_evidence
-from rashomon.harness.runs.stale_read_chance import MISSED_CHANCE, has_missed_chance
+from rashomon.harness.runs.stale_read_chance import describe_missed_chance, has_missed_chance
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 
@@ -128,12 +128,7 @@ class RunRecord:
         self.messages = message_counts(non_client_events)
         self.injections = find_injections(non_client_events)
         if has_missed_chance(spec, history, self.injections, leader_role):
-            advice = (
-                "let the faults last longer"
-                if spec.clients.readers(spec.replicas)
-                else "set `clients.dedicated_readers`"
-            )
-            self.caveats.append(f"{MISSED_CHANCE} ({advice})")
+            self.caveats.append(describe_missed_chance(spec))
         if self.injections and Availability.name not in checker_names(self.spec):
             self.availability = run_checker(Availability(), history, check_options(self.spec)).statistics
         with suppress(OSError):

@@ -45,11 +45,13 @@ def has_missed_chance(
         return False
     is_read = WORKLOADS[spec.workload.name].is_read
     called_by_process: dict[int, int] = {}
+    contacted: set[str] = set()
     for event in history:
         if not isinstance(event.get("process"), int) or "replica" not in event:
             continue
         if event["type"] == "invoke":
             called_by_process[event["process"]] = event["time"]
+            contacted.add(event["replica"])
         called = called_by_process.get(event["process"], 0)
         for cut in (cut for cut in cuts if cut.began <= called and event["time"] <= cut.ended):
             operation = Operation(f=event["f"], key=event["key"], value=event["value"])
@@ -62,7 +64,16 @@ def has_missed_chance(
                     cut.outdated_by_key.setdefault(key, set()).update(
                         cut.other_side_by_replica.get(event["replica"], ())
                     )
-    return any(replicas for cut in cuts for replicas in cut.outdated_by_key.values())
+    # Not even the final reads go to a replica that serves no clients, such as an arbiter.
+    return any(replicas & contacted for cut in cuts for replicas in cut.outdated_by_key.values())
+
+
+def describe_missed_chance(spec: RunSpec) -> str:
+    if not spec.clients.dedicated_readers:
+        return f"{MISSED_CHANCE} (set `clients.dedicated_readers`)"
+    if len(spec.clients.readers(spec.replicas)) < spec.replicas:
+        return f"{MISSED_CHANCE} (raise `clients.concurrency` to {2 * spec.replicas})"
+    return f"{MISSED_CHANCE} (let the faults last longer)"
 
 
 def _separates(injection: RecordedInjection) -> bool:

@@ -22,10 +22,6 @@ _PAUSE_SECONDS = 0.5
 _MAX_CHECKING_FRACTION = 0.2  # of the elapsed time; checking competes with the clients for the processor
 
 
-PREFIX_CHECKERS = (Linearizable, Isolation)
-"""The checkers whose violations depend only on the order of operations. Later operations cannot undo them."""
-
-
 @runtime_checkable
 class ViolationDisplay(Protocol):
     """The additional method of a `ProgressDisplay` that shows a violation while its run continues."""
@@ -64,8 +60,9 @@ class ViolationWatch:
             self._thread.join()
 
     def _checkers(self) -> list[Checker]:
+        """Create the run's linearizability and isolation checkers, whose violations cannot be undone by later operations."""
         checkers: list[Checker] = [
-            checker for checker in make_checkers(self._spec) if isinstance(checker, PREFIX_CHECKERS)
+            checker for checker in make_checkers(self._spec) if isinstance(checker, Linearizable | Isolation)
         ]
         if self._spec.expected_anomalies or self._announce:  # anomaly names require a full check with findings
             return checkers

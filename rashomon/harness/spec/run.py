@@ -152,7 +152,8 @@ class ClientsSpec(ExtensibleSpec):
     dedicated_readers: bool = Field(
         default=False,
         description="Whether one client for each replica only reads, always the key that was last changed through another "
-        "replica. This finds stale reads while the writers are blocked. At most half of the clients become readers.",
+        "replica. This finds stale reads while the writers are blocked. Each replica keeps a writer, so it takes two clients "
+        "per replica. The key has no effect if the workload has no final reads, or its checkers allow stale reads.",
     )
 
     @field_validator("mode")
@@ -175,7 +176,7 @@ class ClientsSpec(ExtensibleSpec):
 
     def readers(self, replicas: int) -> range:
         """Return the numbers of the dedicated readers. They are consecutive, so they start at different replicas."""
-        count = min(replicas, self.concurrency // 2) if self.dedicated_readers and replicas > 1 else 0
+        count = min(replicas, self.concurrency - replicas) if self.dedicated_readers and replicas > 1 else 0
         return range(self.concurrency - count, self.concurrency)
 
     def reach_all_replicas(self, replicas: int) -> bool:
@@ -308,8 +309,8 @@ class RunSpec(ExtensibleSpec):
     skip_idle_time: bool = Field(
         default=False,
         description="Whether the times of the faults and `duration_seconds` are only upper limits. A fault then ends once "
-        "clients have worked under a new leader, and the run moves on once all replicas serve again. Simulated runs and "
-        "scenarios ignore this key.",
+        "clients have worked under a new leader, and the run moves on once all replicas serve again. Simulated runs, "
+        "scenarios and cases with limits ignore this key.",
     )
     recovery_seconds: float = Field(
         default=60.0,

@@ -132,7 +132,7 @@ def describe_trial(trial: Trial) -> str:
     seconds = f"up to {case.duration_seconds:g} s" if case.skip_idle_time else f"{case.duration_seconds:g} s"
     length = counted(len(case.nemesis.streams), "step") if case.has_request_steps else seconds
     size = f"({size}, {length})"
-    if trial.is_confirmation:
+    if trial.confirms is not None:
         return f"{case.case}, again without other clusters {size}"
     if trial.purpose == "regression":
         return f"{case.case}, which showed {trial.words} before {size}"

@@ -18,7 +18,6 @@ from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import RealFinding, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.request_steps import describe_request, name_of
-from rashomon.harness.runs.stale_read_chance import MISSED_CHANCE
 from rashomon.harness.text import counted, join_names
 
 _LOSSES = ("lost write", "lost element", "lost entry", "lost mail")
@@ -55,11 +54,9 @@ def print_outcome(
     out: Console, state: SearchState, trial: Trial, outcome: RunOutcome, finding: RealFinding | None
 ) -> None:
     verdict = f"[{VERDICT_STYLE.get(outcome.verdict, 'bold red')}]{outcome.verdict}[/]"
-    if outcome.was_announced and outcome.verdict == "violation":
-        pass  # the line below has its final name
-    elif outcome.flow_findings or (trial.purpose in ("repetition", "reduction") and outcome.verdict == "violation"):
+    if outcome.flow_findings or (trial.purpose in ("repetition", "reduction") and outcome.verdict == "violation"):
         out.print(f"  {verdict}: {escape(', '.join(outcome.anomalies))}")
-    else:
+    elif not (outcome.was_announced and outcome.verdict == "violation"):
         print_indented(out, f"  {verdict}: {escape(first_line(outcome.reason))}", "    ")
     if (
         trial.purpose == "step"
@@ -74,10 +71,10 @@ def print_outcome(
             markup=False,
         )
     if not (trial.examines_finding or outcome.flow_findings) and outcome.verdict == "violation":
-        new = f"[bold red]finding {len(state.findings)}[/]: {escape(', '.join(outcome.anomalies))}"
-        out.print(f"    {new if finding else 'same as an earlier finding'}")
-    if outcome.has_missed_stale_reads:
-        print_indented(out, f"    [yellow]{MISSED_CHANCE}[/]", "      ")
+        name = f"[bold red]finding {len(state.findings)}[/]" if finding else "same as an earlier finding"
+        out.print(f"    {name}: {escape(', '.join(outcome.anomalies))}")
+    if outcome.missed_chance:
+        print_indented(out, f"    [yellow]{escape(outcome.missed_chance)}[/]", "      ")
     if outcome.verdict != "valid" and not (trial.examines_finding or outcome.flow_findings):
         print_plain(out, f"    run: {outcome.folder}")
 

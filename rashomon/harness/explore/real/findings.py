@@ -16,27 +16,28 @@ def add_finding(
     """Record a violation. Return the new finding, or None if the violation duplicates a known finding.
 
     `anomalies` restricts the finding to some of the run's anomalies. A violation is a duplicate if it shares an anomaly with
-    a known finding, and its run has all kinds of faults that the known finding needs. If the finding has occurred before
-    any fault, it is enough that the run shows no new anomaly.
+    a known finding, and its run has all kinds of faults that the known finding needs. If one of its anomalies has occurred
+    before any fault, it is enough that the run shows no new anomaly.
     """
     faults, anomalies = _kinds_of_faults(trial.entry), anomalies or outcome.anomalies
     seen = {name for known in state.findings if known.subject == trial.subject for name in known.anomalies}
     for known in state.findings:
         is_similar = known.subject == trial.subject and not set(anomalies).isdisjoint(known.anomalies)
         needed = _kinds_of_faults(known.best.entry)
-        needs_no_fault = (known.precedes_faults or outcome.precedes_faults) and seen.issuperset(anomalies)
+        before_faults = {*known.before_faults, *outcome.before_faults}
+        needs_no_fault = not before_faults.isdisjoint(anomalies) and seen.issuperset(anomalies)
         if is_similar and (needs_no_fault or set(needed) <= set(faults)):
-            known.precedes_faults |= outcome.precedes_faults
+            known.before_faults = sorted(before_faults)
             known.runs += 1
             return None
-    if trial.purpose == "shape":
+    if trial.purpose == "shape" and not outcome.before_faults:  # otherwise the pattern may still reveal another bug
         state.shapes_with_findings.append(trial.shape_key)
     finding = RealFinding(
         subject=trial.subject,
         anomalies=list(anomalies),
         sentence=outcome.reason,
         folder=outcome.folder,
-        precedes_faults=outcome.precedes_faults,
+        before_faults=list(outcome.before_faults),
         best=Version(entry=trial.entry),
         isolation=StepIsolation() if has_steps(trial.entry) else None,
     )

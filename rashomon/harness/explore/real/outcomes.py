@@ -8,6 +8,8 @@ from dataclasses import replace
 
 from rashomon.harness.campaign.expectation import anomalies_of
 from rashomon.harness.checkers.flows.finding_keys import FindingKey
+from rashomon.harness.checkers.isolation.of_runs import Isolation
+from rashomon.harness.checkers.linearizable.checker import Linearizable
 from rashomon.harness.explore.real.estimate import expected_seconds
 from rashomon.harness.explore.real.races import flow_findings, unfinished_flow
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
@@ -18,13 +20,12 @@ from rashomon.harness.report.explanation.request_steps import attribute_findings
 from rashomon.harness.report.summary import flow_notes
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.stale_read_chance import MISSED_CHANCE
-from rashomon.harness.runs.violation_watch import PREFIX_CHECKERS
 from rashomon.harness.spec.run import RunSpec
 
 
 def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence[FindingKey]) -> RunOutcome:
     """Return the outcome of a run. `printed` are the findings of flows that were shown while it lasted."""
-    order_checkers = [checker.name for checker in PREFIX_CHECKERS]
+    caveats = result.caveats if result.verdict == "valid" else []
     outcome = RunOutcome(
         result.verdict,
         result.reason,
@@ -33,9 +34,9 @@ def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence
         operations=result.operations.total,
         has_doubts=any(check.verdict == "unknown" for check in result.checks),
         set_aside=run_set_aside(result),
-        has_missed_stale_reads=result.verdict == "valid" and any(MISSED_CHANCE in text for text in result.caveats),
-        order_anomalies=anomalies_of(check for check in result.checks if check.checker in order_checkers),
-        precedes_faults=_has_finding_before_faults(result),
+        missed_chance=next((caveat for caveat in caveats if caveat.startswith(MISSED_CHANCE)), ""),
+        order_anomalies=_order_anomalies(result),
+        before_faults=_anomalies_before_faults(result),
     )
     if result.verdict == "violation" and result.faults and 0 < result.faults.ineffective == result.faults.injected:
         outcome = replace(outcome, reason=f"{result.reason}\nNo fault of this run took effect.")
@@ -58,10 +59,21 @@ def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence
     return replace(outcome, reason=reason, exchanges=exchanges, step_findings=found)
 
 
-def _has_finding_before_faults(result: RunResult) -> bool:
+def _order_anomalies(result: RunResult) -> list[str]:
+    linearizable = anomalies_of(check for check in result.checks if check.checker == Linearizable.name)
+    isolation = anomalies_of(check for check in result.checks if check.checker == Isolation.name)
+    # At most isolation levels, a missing write becomes a violation only when `recovery_seconds` have passed.
+    return [*linearizable, *(name for name in isolation if name != "lost write")]
+
+
+def _anomalies_before_faults(result: RunResult) -> list[str]:
     first_fault = min((injection.begun_at for injection in result.injections), default=0)
-    proofs = [finding.operations for finding in result.findings if finding.operations]
-    return any(all((operation.get("return") or math.inf) < first_fault for operation in proof) for proof in proofs)
+    anomalies = set()
+    for finding in result.findings:
+        returns = (operation.get("return") or math.inf for operation in finding.operations)
+        if max(returns, default=math.inf) < first_fault:
+            anomalies.add(finding.anomaly)
+    return sorted(anomalies)
 
 
 def discount_own_load(outcome: RunOutcome) -> RunOutcome:

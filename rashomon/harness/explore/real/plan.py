@@ -53,7 +53,7 @@ _QUIET_SECONDS = 4  # before, between and after faults
 _FIRST_SHAPE_EVERY = 4
 _TRIGGER_ONLY_SECONDS = 10
 # A campaign that sets one of these options has decided which clients read which keys.
-_KEY_OPTIONS = frozenset({"shared_keys", "processes_per_key", "readers", "read"})
+KEY_OPTIONS = frozenset({"shared_keys", "processes_per_key", "readers", "read"})
 
 _Variant = Literal["opening", "repeated", "short", "light", "heavy"]
 _CLIENTS_BY_VARIANT = {"opening": _OPENING_CLIENTS, "repeated": _OPENING_CLIENTS, "heavy": _HEAVY_CLIENTS}
@@ -277,7 +277,7 @@ class Plan:
         subject = self.subject
         randomized = {option: rng.choice(values) for option, values in subject.explore.options.items()}
         stated = rng.choice(subject.workloads[workload])
-        chooses_keys = _KEY_OPTIONS.isdisjoint(stated)
+        chooses_keys = KEY_OPTIONS.isdisjoint(stated)
         mixes_keys = chooses_keys and "mixed_keys" in WORKLOADS[workload].Options.model_fields
         entry = {
             "systems": named(subject.cases[0].system.name, {**randomized, **subject.system_options}),
@@ -327,7 +327,7 @@ def _fault_seconds(pattern: FaultPattern, variant: _Variant, rng: random.Random)
         return rng.randint(shortest, longest)
     lasting = [fault_traits(fault) for fault, options in pattern.faults.items() if "for_seconds" not in options]
     is_outage = any(traits.outage_phrase or traits.category in ("client", "restart") for traits in lasting)
-    return longest if is_outage else _SHORT_SECONDS[0]
+    return longest if is_outage or len(pattern.faults) > 1 else _SHORT_SECONDS[0]
 
 
 def faults_of(entry: Entry) -> list[FaultItem]:

@@ -94,7 +94,8 @@ class Search:
         purposes: list[str] = [run.purpose for run in self.state.runs if run.purpose != "regression"]
         purposes += [trial.purpose for trial in running]
         searches = [purpose for purpose in purposes if purpose in ("shape", "moment")]
-        first_pass = [trial for trial in self.first_pass() if trial not in running]
+        busy_shapes = {trial.shape_key for trial in running}
+        first_pass = [trial for trial in self.first_pass() if trial.shape_key not in busy_shapes]
         if (searches or not first_pass) and (trial := next(self.first_tries(), None)):
             return trial
         busy_events = {trial.number for trial in running if trial.purpose == "moment"}
@@ -129,10 +130,12 @@ class Search:
         state.runs.append(
             Run(subject=trial.subject, purpose=trial.purpose, case=case.case, settings=settings, **outcome_fields)
         )
-        if trial.is_confirmation:
+        if trial.confirms is not None:
             del self.confirmations[0]
+            state.runs[trial.confirms].set_aside = "load"
         if outcome.set_aside == "load":
-            self.confirmations.append(replace(trial, is_confirmation=True))
+            state.runs[-1].set_aside = None  # the doubt stands until the run has been repeated
+            self.confirmations.append(replace(trial, confirms=len(state.runs) - 1))
             return add_finding(state, trial, outcome) if outcome.verdict == "violation" else None
         if trial.purpose == "regression":
             return self._count_regression(trial, outcome)
@@ -154,6 +157,12 @@ class Search:
             state.moments[trial.number].next_reaction = trial.reaction + 1
             self._skip_events_that_need_peers(trial, outcome)
         return add_finding(state, trial, outcome) if outcome.verdict == "violation" else None
+
+    def give_back(self, trials: Sequence[Trial]) -> None:
+        """Make the next invocation repeat runs that were interrupted, even if later runs of the plan are complete."""
+        for trial in trials:
+            if trial.purpose == "shape" and not trial.is_first_pass:
+                self.state.draws = min(self.state.draws, trial.number)
 
     def outcome(self, interrupted: bool = False, error_code: int = 0) -> CommandOutcome:
         """Return the outcome of the runs so far, with a tally for each system."""
@@ -261,7 +270,7 @@ class Search:
         if not trial.is_first_pass:
             state.draws = max(state.draws, trial.number + 1)
         state.runs_by_shape[key] = state.runs_by_shape.get(key, 0) + 1
-        if outcome.has_missed_stale_reads:
+        if outcome.missed_chance:
             state.misses_by_shape[key] = state.misses_by_shape.get(key, 0) + 1
 
     def _learn(self, trial: Trial, outcome: RunOutcome) -> None:

@@ -118,8 +118,8 @@ class RealFinding(BaseModel):
     """None unless a run with steps discovered the finding."""
     accompanying: list[str] = []
     """The other anomalies of the runs that showed the finding."""
-    precedes_faults: bool = False
-    """Whether a run has shown one of the anomalies before its first fault."""
+    before_faults: list[str] = []
+    """The anomalies that a run with this finding has shown before its first fault."""
     is_final: bool = False
     """Whether the run itself has repeated the finding, and `best` cannot be reduced, as with a race in a flow."""
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from rashomon.harness.explore.real.plan import faults_of, has_steps, with_faults
+from rashomon.harness.explore.real.plan import KEY_OPTIONS, faults_of, has_steps, with_faults
 from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS, OPTIONAL_SHAPES
 from rashomon.harness.explore.real.subject import Entry, FaultItem, Subject, named, why_impossible
 from rashomon.harness.sources import short_name
@@ -94,6 +94,8 @@ def _workload(saved: Any, subject: Subject) -> Any:
     matching = [choice for choice in stated if all(options.get(key) == value for key, value in _plain(choice).items())]
     chosen = {key: value for key, value in _CHOSEN_OPTIONS.items() if key in options and options[key] == value}
     closest = next((choice for choice in matching if options == _plain({**chosen, **choice})), (matching or stated)[0])
+    if not KEY_OPTIONS.isdisjoint(closest):
+        chosen.pop("mixed_keys", None)
     return named(name, {**chosen, **closest})
 
 

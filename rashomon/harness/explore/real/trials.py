@@ -36,12 +36,12 @@ class Trial:
     """The anomalies that the same run without faults did not show, for the campaign key of this name."""
     settled: frozenset[Schedule] | None = None
     """If the run continues a flow whose time was up, the schedules that need no further trial."""
-    is_confirmation: bool = False
-    """Whether the run repeats one that shared the machine with other clusters, and whose result may be due to their load."""
+    confirms: int | None = None
+    """The index of a run that shared the machine with other clusters, if this run repeats it alone."""
 
     @property
     def may_share_machine(self) -> bool:
-        return self.purpose in ("shape", "moment") and not self.is_confirmation and "require" not in self.entry
+        return self.purpose in ("shape", "moment") and self.confirms is None and "require" not in self.entry
 
     @property
     def examines_finding(self) -> bool:
@@ -92,11 +92,12 @@ class RunOutcome:
     has_doubts: bool = False
     """Whether a checker's verdict was `unknown`, so that an anomaly may have gone unnoticed."""
     set_aside: SetAside | None = None
-    has_missed_stale_reads: bool = False
+    missed_chance: str = ""
+    """The warning that the run could not have seen a stale read, if it is valid and has that warning."""
     order_anomalies: Sequence[str] = ()
     """The anomalies that depend only on the order of operations, and therefore not on the speed of the machine."""
-    precedes_faults: bool = False
-    """Whether the operations of some finding were complete before the first fault."""
+    before_faults: Sequence[str] = ()
+    """The anomalies whose proof was complete before the first fault."""
     was_announced: bool = False
     """Whether a violation was printed while the run lasted."""
 
