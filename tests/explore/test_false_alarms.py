@@ -14,9 +14,10 @@ import pytest
 
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
-from rashomon.harness.explore.selftest.cases import Case, cases
+from rashomon.harness.explore.selftest.cases import Case, cases, promised_cases
 from rashomon.harness.explore.simulate_and_check import explore_run
 from rashomon.harness.spec.run import Named, RunSpec
+from rashomon.harness.spec.simulation import SimulationSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocols import PROTOCOLS
 from tests.node.test_every_machine import carried, options_of
@@ -26,6 +27,20 @@ RUNS = int(os.environ.get("RASHOMON_FALSE_ALARM_RUNS", "1"))
 FIRST_SEED = int(os.environ.get("RASHOMON_FALSE_ALARM_SEED", "1"))
 # A fraction of the runs. A generated timeout that is too short for the network can stall a correct protocol.
 MAX_UNDECIDED_FRACTION = 0.01
+
+VARIANTS: dict[str, list[dict[str, Any]]] = {
+    "cached": [{"concurrency": "locking", "lock_order": True}],
+    "log-shipping": [{"ship": "state", "passive": False}, {"ship": "operations", "passive": True}],
+    "partitioned": [{"coordinator": "single"}],
+    "primary-backup": [{"ship": "state"}, {"ship": "operations"}],
+    "quorum": [{"read_quorum": 2, "write_quorum": 4}, {"read_quorum": 5, "write_quorum": 1}],
+    "read-only-replicas": [
+        *({"balancer": balancer} for balancer in ("hardware", "dns", "nearest", "none")),
+        {"spread": "pull", "serve_stale": True},
+    ],
+    "two-phase-commit": [{}],
+}
+"""The documented safe variants that tolerance.yaml does not list, or lists without the liveness check."""
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(60 + 5 * RUNS)]
 
@@ -53,6 +68,19 @@ def promises() -> Iterator[RunSpec]:
         yield from (with_workload(case, workload) for case in correct if case.protocol == protocol)
 
 
+def variants() -> Iterator[RunSpec]:
+    """Yield each variant under the faults of its protocol's first promise, with the default liveness check."""
+    liveness = {"liveness_seconds": SimulationSpec().liveness_seconds}
+    for protocol, option_sets in VARIANTS.items():
+        spec = promised_cases(protocol)[0]
+        simulation = spec.simulation.model_copy(update=liveness)
+        for options in option_sets:
+            stated = sorted({*spec.system.stated, *options})
+            system = spec.system.model_copy(update={"options": spec.system.options | options, "stated": stated})
+            name = f"{Named(name=protocol, options=options)}, with the liveness check"
+            yield spec.model_copy(update={"system": system, "simulation": simulation, "case": name})
+
+
 def assert_no_finding(case: RunSpec) -> None:
     # Faults and network follow from the seed: with equal seeds, all workloads of a protocol would meet the same ones.
     first = FIRST_SEED + 10_000 * (zlib.crc32(case.case.encode()) % 100_000)
@@ -67,7 +95,7 @@ def assert_no_finding(case: RunSpec) -> None:
 
 @pytest.mark.long
 @pytest.mark.every_commit
-@pytest.mark.parametrize("case", list(promises()), ids=lambda case: case.case)
+@pytest.mark.parametrize("case", [*promises(), *variants()], ids=lambda case: case.case)
 def test_a_correct_protocol_has_no_finding(case: RunSpec) -> None:
     assert_no_finding(case)
 

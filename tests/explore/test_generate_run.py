@@ -329,6 +329,13 @@ def test_clocks_drift_less_than_a_very_small_bound() -> None:
     assert 0 < max(generate_run(case, seed).simulation.clock_drift for seed in range(40)) < 0.0005
 
 
+@pytest.mark.parametrize(("group_options", "bound"), [({}, 0.1), ({"max_drift": 0.01}, 0.01)])
+def test_clocks_drift_less_than_the_bound_of_a_groups_leases(group_options: dict[str, float], bound: float) -> None:
+    options = {"groups": "primary-backup", "group_options": group_options}
+    case = case_with("kill", system={"name": "partitioned", "options": options})
+    assert 0 < max(generate_run(case, seed).simulation.clock_drift for seed in range(40)) < bound
+
+
 @pytest.mark.parametrize("checker", ["causal", "convergent"])
 def test_values_are_distinct_for_a_checker_that_skips_repeated_values(checker: str) -> None:
     case = case_with("kill", checks={"checkers": [checker]})

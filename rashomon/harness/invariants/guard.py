@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import traceback
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence, Set
 from contextlib import contextmanager
 from copy import deepcopy
 from dataclasses import replace
@@ -58,6 +58,12 @@ class GuardedInvariants(Invariants):
             with self._catch_bug("executed"):
                 return frozenset(self._guarded.executed())
         return ()
+
+    def unavailable_reason(self, survivors: Set[str]) -> str | None:
+        if self.bug is None:
+            with self._catch_bug("unavailable_reason"):
+                return self._guarded.unavailable_reason(survivors)
+        return None
 
     def _forward(self, method: str, *arguments: Any) -> None:
         if self.bug is None:

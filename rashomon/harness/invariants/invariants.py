@@ -147,6 +147,13 @@ class Invariants:
         """
         return ()
 
+    def unavailable_reason(self, survivors: Set[str]) -> str | None:
+        """Return why the protocol, by design, cannot make progress with only these replicas, or None if it must.
+
+        The simulator's liveness test calls this after a majority has made no progress.
+        """
+        return None
+
 
 @dataclass
 class ReplicaClocks:

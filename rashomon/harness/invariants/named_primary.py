@@ -42,6 +42,10 @@ class NamedPrimaryInvariants(LogInvariants):
         """Record a new view that the configuration service has committed."""
         self.views[view["number"]] = view
 
+    def latest_members(self) -> Sequence[str]:
+        """Return the members of the latest view. Other replicas may lack committed entries, and cannot take over."""
+        return list(self.views[max(self.views)]["members"])
+
     def on_start(self, replica: str, records: Sequence[Record]) -> None:
         self.logs[replica].last = 0
         for record in records:

@@ -14,7 +14,7 @@ invariants of its own replication protocol.
 from __future__ import annotations
 
 import zlib
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence, Set
 from dataclasses import replace
 from typing import Any
 
@@ -107,6 +107,15 @@ class PartitionedInvariants(Invariants):
         machine = self.context.protocol.state_class(group, self.machine, self.owners, groups)  # type: ignore[attr-defined]
         context = group_context(self.context, members, machine, self.options.for_group(group))
         return invariants(replace(context, on_violation=violated, on_expected_state=agreed))
+
+    def unavailable_reason(self, survivors: Set[str]) -> str | None:
+        for name, group in self.groups.items():
+            if isinstance(group, NamedPrimaryInvariants):
+                if survivors.isdisjoint(members := group.latest_members()):
+                    return f"the latest view of {name} has only {', '.join(members)}"
+            elif len(survivors & set(group.replicas)) < group.majority:
+                return f"{name} needs a majority of {', '.join(group.replicas)}"
+        return None
 
     def on_start(self, replica: str, records: Sequence[Record]) -> None:
         self.has_started.discard(replica)

@@ -11,7 +11,7 @@ Durability and freshness are checked only if R + W > N, because smaller quorums 
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from typing import Any
 
 from rashomon.harness.invariants.ballots import NO_BALLOT, Ballot, as_ballot
@@ -27,8 +27,8 @@ NEWEST = "an operation meets everything that was finished before it came"
 class QuorumInvariants(Invariants):
     def setup(self) -> None:
         self.write_quorum = min(self.options.write_quorum or self.majority, len(self.replicas))
-        read_quorum = min(self.options.read_quorum or self.majority, len(self.replicas))
-        self.overlap = read_quorum + self.write_quorum > len(self.replicas)
+        self.read_quorum = min(self.options.read_quorum or self.majority, len(self.replicas))
+        self.overlap = self.read_quorum + self.write_quorum > len(self.replicas)
         self.copies: dict[str, dict[str, Ballot]] = {}
         """The version on each replica's disk, by key and replica."""
         self.values: dict[str, dict[Ballot, Any]] = {}
@@ -39,6 +39,10 @@ class QuorumInvariants(Invariants):
         self.finished: dict[str, Ballot] = {}
         """The newest version that a completed operation has read or written, for each key."""
         self._floors: dict[int, Ballot] = {}
+
+    def unavailable_reason(self, survivors: Set[str]) -> str | None:
+        needed = max(self.read_quorum, self.write_quorum)
+        return f"a quorum needs {needed} replicas" if len(survivors) < needed else None
 
     def on_start(self, replica: str, records: Sequence[Record]) -> None:
         for copies in self.copies.values():

@@ -295,6 +295,10 @@ class _ProtocolSimulation(Simulation):
                 f"{', '.join(survivors)} made progress on their own after {seconds:.2f} s{meanwhile}",
                 survivors,
             )
+        elif reason := self.world.monitor.invariants.unavailable_reason(frozenset(survivors)):
+            self.history.note_observation(
+                PROGRESS, f"progress was not required of {', '.join(survivors)} on their own: {reason}"
+            )
         elif self._all_received_requests(survivors, half_time):
             sentence = f"no progress for {limit_seconds:g} s with {', '.join(survivors)} connected{meanwhile}"
             self.stalled = Stalled(sentence, began, survivors)

@@ -137,5 +137,5 @@ def _possible_drifts(protocol: Named) -> Sequence[float]:
     """Return the clock drifts to choose from. If the protocol's `max_drift` option is above 0, all of them are below
     that option.
     """
-    bound = protocol.options.get("max_drift")
+    bound = getattr(PROTOCOLS[protocol.name].Options.model_validate(protocol.options), "max_drift", None)
     return (min(0.001, 0.95 * bound), 0.5 * bound, 0.95 * bound, 0.95 * bound) if bound else (0.001, 0.05, 0.2)

@@ -42,7 +42,6 @@ cases:
   # must wait for that member to return.
   - systems: {partitioned: {move_seconds: 0.5, groups: primary-backup}}
     workloads: list-append
-    simulation: {liveness_seconds: 0}
     faults: &without_clocks
       everything but clocks:
         - partition

@@ -74,7 +74,8 @@ A retried request therefore gets its original outcome from any replica. An abort
 With Raft or Multi-Paxos, the protocol is strictly serializable under any crashes, restarts, pauses, partitions, clock
 errors, and lost, duplicated, delayed or reordered messages. A transaction needs a majority in each group that it uses,
 and does not depend on the other data groups. The protocol does not tolerate the loss of a disk. With
-`groups: primary-backup` it relies on leases, so clocks must not jump or drift by more than `max_drift`.
+`groups: primary-backup` it relies on leases, so clocks must not jump or drift by more than `max_drift`. A data group then
+needs a member of its latest view instead of a majority, because the other replicas may lack acknowledged commands.
 
 Sources: Gray and Lamport, "Consensus on transaction commit", 2006; Baker and others, "Megastore", 2011; Corbett and
 others, "Spanner: Google's globally-distributed database", 2012. The commit protocol resembles Spanner's, without its
@@ -203,6 +204,12 @@ class PartitionedOptions(ProtocolOptions):
         self.for_group("")
         return self
 
+    @property
+    def max_drift(self) -> float | None:
+        """The clock drift that the primaries' leases tolerate, or None if the groups use no leases."""
+        options = self.for_group("")
+        return options.max_drift if isinstance(options, NamedPrimaryOptions) else None
+
     def protocol_of(self, group: str) -> str:
         """Return the name of the replication protocol that a group runs."""
         return "raft" if self.groups == "primary-backup" and group in (MAP, COORDINATOR) else self.groups
@@ -227,7 +234,8 @@ class Partitioned(GroupHost):
     name = "partitioned"
     promises = (
         "Strictly serializable transactions under crashes, restarts, pauses, partitions, and lost or delayed messages. "
-        "Available while a majority of each group is running and connected."
+        "Available while a majority of each group is running and connected. With groups: primary-backup, a data group "
+        "instead needs a member of its latest view, which can shrink to a single replica."
     )
     consistency = "strictly serializable"
     tolerates = "f of 2f + 1 replicas in each group"
