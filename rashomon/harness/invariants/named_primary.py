@@ -2,7 +2,7 @@
 
 See Lamport, Malkhi and Zhou, "Vertical Paxos" (2009).
 
-- An entry is committed when all members of a view have it on disk.
+- An entry is committed when all members of a view have it on disk, as do the replicas that are joining that view.
 - The primary of a new view has every committed entry.
 """
 
@@ -22,8 +22,8 @@ class JournaledLog:
 
     def __init__(self) -> None:
         self.view = 0
-        self.last = 0
-        """The index of the last entry on the replica's disk."""
+        self.last_by_view: dict[int, int] = {}
+        """The index of the last entry on the replica's disk in each view that it has joined."""
         self.commands: dict[int, Any] = {}
         """The command at each log index, including commands that a snapshot has replaced."""
 
@@ -36,6 +36,8 @@ class NamedPrimaryInvariants(LogInvariants):
         self.logs = {replica: JournaledLog() for replica in self.replicas}
         self.views: dict[int, Mapping[str, Any]] = {}
         """The primary and members of each view, by view number, as chosen by the configuration service (the `map` group)."""
+        self.joining: dict[int, Sequence[str]] = {}
+        """The replicas that the primary has asked the configuration service to add, by view number."""
         self.add_view({"number": 1, "primary": self.replicas[0], "members": list(self.replicas)})
 
     def add_view(self, view: Mapping[str, Any]) -> None:
@@ -47,7 +49,6 @@ class NamedPrimaryInvariants(LogInvariants):
         return list(self.views[max(self.views)]["members"])
 
     def on_start(self, replica: str, records: Sequence[Record]) -> None:
-        self.logs[replica].last = 0
         for record in records:
             self._read(replica, record)
         if records:
@@ -63,12 +64,12 @@ class NamedPrimaryInvariants(LogInvariants):
     def _read(self, replica: str, record: Record) -> None:
         log, view = self.logs[replica], record["view"]
         if record["type"] == "entry":
-            log.last = record["index"]
-            log.commands[log.last] = record["command"]
-        else:
-            if view > log.view:
-                self._begin_view(replica, log, view)
-            log.last = record["index"]
+            log.commands[record["index"]] = record["command"]
+            if "joining" in record:
+                self.joining[view] = record["joining"]
+        elif view > log.view:
+            self._begin_view(replica, log, view)
+        log.last_by_view[view] = record["index"]
         log.view = view
 
     def _begin_view(self, replica: str, log: JournaledLog, view: int) -> None:
@@ -78,12 +79,15 @@ class NamedPrimaryInvariants(LogInvariants):
             log.commands = dict(self.logs[primary].commands)
 
     def _decide(self, view: int) -> None:
-        """Execute the entries that all members of the view have on disk."""
-        primary, members = self.views[view]["primary"], self.views[view]["members"]
-        if any(self.logs[name].view != view for name in members):
+        """Execute the entries that all members of the view, and all joining replicas, have on disk."""
+        primary = self.views[view]["primary"]
+        members = [*self.views[view]["members"], *self.joining.get(view, ())]
+        logs = [self.logs[name] for name in members]
+        if self.logs[primary].view != view or any(view not in log.last_by_view for log in logs):
             return
-        last = min(self.logs[name].last for name in members)
-        if last < self.last_index:
+        # A backup's acknowledgment still counts after the backup has joined a later view, which may be further ahead.
+        last = min(log.last_by_view[view] for log in logs)
+        if last < self.last_index and all(log.view == view for log in logs):
             self.violated(
                 NOTHING_LOST,
                 f"{primary} started view {view} without all committed entries.\n"

@@ -32,7 +32,8 @@ for earlier commits. This causes two failures.
 proposes A and n2 proposes B. n3 acknowledges both. Each coordinator has a majority and tells its client that the
 operation succeeded. n1 continues with A in slot 5, n2 with B, and n3 with the proposal that it received last. From then
 on, the result of a read depends on the replica. With `coordinators: all`, every replica coordinates its own requests,
-and this happens without any fault.
+and this happens without any fault. Replicas that disagree about the slots can also execute a request twice, or apply a
+compare-and-set that its coordinator rejected.
 
 **A coordinator crashes.** n1 commits A in slot 5, replies to the client, and crashes before it sends `commit`. Other
 replicas have A on disk, but the new coordinator n2 does not look for it and proposes B for slot 5. A was acknowledged

@@ -31,8 +31,9 @@ requests, and gets no lease.
 | `stored` | view, index | the sender has all commands up to this index on disk |
 | `hello` | view, hears | a heartbeat, with the peers that the sender hears |
 
-A command is executed when all members have stored it. A member that knows of a later view ignores the command, so a
-replaced primary cannot get any more commands acknowledged.
+A command is executed when it is stored by all members, and by all replicas that the primary has asked the map to add. A
+member that knows of a later view ignores the command, so a replaced primary cannot get any more commands
+acknowledged.
 
 Source: Lamport, Malkhi and Zhou, "Vertical Paxos and primary-backup replication", 2009.
 """
@@ -127,8 +128,10 @@ class NamedPrimary(Protocol):
         """The index of the last entry that each replica has acknowledged in this view. A replica that is not in this
         mapping needs a state transfer first.
         """
-        self.joining: str | None = None
-        """A replica that has caught up and is included in the next view that this primary has requested."""
+        self.joining: set[str] = set()
+        """The replicas that this primary has asked the map to add to the current view. A request that has timed out
+        may still take effect, so a replica stays in this set until the view changes.
+        """
         self.view_being_replaced = 0
         """The number of the view that this primary has asked the map to replace, or 0 if no such request is pending."""
         self.waiting: dict[int, Request] = {}
@@ -226,7 +229,8 @@ class NamedPrimary(Protocol):
         """
         self.io.log(f"is the primary of view {number}, with {', '.join(self.view['members'])}")
         self.led = self.number = number
-        self.is_synced, self.joining = False, None
+        self.is_synced = False
+        self.joining = set()
         self.stored = {}
         self.began_at = self.io.now()
         self._write_snapshot()
@@ -244,7 +248,7 @@ class NamedPrimary(Protocol):
         if self.view_being_replaced or self.map_responded_at < self.io.now() - self.options.failure_timeout_seconds / 2:
             return  # if the map is silent too, this replica is probably the one that is cut off
         members, limit = self.view["members"], self.io.now() - self.options.failure_timeout_seconds
-        needed = {*members, *([self.joining] if self.joining else [])} - {self.io.id}
+        needed = {*members, *self.joining} - {self.io.id}
         silent = [name for name in needed if max(self.heard_at.get(name, 0), self.began_at) < limit]
         if silent:
             self._request_view([name for name in members if name not in silent])
@@ -253,7 +257,7 @@ class NamedPrimary(Protocol):
             if ready:
                 # Wait for this replica's acknowledgments from now on, because the map may make it the primary at any
                 # time.
-                self.joining = ready[0]
+                self.joining.add(ready[0])
                 self._request_view([*members, ready[0]])
 
     # ---- the log
@@ -280,15 +284,20 @@ class NamedPrimary(Protocol):
                 self.io.reply(request, Outcome.ok(self.machine.execute(request.operation).result))
             self.reads = []
 
+    def _entry_record(self, index: int, command: Operation) -> Record:
+        """Return the journal record of an entry. `joining` tells the invariants which other replicas must store it."""
+        record = {"type": "entry", "view": self.number, "index": index, "command": command}
+        return {**record, "joining": sorted(self.joining)} if self.led and self.joining else record
+
     def _write(self, command: Operation) -> None:
-        self.io.append({"type": "entry", "view": self.number, "index": self.index, "command": command})
+        self.io.append(self._entry_record(self.index, command))
         self.written += 1
 
     def _write_snapshot(self) -> None:
         """Replace the journal by the state after the last applied entry, and the entries after that."""
         state = {"type": "state", "view": self.number, "index": self.applied, "machine": self.machine.snapshot()}
         rest = range(self.applied + 1, self.index + 1)
-        entries = [{"type": "entry", "view": self.number, "index": at, "command": self.entries[at]} for at in rest]
+        entries = [self._entry_record(at, self.entries[at]) for at in rest]
         self.io.compact([state, *entries])
         self.written = 0
 
@@ -300,7 +309,7 @@ class NamedPrimary(Protocol):
 
     def _commit(self) -> None:
         """Execute the entries that all members have stored."""
-        needed = {*self.view["members"], *([self.joining] if self.joining else [])} - {self.io.id}
+        needed = {*self.view["members"], *self.joining} - {self.io.id}
         if not needed <= self.stored.keys():
             return
         self.is_synced = True
