@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
+from dataclasses import replace
 
 from rashomon.faults.lock_holders import LockHolders
 from rashomon.harness.engine.ordering import StepOrder
@@ -144,9 +145,12 @@ class Clients:
         times = (client.last_effect_at[kind] for client in self._clients if kind in client.last_effect_at)
         return max(times, default=None)
 
-    def probe(self, timeout_seconds: float, required: Collection[OperationKind] = ()) -> dict[OperationKind, str]:
+    def probe(
+        self, timeout_seconds: float, required: Collection[OperationKind] = (), resends: bool = True
+    ) -> dict[OperationKind, str]:
         """Test whether the system works again. Returns the error of each kind of operation that keeps failing."""
-        probe = ProbeClient(self._context, self._clients, timeout_seconds, required)
+        context = self._context if resends else replace(self._context, resend_unknown=False)
+        probe = ProbeClient(context, self._clients, timeout_seconds, required)
         self._run_to_the_end([probe], timeout_seconds)
         return probe.errors
 

@@ -369,7 +369,7 @@ class Phases:
         if self._spec.scenario is not None or not self._spec.minimum_operations:
             return
         seconds, problem = self._spec.recovery_seconds, None
-        if errors := self.clients.probe(seconds):
+        if errors := self.clients.probe(seconds, resends=self._spec.probe_resends):
             kind, error = min(errors.items(), key=lambda item: (len(item[0].f), item))
             problem = (
                 f"no {kind.f} succeeded again within {seconds:g} s after everything was healed ({error}), which can be "

@@ -6,14 +6,12 @@ directory. The descriptions of the fields are published as the reference of camp
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
 import yaml
-from pydantic import Field, field_validator
-from pydantic_core import PydanticCustomError
+from pydantic import Field
 
 from rashomon.faults.cluster_kinds import ClusterKind
 from rashomon.harness.fault_catalog import fault_traits
@@ -21,6 +19,7 @@ from rashomon.harness.files import write_atomically
 from rashomon.harness.sources import hash_command, source_of
 from rashomon.harness.spec.base import ExtensibleSpec as ExtensibleSpec
 from rashomon.harness.spec.base import Spec as Spec
+from rashomon.harness.spec.clients import ClientsSpec as ClientsSpec
 from rashomon.harness.spec.explore import ExploreSpec as ExploreSpec
 from rashomon.harness.spec.failover import FailoverPlan
 from rashomon.harness.spec.nemesis import FaultChoice as FaultChoice
@@ -37,7 +36,6 @@ from rashomon.harness.spec.simulation import SimulationSpec as SimulationSpec
 from rashomon.harness.spec.trigger import Trigger as Trigger
 from rashomon.harness.spec.trigger import TriggerEvent as TriggerEvent
 from rashomon.node.protocol import SERVER, SPARE
-from rashomon.node.registry import unknown_name
 
 FORMAT = 2
 """The format version of a run's files, as stored in `run.yaml`. A `run.yaml` without a version has format 1."""
@@ -88,100 +86,6 @@ class SystemSpec(Named):
     def cluster_kind(self, cluster: str) -> ClusterKind:
         """Return the capabilities that a kind of cluster has with this system, such as whether runs repeat exactly."""
         return source_of(self.name).cluster_kind(cluster, self.options)
-
-
-class ClientsSpec(ExtensibleSpec):
-    """The number of clients, and how they send operations."""
-
-    added = ("bursts_at", "idle", "resend", "spread", "dedicated_readers")
-
-    concurrency: int = Field(
-        default=10,
-        ge=1,
-        le=200,
-        description="The number of concurrent clients, at most 200. Each client has one pending operation at a time.",
-    )
-    rate_per_second: float = Field(
-        default=0.0,
-        ge=0,
-        description="The rate limit for all clients together, in operations per second. 0 means no limit.",
-    )
-    mode: str = Field(
-        default="leader",
-        description="Where clients send their requests. `leader`: clients follow the leader, and fail over to another replica "
-        "after a failure. `pinned`: each client always uses the same replica. A replica name such as `n2`: all clients use "
-        "that replica. The default is `leader` for built-in protocols. For an external system it is `pinned`, unless the "
-        "workload has transactions and the system description has a `leader_role`.",
-    )
-    timeout_seconds: float = Field(
-        default=2.0,
-        gt=0,
-        description="The request timeout, in seconds. The outcome of an attempt that times out is unknown.",
-    )
-    attempts: int = Field(
-        default=3,
-        ge=1,
-        description="The maximum number of times that an operation is sent, including retries. After an attempt with an "
-        "unknown outcome, the operation is retried only with `resend`, or if a built-in protocol deduplicates requests. It is "
-        "then never recorded as `fail`.",
-    )
-    resend: bool = Field(
-        default=False,
-        description="Whether a client sends an operation with an unknown outcome again, with the same request ID. A change "
-        "goes to the next replica. All attempts are one operation in the history, so the system must detect the repetition. "
-        "HTTP requests get the ID as `{request_id}`, and a client class as `self.request_id`.",
-    )
-    bursts_at: tuple[Annotated[float, Field(ge=0)], ...] = Field(
-        default=(),
-        description="The times of request bursts, in seconds after the clients start, such as `[3, 9]`. At each time, two "
-        "thirds of the clients send three seconds' worth of operations within half a second, to the replica that they are "
-        "using. This loads a leader that has just been partitioned. Requires `rate_per_second`.",
-    )
-    spread: float = Field(
-        default=1.0,
-        gt=0,
-        le=1,
-        description="How evenly the clients' operations are spread over time. With 0.05, all clients send within the first 5% "
-        "of each interval, so that their operations overlap even at a low rate. Requires `rate_per_second`.",
-    )
-    idle: bool = Field(
-        default=False,
-        description="Whether the clients send no operations before the final reads, to show what the replicas do on their "
-        "own. Such a run finds little more than crashes.",
-    )
-    dedicated_readers: bool = Field(
-        default=False,
-        description="Whether one client for each replica only reads, always the key that was last changed through another "
-        "replica. This finds stale reads while the writers are blocked. Each replica keeps a writer, so it takes two clients "
-        "per replica. The key has no effect if the workload has no final reads, or its checkers allow stale reads.",
-    )
-
-    @field_validator("mode")
-    @classmethod
-    def _check_mode(cls, mode: str) -> str:
-        if mode not in ("leader", "pinned") and not re.fullmatch(r"n(0|[1-9]\d?)", mode):
-            sentence = unknown_name("mode of clients:", mode, ["leader", "pinned", "n1"])
-            raise PydanticCustomError("problem", "{sentence}", {"sentence": str(sentence)})
-        return mode
-
-    @property
-    def replica(self) -> str | None:
-        """The replica that all clients use, if the campaign names one."""
-        return None if self.mode in ("leader", "pinned") else self.mode
-
-    @property
-    def min_replicas(self) -> int:
-        """The smallest cluster size that includes the replica named in `mode`. It is 1 if `mode` names no replica."""
-        return 1 if self.replica is None else max(1, int(self.replica[1:]))
-
-    def readers(self, replicas: int) -> range:
-        """Return the numbers of the dedicated readers. They are consecutive, so they start at different replicas."""
-        count = min(replicas, self.concurrency - replicas) if self.dedicated_readers and replicas > 1 else 0
-        return range(self.concurrency - count, self.concurrency)
-
-    def reach_all_replicas(self, replicas: int) -> bool:
-        """Return whether the clients eventually try every replica of a cluster of this size while operations keep failing."""
-        return self.mode == "leader" or (self.mode == "pinned" and self.concurrency >= replicas)
 
 
 class ChecksSpec(ExtensibleSpec):
@@ -246,6 +150,7 @@ class RunSpec(ExtensibleSpec):
         "patient_final_reads",
         "verifies_recovery",
         "avoids_stopped_replicas",
+        "probe_resends",
         "server_emulation",
         "expected_anomalies",
         "tolerated_anomalies",
@@ -333,6 +238,11 @@ class RunSpec(ExtensibleSpec):
         default=False,
         description="Whether a fault's random target is chosen among the replicas that the fault can affect. It is true "
         "except in the randomized runs of a simulated search and in older runs.",
+    )
+    probe_resends: bool = Field(
+        default=True,
+        description="Whether the test of the recovery, which tries all replicas, may resend an operation with an unknown "
+        "outcome. It is false for a protocol with pinned clients, whose replicas may recognize only their own requests.",
     )
     server_emulation: Literal[1, 2, 3] = Field(
         default=1,
