@@ -6,6 +6,7 @@ The runs are generated in the same way as by `rashomon explore`. `make test-fals
 from __future__ import annotations
 
 import os
+import threading
 import zlib
 from collections.abc import Iterator
 from typing import Any
@@ -16,6 +17,7 @@ from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
 from rashomon.harness.explore.selftest.cases import Case, cases, promised_cases
 from rashomon.harness.explore.simulate_and_check import explore_run
+from rashomon.harness.runs.run import run_quietly
 from rashomon.harness.spec.run import Named, RunSpec
 from rashomon.harness.spec.simulation import SimulationSpec
 from rashomon.harness.workloads import WORKLOADS
@@ -105,3 +107,18 @@ def test_a_correct_protocol_that_is_not_built_in_has_no_finding(protocol: str, m
     monkeypatch.syspath_prepend(str(DIRECTORY))
     (case,) = load_campaign(DIRECTORY / f"{protocol}.yaml")
     assert_no_finding(case)
+
+
+@pytest.mark.parametrize("is_older_run", [False, True])
+def test_the_probe_does_not_resend_a_pinned_request_to_another_replica(tmp_path, is_older_run):
+    campaign = tmp_path / "causal.yaml"
+    campaign.write_text(
+        """
+        {systems: causal, workloads: causal, cluster: simulated, replicas: 3, duration_seconds: 3, recovery_seconds: 5,
+         clients: {mode: pinned, rate_per_second: 60, timeout_seconds: 0.1}, simulation: {jitter_ms: 80}}
+        """
+    )
+    (case,) = load_campaign(campaign)
+    case = case.model_copy(update={"probe_resends": True}) if is_older_run else case
+    result, _ = run_quietly(case, tmp_path, threading.Event())
+    assert ("broken invariant" in result.anomalies) == is_older_run
