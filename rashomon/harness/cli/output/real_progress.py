@@ -13,14 +13,13 @@ from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.cli.output.terminal import VERDICT_STYLE, print_finding, print_indented, print_plain
 from rashomon.harness.explore.exploration import ExplorationBudget
 from rashomon.harness.explore.real.estimate import estimate_first_pass
+from rashomon.harness.explore.real.outcomes import LOSSES
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import RealFinding, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.request_steps import describe_request, name_of
 from rashomon.harness.text import counted, join_names
-
-_LOSSES = ("lost write", "lost element", "lost entry", "lost mail")
 
 
 def describe_failures(count: int) -> str:
@@ -83,7 +82,7 @@ def print_early_violation(out: Console, result: CheckResult, known: Collection[s
     """Print a violation whose run is still in progress, with its proof unless its anomaly is `known`."""
     finding = next(iter(result.findings), None)
     lines = split_finding(result.checker, "", finding.sentence if finding else result.sentence)
-    if finding and finding.anomaly in _LOSSES:
+    if finding and finding.anomaly in LOSSES:
         headline = "An acknowledged change is missing. The final reads will show whether it is lost or only late."
         lines = lines._replace(headline=headline, details=())
     elif finding and finding.anomaly in known:

@@ -22,6 +22,10 @@ from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.stale_read_chance import MISSED_CHANCE
 from rashomon.harness.spec.run import RunSpec
 
+LOSSES = frozenset({"lost write", "lost element", "lost entry", "lost mail"})
+"""The anomalies that only the recovery time distinguishes from stale reads."""
+_MAY_BE_LATE = "The run was interrupted before the replicas had time to recover, so what seems lost may only be late."
+
 
 def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence[FindingKey]) -> RunOutcome:
     """Return the outcome of a run. `printed` are the findings of flows that were shown while it lasted."""
@@ -40,6 +44,8 @@ def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence
     )
     if result.verdict == "violation" and result.faults and 0 < result.faults.ineffective == result.faults.injected:
         outcome = replace(outcome, reason=f"{result.reason}\nNo fault of this run took effect.")
+    if result.interrupted and not LOSSES.isdisjoint(result.anomalies):
+        outcome = replace(outcome, reason=f"{outcome.reason}\n{_MAY_BE_LATE}")
     if trial.purpose != "flow" and not case.has_request_steps:  # other runs have only an estimated duration
         overhead = (result.seconds.total or 0.0) - expected_seconds(trial.entry)
         return replace(outcome, overhead_seconds=round(max(0.0, overhead), 1))
