@@ -326,7 +326,7 @@ def _fault_seconds(pattern: FaultPattern, variant: _Variant, rng: random.Random)
     if variant in ("light", "heavy"):
         return rng.randint(shortest, longest)
     lasting = [fault_traits(fault) for fault, options in pattern.faults.items() if "for_seconds" not in options]
-    is_outage = any(traits.outage_phrase or traits.category in ("client", "restart") for traits in lasting)
+    is_outage = any(traits.outage_phrase or traits.is_gradual or traits.category == "client" for traits in lasting)
     return longest if is_outage or len(pattern.faults) > 1 else _SHORT_SECONDS[0]
 
 
