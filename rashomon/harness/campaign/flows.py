@@ -37,9 +37,9 @@ def problem_of_flows(case: RunSpec, system: System) -> str | None:
     """Return why a case cannot run the system's flows, or None if it can."""
     flows = system.http.flows if system.http else {}
     options = FlowsOptions.model_validate(case.workload.options)
-    if not flows:
+    if not (system.http and system.http.flow_names):
         name = short_name(case.system.name)
-        return f"{name} has no flows: this workload needs a system description with `flows` under `http`"
+        return f"{name} has no flows: this workload needs a system description with `flows` or `recording` under `http`"
     return (
         _problem_of_keys(case)
         or _problem_of_options(options, flows)

@@ -325,6 +325,10 @@ class ExternalSystem(System):
         """Return the files that the requests of the description send."""
         return [cls.path.parent / name for name in cls.http.file_paths] if cls.http else []
 
+    @classmethod
+    def recording_files(cls) -> list[Path]:
+        return [cls.path.parent / name for name in cls.http.recording.files] if cls.http and cls.http.recording else []
+
     @property
     def client_command(self) -> list[str]:
         """The interpreter, the client class and its options as JSON, for starting `executables/clients.py`."""

@@ -75,7 +75,7 @@ class Subject:
         for case in cases if "workloads" in entry else ():
             self.workloads.setdefault(case.workload.name, []).append(_stated(case.workload))
         stated_flows = self.workloads.pop(FlowsWorkload.name, [] if "workloads" in entry else [{}])
-        flows = self.system.http.flows if self.system.http else {}
+        flows = self.system.http.flow_names if self.system.http else []
         self.flow_options: list[dict[str, Any]] = [
             {**options, "flow": name}
             for options in stated_flows
