@@ -119,6 +119,9 @@ class Subject:
             "faults": {"at each step": list(faults)} if faults else "none",
         }
 
+    def is_recording(self, flow_options: Mapping[str, Any]) -> bool:
+        return self.system.http is not None and flow_options["flow"] not in self.system.http.flows
+
     def step_faults(self, flow_options: Mapping[str, Any]) -> list[FaultItem]:
         """Return the faults for the steps of a flow that both the campaign and the system allow."""
         if self.explore.triggers == {}:
