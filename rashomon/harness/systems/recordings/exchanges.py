@@ -43,6 +43,12 @@ class RecordedRequest:
     has_password: bool = False
     is_login: bool = False
     """Whether the request looks like a login, or the renewal of a token."""
+    has_incomplete_body: bool = False
+    """Whether the file lacks a part of the request's body, such as the content of an upload."""
+    is_sanitized: bool = False
+    """Whether the file has no cookies and no `Authorization` for this request, although the client may have sent them."""
+    follows_logout: bool = False
+    """Whether the user took over the browser of an earlier user, whose logout is not replayed."""
 
 
 class Recording(NamedTuple):
