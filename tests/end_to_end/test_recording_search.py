@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import subprocess
 import sys
 import uuid
 
@@ -13,7 +14,8 @@ from inline_snapshot import snapshot
 from tests.end_to_end.test_database_flows import run
 from tests.end_to_end.test_external_systems import ALL_SYSTEMS
 from tests.support.database_services import PASSWORD, PROGRAMS, database_service, from_this_machine, shop_image
-from tests.support.trial import Trial
+from tests.support.trial import Trial, ended
+from tests.support.waiting import wait_for
 from tests.support.wired import require_networks
 
 pytestmark = [pytest.mark.docker(images=False), pytest.mark.long]
@@ -141,3 +143,39 @@ def test_valid_must_be_earned(trial, modes, entries, reason):
 def test_a_skipped_request_need_not_work(trial):
     write_market(trial, "limited", ANN, skip="POST */checkout")
     assert run(trial)["verdict"] == "valid"
+
+
+@pytest.fixture
+def archive():
+    """An external volume, and a function that runs a script in it."""
+    name = f"rashomon-test-{uuid.uuid4().hex}"
+
+    def execute(script):
+        options = ["--rm", "--network=none", f"--volume={name}:/archive", "--workdir=/archive", "--entrypoint=sh"]
+        command = ["docker", "run", *options, shop_image("REDIS_IMAGE", "redis:7"), "-c", script]
+        return subprocess.run(command, check=True, capture_output=True, text=True).stdout
+
+    execute("echo first >first")
+    yield name, execute
+    subprocess.run(["docker", "volume", "rm", name], check=True, capture_output=True)
+
+
+def test_bind_mounts_and_external_volumes_are_unchanged_after_sigkill_and_after_a_search(trial, archive):
+    name, execute = archive
+    write_market(trial, entries=ANN, external=name)
+
+    def originals():
+        files = {
+            path.name: (path.read_text(), path.stat().st_mtime_ns) for path in (trial.folder / "receipts").iterdir()
+        }
+        return files, execute("cat *")
+
+    receipts, _ = originals()
+    with ended(trial.start("systems: app.yaml")) as process:
+        wait_for(lambda: trial.has_happened('"trial"'), 300)
+        execute("echo second >second")  # a restore would remove this file
+        wait_for(lambda: trial.has_happened(CHECKOUT, '"hold"', '"ok"'), 300)
+        process.kill()
+    assert originals() == (receipts, "first\nsecond\n")
+    assert run(trial)["verdict"] == "valid"
+    assert originals() == (receipts, "first\nsecond\n")

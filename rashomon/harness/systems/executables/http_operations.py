@@ -163,7 +163,7 @@ class HttpOperations:
 
     def _send_literal(self, method: str, path: str, headers: dict[str, str], body: str) -> dict[str, Any]:
         """Send a request. The common headers of the description replace the recorded ones."""
-        sent = {name: text.encode("utf-8", "replace") for name, text in headers.items()}
+        sent = {name: text.encode("latin-1", "replace") for name, text in headers.items()}
         sent.update({name.lower(): text for name, text in self.sender.headers({}, self.options["options"]).items()})
         self.sender.connection.open(self.sender.deadline)
         response = self.sender.connection.exchange(method, path, body.encode("latin-1") or None, sent)

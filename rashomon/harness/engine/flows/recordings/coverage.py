@@ -15,7 +15,7 @@ from rashomon.harness.history.request_steps import name_of
 from rashomon.harness.systems.recordings.exchanges import RecordedRequest
 from rashomon.harness.text import counted, join_names
 
-WRITE_FLOWS = "write `flows` for the requests that use it"
+WRITE_FLOWS = "write `flows` for such requests, and add them to `skip`"
 
 
 class CoverageLedger:
@@ -31,11 +31,7 @@ class CoverageLedger:
 
     def candidates(self) -> list[ReplayedRequest]:
         """Return the requests that change rows, and those that may have been refused because of an earlier request."""
-        usable = [request for request in self.writing if not self._why_unusable(request)]
-        routes = {request.recorded.route for request in usable if request.kinds}
-        return [
-            request for request in usable if request.recorded.route in routes or not is_success(request.response.status)
-        ]
+        return [request for request in self.writing if not self._why_unusable(request)]
 
     def problems_of_replay(self) -> Iterator[str]:
         needed = [request for request in self.writing if not self._is_skipped(request)]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from rashomon.harness.checkers.flows.fields import is_ignored
@@ -48,6 +48,8 @@ class EffectFilter:
     def __init__(self, ignore: Sequence[str]) -> None:
         self._ignore = tuple(ignore)
         self._session_tables: set[str] = set()
+        self._late: set[ChangeKind] = set()
+        self._prompt: set[ChangeKind] = set()
         self._late_tables: set[str] = set()
         self._late_columns_by_table = defaultdict[str, set[str]](set)
 
@@ -58,14 +60,29 @@ class EffectFilter:
                 self._session_tables.add(change.table.name)
 
     def add_late(self, changes: Changes) -> None:
-        for change in (change for rows in changes.values() for change in rows):
-            if change.old is None or change.new is None:
-                self._late_tables.add(change.table.name)
-            else:
-                self._late_columns_by_table[change.table.name] |= columns_of(change)
+        self._late |= kinds_of(changes)
+        self._choose_hidden()
 
-    def is_written_late(self, table: str) -> bool:
-        return unqualified(table) in map(unqualified, [*self._late_tables, *self._late_columns_by_table])
+    def add_prompt(self, changes: Changes, tables: Collection[str]) -> None:
+        """Note the changes to the tables that a request has written before its response. Such changes always count."""
+        self._prompt |= {kind for kind in kinds_of(changes) if unqualified(kind.table) in tables or not any(tables)}
+        self._choose_hidden()
+
+    def _choose_hidden(self) -> None:
+        self._late_tables = {kind.table for kind in self._late if kind.column in (INSERTED, DELETED)}
+        self._late_tables -= {kind.table for kind in self._prompt}
+        self._late_columns_by_table.clear()
+        for kind in self._late - self._prompt:
+            if kind.column not in (INSERTED, DELETED):
+                self._late_columns_by_table[kind.table].add(kind.column)
+
+    def hides_late_writes(self, table: str) -> bool:
+        """Return whether a table has late changes, and none of them counts."""
+        late = [kind for kind in self._late if unqualified(kind.table) == unqualified(table)]
+        return bool(late) and all(
+            kind.table in self._late_tables or kind.column in self._late_columns_by_table.get(kind.table, ())
+            for kind in late
+        )
 
     def apply(self, changes: Changes) -> Changes:
         return {service: list(self._kept(service, rows)) for service, rows in changes.items()}

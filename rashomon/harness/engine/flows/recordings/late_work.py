@@ -1,7 +1,8 @@
 """Learns during the replay which work follows the response of each route.
 
 Trials wait for a worker service, and for writes that follow promptly. What the server itself writes much later, as from a queue
-in its memory, is ignored, because waiting for it would make every trial take seconds.
+in its memory, is ignored, because waiting for it would make every trial take seconds. It is waited for only if some request
+also writes the same data before its response.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from rashomon.harness.checkers.flows.evidence import READING_METHODS
+from rashomon.harness.checkers.flows.harmless import unqualified
 from rashomon.harness.clusters.networks.exchange_watch import SeenExchange
 from rashomon.harness.engine.flows.quiet_period import FIRST_QUIET_SECONDS, FixedQuietPeriod, QuietPeriod
 from rashomon.harness.engine.flows.recordings.effects import Changes, EffectFilter
@@ -49,6 +51,10 @@ class LateWork:
         traffic = self._traffic
         responded = traffic.now()
         route = recorded.route
+        if writes := [sent.statement for sent in traffic.foreground(traffic.seen()) if sent.statement.writes]:
+            self._effects.add_prompt(
+                self._changes(), {unqualified(table) for write in writes for table in write.tables}
+            )
         seen = traffic.wait_for_silence(self.seconds_of(route))
         has_written = any(sent.statement.writes for sent in traffic.foreground(seen))
         is_reading = recorded.request.method in READING_METHODS
@@ -76,7 +82,7 @@ class LateWork:
 
     def _delays(self, route: str) -> list[float]:
         delays = self._work_by_route[route].delay_by_table.items()
-        return [_MARGIN * seconds for table, seconds in delays if not self._effects.is_written_late(table)]
+        return [_MARGIN * seconds for table, seconds in delays if not self._effects.hides_late_writes(table)]
 
     def _wait_long(self, prompt_messages: int, replica: str) -> list[SeenExchange]:
         traffic = self._traffic

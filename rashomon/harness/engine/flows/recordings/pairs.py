@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterator, Sequence
 from enum import IntEnum
+from itertools import accumulate
 from typing import NamedTuple
 
 from rashomon.harness.checkers.flows.harmless import unqualified
@@ -104,6 +105,7 @@ def rank_pairs(requests: Sequence[ReplayedRequest]) -> list[RequestPair]:
     footprints = list(map(_Footprint, requests))
     writers = Counter(row for footprint in footprints for row in footprint.changed)
     repetitions = Counter[Hashable]()
+    last_by_behavior = {footprint.behavior: footprint for footprint in footprints}
     rank_by_pair = {}
     for first, second in _candidates(footprints):
         if (relation := _relation(first, second)) is None:
@@ -111,15 +113,24 @@ def rank_pairs(requests: Sequence[ReplayedRequest]) -> list[RequestPair]:
         behavior = relation, frozenset((first.behavior, second.behavior)), first.recorded.user == second.recorded.user
         has_read = first.request.is_reading or second.request.is_reading
         is_close = relation is PairRelation.ITSELF or (relation is PairRelation.SAME_ROW and not has_read)
-        pair = RequestPair(first.recorded, second.recorded, is_close and not repetitions[behavior])
+        reaches_limit = first is second is last_by_behavior[first.behavior] and not has_read  # such as the last seat
+        repetition = min(repetitions[behavior], 2) if reaches_limit else repetitions[behavior]
+        pair = RequestPair(first.recorded, second.recorded, reaches_limit or (is_close and not repetition))
         rank_by_pair[pair] = _PairRank(
             is_optional=not pair.is_required,
-            level=relation + repetitions[behavior] + (2 if has_read else 0),
+            level=relation + repetition + (2 if has_read else 0),
             writers=0 if first is second else min((writers[row] for row in first.changed & second.changed), default=2),
             distance=second.recorded.number - first.recorded.number,
         )
         repetitions[behavior] += 1
     return sorted(rank_by_pair, key=lambda pair: rank_by_pair[pair])
+
+
+def count_distant_pairs(requests: Sequence[ReplayedRequest]) -> int:
+    """Count the pairs that are not even ranked, because too many requests lie between them."""
+    footprints = list(map(_Footprint, requests))
+    possible = sum(accumulate(int(bool(footprint.written)) for footprint in footprints))
+    return possible - sum(1 for _ in _candidates(footprints))
 
 
 def _candidates(footprints: Sequence[_Footprint]) -> Iterator[tuple[_Footprint, _Footprint]]:

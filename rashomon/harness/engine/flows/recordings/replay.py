@@ -15,7 +15,7 @@ from rashomon.harness.engine.exchanges import ends_of
 from rashomon.harness.engine.flows.checkpoints.project import Checkpoint, NoTablesYet, ProjectCheckpoints
 from rashomon.harness.engine.flows.recordings.effects import ChangeKind, Changes, EffectFilter, kinds_of
 from rashomon.harness.engine.flows.recordings.late_work import LateWork
-from rashomon.harness.engine.flows.recordings.sending import is_error, send_literal
+from rashomon.harness.engine.flows.recordings.sending import is_error, learn_trial_secrets, send_literal
 from rashomon.harness.engine.flows.steps import StepSender
 from rashomon.harness.engine.traffic import RequestTraffic
 from rashomon.harness.systems.http.recording import RecordingSettings
@@ -124,6 +124,7 @@ class RecordingReplay:
         """Send a request outside a trial, and wait for the work that follows it."""
         self._traffic.restart()
         response = send_literal(self.sender, self.sender.first_replica, request)
+        learn_trial_secrets(response)
         self._traffic.wait_for_silence(self.late_work.seconds_of(recorded.route))
         return response
 

@@ -23,7 +23,7 @@ from rashomon.harness.engine.flows.finder import FlowFinder
 from rashomon.harness.engine.flows.progress import FlowProgress
 from rashomon.harness.engine.flows.recordings.coverage import WRITE_FLOWS, CoverageLedger
 from rashomon.harness.engine.flows.recordings.finders import CommitFinder, PairFinder
-from rashomon.harness.engine.flows.recordings.pairs import RequestPair, rank_pairs
+from rashomon.harness.engine.flows.recordings.pairs import RequestPair, count_distant_pairs, rank_pairs
 from rashomon.harness.engine.flows.recordings.replay import RecordingReplay
 from rashomon.harness.engine.flows.recordings.stages import PairPlacement, StageFinder, placements_of
 from rashomon.harness.engine.flows.recordings.steps import RecordedSteps
@@ -92,6 +92,11 @@ class RecordingSearch:
             self._search()
             problems = [*self._ledger.problems_of_replay(), *self._problems, *self._ledger.problems()]
             notes = [*self._unrestored_stores(), *replay.checkpoints.notes(), *replay.effects.notes()]
+            if self.context.sender.http.flows and not self.options.flow:
+                with suppress(RestoreError):  # the setup of a written flow then reports what is wrong
+                    replay.checkpoints.reset()
+        if not (self._has_faults or self.options.pair) and (distant := count_distant_pairs(self._ledger.candidates())):
+            notes.append(f"left out {counted(distant, 'pair')} with many other or similar requests in between")
         if self._stages.renewals:
             notes.append(
                 f"the replay was repeated {counted(self._stages.renewals, 'time')}, as requests stopped working"
@@ -171,7 +176,7 @@ class RecordingSearch:
             self._advance(flow)
             if any(trial.is_concurrent for trial in flow.runner.model.trials):
                 self._ledger.tested |= {pair.first, pair.second}
-        if not is_placed:
+        if not is_placed and self._replay.requests[pair.second].kinds:
             self._ledger.left_out_pairs["pairs whose requests do not work at a common checkpoint"].append(pair.name)
 
     def _placements(self, pair: RequestPair) -> Iterable[PairPlacement]:

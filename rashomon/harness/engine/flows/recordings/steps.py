@@ -12,7 +12,7 @@ from rashomon.harness.checkers.flows.refusals import is_success
 from rashomon.harness.engine.flows.checkpoints.project import RestoreError
 from rashomon.harness.engine.flows.database.net_change import net_change
 from rashomon.harness.engine.flows.database.value_changes import TrialPeriod
-from rashomon.harness.engine.flows.recordings.sending import is_error, send_literal
+from rashomon.harness.engine.flows.recordings.sending import is_error, is_page, learn_trial_secrets, send_literal
 from rashomon.harness.engine.flows.recordings.stages import PairPlacement, StageFinder
 from rashomon.harness.engine.flows.steps import DataRenewed, StepFailed, TrialSteps
 from rashomon.harness.history.flow_trials import ActionResponse, ObservedValue, PlannedRequest, Schedule
@@ -21,8 +21,6 @@ from rashomon.harness.systems.hashed_secrets import redact_json
 from rashomon.harness.systems.http.steps import redact_url
 from rashomon.harness.systems.recordings.divergence import asks_for_login
 from rashomon.harness.systems.recordings.exchanges import LiteralResponse, RecordedRequest
-
-_MAX_TEXT_LENGTH = 300
 
 
 class _SentRequest(NamedTuple):
@@ -54,6 +52,7 @@ class RecordedSteps(TrialSteps):
         began = self._sender.now()
         response = send_literal(self._sender, request.replica, requests[recorded])
         ended = self._sender.now()
+        learn_trial_secrets(response)
         self._sent.append(_SentRequest(recorded, response))
         location = redact_url(response.header("location"))
         return ActionResponse(response.status, self._body_of(response), began, ended, location, recorded.route)
@@ -92,7 +91,7 @@ class RecordedSteps(TrialSteps):
         text = response.text or ""
         with suppress(ValueError, RecursionError):
             return redact_json(json.loads(text, parse_constant=str))
-        if response.status is None or len(text) <= _MAX_TEXT_LENGTH:
+        if not is_page(response):
             return redact_json(text)
         refusals = [pattern.text for pattern in self._sender.http.refused if pattern.text and pattern.text in text]
         return " ".join(["(a page)", *refusals])
