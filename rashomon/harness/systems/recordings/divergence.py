@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import re
 from typing import Any
+from urllib.parse import parse_qsl
 
 from rashomon.harness.systems.executables.http_requests import LOGIN_PAGE
 from rashomon.harness.systems.http.steps import redact_url
 from rashomon.harness.systems.recordings.exchanges import LiteralResponse
-from rashomon.harness.systems.recordings.fields import URL_START, parse_json, url_fields
-from rashomon.harness.systems.recordings.names import looks_random
+from rashomon.harness.systems.recordings.fields import URL_START, parse_json
+from rashomon.harness.systems.recordings.names import looks_random, may_be_short_ids
 from rashomon.harness.systems.recordings.routes import mask_path, printable
 from rashomon.harness.systems.redact import redact
 
@@ -62,9 +63,9 @@ def _target(response: LiteralResponse) -> str:
         return ""
     start = match.end() if (match := URL_START.match(url)) else 0
     parameters = sorted(
-        field.name if _ERROR_KEY.fullmatch(field.name) else f"{field.name}={mask_path(field.value)}"
-        for field in url_fields(url.removesuffix("?error") + ("?error=1" if url.endswith("?error") else ""))
-        if _ERROR_KEY.fullmatch(field.name) or field.name in ("action", "controller", "route")
+        name if _ERROR_KEY.fullmatch(name) else f"{name}={mask_path(value)}"
+        for name, value in parse_qsl(url.partition("?")[2], keep_blank_values=True)
+        if _ERROR_KEY.fullmatch(name) or name in ("action", "controller", "route")
     )
     return (re.split(r"[?#;]", url[start:])[0] or "/") + ("?" + "&".join(parameters) if parameters else "")
 
@@ -76,11 +77,7 @@ def _is_same_target(expected: str, live: str) -> bool:
 
 def _is_same_segment(old: str, new: str) -> bool:
     masked = {mask_path(old), mask_path(new)}
-    if len(masked) == 1 or all("{id}" in segment for segment in masked):
-        return True
-    # A short random ID or suffix may look like a word, but has a fixed length.
-    is_irregular = re.search(r"\d[A-Za-z]|[A-Za-z]\d.|[a-z][A-Z](?![a-z]{2})|[A-Z]{2}", f"{old}\n{new}")
-    return len(old) == len(new) and bool(is_irregular or looks_random(old) or looks_random(new))
+    return len(masked) == 1 or all("{id}" in segment for segment in masked) or may_be_short_ids(old, new)
 
 
 def _describe(response: LiteralResponse) -> str:

@@ -58,6 +58,12 @@ def looks_random(text: str) -> bool:
     return re.search(pattern, text) is not None or is_token(text)
 
 
+def may_be_short_ids(first: str, second: str) -> bool:
+    """Return whether two texts may come from one generator. A short ID can look like a word, but has a fixed length."""
+    is_irregular = re.search(r"\d[A-Za-z]|[A-Za-z]\d.|[a-z][A-Z](?![a-z]{2})|[A-Z]{2}", f"{first}\n{second}")
+    return len(first) == len(second) and bool(is_irregular or looks_random(first) or looks_random(second))
+
+
 def is_token(text: str) -> bool:
     """Return whether a text is long and irregular enough to be a UUID, a hash or a credential."""
     if (

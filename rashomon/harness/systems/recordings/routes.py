@@ -17,6 +17,12 @@ _DISPATCHING_NAME = re.compile(
     r"_?(action|method)|controller|module|(rest_)?route|task|do|op|cmd|act|wc-ajax|operationName"
 )
 _GRAPHQL_OPERATION = re.compile(r"\s*(?:(?:query|mutation)\s+(\w+)|(?:(?:query|mutation)[^{]*)?\{\s*(\w+))")
+_SESSION_DELETION = re.compile(r"DELETE \S*/(sessions?|login|auth|token)(/current)?/?|POST \S*/session\?_method=delete")
+# These patterns match the words of a route, joined by spaces.
+_LOGOUT = re.compile(r"\b(log ?(out|off)|sign ?out)( (php|json|aspx?|do|all|user|mutation|method delete))?$")
+_LOGIN = re.compile(r"\b((log|sign) ?in|(o?auth|refresh|renew) token|(auth|token|jwt|session|post|api) refresh)$")
+_PASSWORD_LOGIN = re.compile(r"\b((log|sign) ?[io]n|authenticat\w+|auth with|jwt)\b|\b(auth|sessions?|tokens?)$")
+_ACCOUNT_CHANGE = re.compile(r"\b(regist\w+|sign ?up|reset|change|forgot|settings)\b")
 
 
 def route_of(request: LiteralRequest, secrets: Container[str] = (), shows_host: bool = False) -> str:
@@ -65,25 +71,11 @@ def _operations(request: LiteralRequest) -> Iterator[str]:
 
 
 def is_logout(route: str) -> bool:
-    if re.fullmatch(r"DELETE \S*/(sessions?|login|auth|token)(/current)?/?|POST \S*/session\?_method=delete", route):
-        return True
-    return (
-        re.search(r"\b(log ?(out|off)|sign ?out)( (php|json|aspx?|do|all|user|mutation))?$", " ".join(words_of(route)))
-        is not None
-    )
+    return bool(_SESSION_DELETION.fullmatch(route) or _LOGOUT.search(" ".join(words_of(route))))
 
 
 def is_login(route: str, has_password: bool) -> bool:
     words = " ".join(words_of(route))
-    if route.startswith(READING_METHODS) and not has_password:
+    if (route.startswith(READING_METHODS) and not has_password) or _ACCOUNT_CHANGE.search(words):
         return False
-    if re.search(r"\b(regist\w+|sign ?up|reset|change|forgot|settings|admin auth)\b", words):
-        return False
-    if has_password and re.search(
-        r"\b((log|sign) ?[io]n|authenticat\w+|auth with|jwt)\b|\b(auth|sessions?|tokens?)$", words
-    ):
-        return True
-    return (
-        re.search(r"\b((log|sign) ?in|(o?auth|refresh|renew) token|(auth|token|jwt|session|post|api) refresh)$", words)
-        is not None
-    )
+    return bool(_LOGIN.search(words) or (has_password and _PASSWORD_LOGIN.search(words)))

@@ -36,12 +36,11 @@ from rashomon.harness.systems.recordings.routes import printable
 from rashomon.harness.systems.recordings.secrets import (
     access_token,
     is_token_name,
+    learn_recorded_secrets,
     learn_response_secrets,
-    request_secrets,
-    response_secrets,
 )
 from rashomon.harness.systems.recordings.values import ResponseMatcher, ValueMap
-from rashomon.harness.systems.redact import learn_secrets, redact
+from rashomon.harness.systems.redact import redact
 
 _MIN_SESSION_LENGTH = 16
 _RECORD_AGAIN = "record again with `rashomon up --record`"
@@ -78,7 +77,7 @@ class Translator:
         """Whether any request, except for the home page, got its recorded response."""
         self._has_bodies = any(recorded.response.text for recorded in recording.requests)
         for recorded in recording.requests:
-            learn_secrets(request_secrets(recorded.request) | response_secrets(recorded.response))
+            learn_recorded_secrets(recorded)
 
     def translate(self, recorded: RecordedRequest) -> LiteralRequest:
         user = self._user(recorded)
@@ -128,13 +127,13 @@ class Translator:
             return scheme + space + user.access_token if is_unknown and "authorization" in user.unmatched else ""
         live = user.unmatched.get(_key_of(sent), "")
         if CSRF_NAME.search(sent.name) and "nonce" not in sent.name.lower():
-            cookies = self._cookies_for(recorded).items()
-            mirrored = next((decode_cookie(value) for name, value in cookies if CSRF_NAME.search(name)), "")
-            if sent.place == "header" and any(_key_of(HttpField(name, "")) == _key_of(sent) for name, _ in cookies):
-                return next(
-                    decode_cookie(value) for name, value in cookies if _key_of(HttpField(name, "")) == _key_of(sent)
-                )
-            return live or user.csrf_token or mirrored
+            cookies = {
+                _key_of(HttpField(name, value)): decode_cookie(value)
+                for name, value in self._cookies_for(recorded).items()
+                if CSRF_NAME.search(name)
+            }
+            mirrored = cookies.get(_key_of(sent)) if sent.place == "header" else ""
+            return mirrored or live or user.csrf_token or next(iter(cookies.values()), "")
         return live if looks_random(sent.value) and not self._values.is_taken(live) else ""
 
     def learn(self, recorded: RecordedRequest, live: LiteralResponse) -> None:
@@ -202,20 +201,18 @@ class Translator:
                     self._stated_scheme = "Bearer" if stated.value.lower() == "bearer" else stated.value
 
     def _learn_unmatched(self, recorded: RecordedRequest, fields: list[HttpField], user: _LiveUser) -> None:
+        may_create = recorded.request.method not in READING_METHODS  # a read may return IDs of the initial data
         values_by_key = defaultdict(set)
         for received in fields:
+            is_new = (
+                received.place == "body" and looks_random(received.value) and not self._values.is_taken(received.value)
+            )
             if CSRF_NAME.search(received.name) and is_token_name(received.name) and len(received.value) >= 8:
                 user.unmatched[_key_of(received)] = received.value
                 if "nonce" not in received.name.lower():
                     user.csrf_token = received.value
-            elif (
-                received.place == "body" and looks_random(received.value) and not self._values.is_taken(received.value)
-            ):
-                # An ID that a mere read returns may belong to the initial data.
-                if is_token_name(received.name) or (
-                    is_id_name(received.name) and recorded.request.method not in READING_METHODS
-                ):
-                    values_by_key[_key_of(received)].add(received.value)
+            elif is_new and (is_token_name(received.name) or (may_create and is_id_name(received.name))):
+                values_by_key[_key_of(received)].add(received.value)
         user.unmatched.update({key: values.pop() for key, values in values_by_key.items() if len(values) == 1})
 
     def is_session_value(self, text: str) -> bool:
@@ -246,7 +243,7 @@ class Translator:
             )
         if is_denied and not recorded.is_login:
             if recorded.is_sanitized:
-                return f"the request probably needs a cookie or an `Authorization` header that was not exported: {_RECORD_AGAIN}"
+                return f"the request probably needs a cookie or a token that was not exported: {_RECORD_AGAIN}"
             return (
                 "the user's login may have failed or expired: check that the account exists, and let tokens last longer"
             )

@@ -32,6 +32,7 @@ from rashomon.harness.systems.recordings.names import (
     is_number,
     is_token,
     looks_random,
+    may_be_short_ids,
     noun_of,
 )
 from rashomon.harness.systems.recordings.secrets import is_token_name
@@ -45,13 +46,15 @@ _PARTS = (_WORD, re.compile(r"[\w-]+", re.ASCII), re.compile(rf"{_UUID}|[A-Za-z\
 
 
 class ValueMap:
+    """Maps recorded tokens, IDs and versions to their live values."""
+
     def __init__(self) -> None:
         self._tokens: dict[str, str] = {}
         self._live_tokens: set[str] = set()
         self._credentials_by_user: dict[str, dict[str, str]] = {}
         """The tokens that may be renewed. The latest live value counts, whereas an ID keeps its first live value."""
         self._ids: dict[tuple[str, str], dict[bool, str]] = {}
-        """The live IDs by entity and recorded ID, and then by whether they were in a path: `/issues/1` may not be `issue_id=1`."""
+        """The live IDs by entity and recorded ID, then by whether a path had them: `/issues/1` may not be `issue_id=1`."""
         self._versions: dict[str, dict[str, str]] = {}
         """The live versions by recorded version, and then by the recorded ID of their object. The latest has the ID ""."""
 
@@ -135,7 +138,7 @@ class ResponseMatcher:
             self._match_text(expected.text, live.text)
 
     def _match_value(self, field: HttpField, new: str, is_result: bool = False, object_id: str = "") -> None:
-        """Learn one pair. `is_result` says that a write returned the value outside any list, so that the pair is certain."""
+        """Learn one pair. `is_result` says that a write returned the value outside any list, so the pair is certain."""
         old = field.value
         if not old or not new:
             return
@@ -159,16 +162,13 @@ class ResponseMatcher:
         is_random = len(old) >= 5 and (looks_random(old) or looks_random(new))
         if field.place != "path" and ((_is_url(old) and _is_url(new)) or field.name == "location"):
             self._match_url(old, new, is_result)
-            if is_token(old) and "?" not in old and is_token_name(field.name):  # base64 may begin with a slash
-                self._values.add_credential(old, new, self._recorded.user)
         elif is_token_name(field.name) and (is_random or (len(old) >= 6 and field.name != "key")):
             self._values.add_credential(old, new, self._recorded.user)
-        elif is_random and not re.fullmatch(r"\d{4}-\d\d-\d\d|-?\d+\.\d+", old):
+        elif is_random and not re.fullmatch(r"\d{4}-\d\d-\d\d|-?\d+\.\d+|.*@.*", old):
             self._values.add_token(old, new)
-        elif is_result and is_id_name(field.name) and abs(len(old) - len(new)) <= (0 if field.place == "path" else 2):
-            # A short random ID or suffix can look like a word.
+        elif is_result and is_id_name(field.name) and (field.place != "path" or may_be_short_ids(old, new)):
             self._values.add_id(field, new, overrides=False)
-            if len(old) >= 6 and field.place != "path":
+            if len(old) == len(new) >= 6:
                 self._values.add_token(old, new)
 
     def _match_url(self, old: str, new: str, is_result: bool) -> None:
@@ -195,7 +195,7 @@ class ResponseMatcher:
             self._match_value(field._replace(value=str(old)), str(new), is_result, object_id)
 
     def _align(self, field: HttpField, old: list[Any], new: list[Any]) -> Iterable[tuple[Any, Any]]:
-        """Pair the elements of two lists by known ID, then by content, and then by position. Random IDs may decide the order."""
+        """Pair the elements of two lists by known ID, content, or else position. Random IDs may decide the order."""
 
         def keys(element: Any, is_recorded: bool) -> tuple[Hashable, ...]:
             members = element if isinstance(element, dict) else {"id": element}
@@ -252,7 +252,7 @@ class ResponseMatcher:
 
 
 def _changed_words(words: list[str], common: set[str], segments: set[str]) -> Iterable[tuple[Hashable, HttpField]]:
-    """Yield each word that is not `common`, with its context: the two previous words, and the unchanged `segments` of a link."""
+    """Yield each word that is not `common`, with its context: the two previous words, and a link's unchanged `segments`."""
     words = ["", "", *(word for word in words if word != ":")]
     for index, word in enumerate(words):
         if word and word not in common:
@@ -273,7 +273,8 @@ def _grouped(pairs: Iterable[tuple[Hashable, Any]]) -> defaultdict[Hashable, lis
 
 
 def _is_url(text: str) -> bool:
-    return URL_START.match(text) is not None and " " not in text
+    may_be_base64 = re.fullmatch(r"(?!/[a-z]{3,}/)(?=.*[A-Z])[A-Za-z\d+/]{20,}=*", text) and is_token(text)
+    return URL_START.match(text) is not None and " " not in text and not may_be_base64
 
 
 def _bare_version(text: str) -> str:
