@@ -146,7 +146,7 @@ def test_request_bodies(tmp_path: Path, posted: dict[str, Any], length: int, bod
     [
         (f"/api/v1/checks/{UUID}/pause?page=2", None, "/api/v1/checks/{id}/pause", False),
         ("/catalogue/red-shoes_12/addToShoppingCart", None, "/catalogue/red-shoes_{id}/addToShoppingCart", False),
-        ("/index.php?controller=cart&id=3", "action=save", "/index.php?controller=cart&action=save", False),
+        ("/index.php?controller=cart&id=3", "action=save", "/index.php?action=save&controller=cart", False),
         ("/graphql", {"query": "mutation { addItem(id: 3) { id } }"}, "/graphql addItem", False),
         ("/graphql", {"operationName": "SignIn"}, "/graphql SignIn", True),
         ("/rpc", [{"jsonrpc": "2.0", "method": "cart.add\x1b"}], "/rpc cart.add%1B", False),

@@ -36,7 +36,7 @@ def route_of(request: LiteralRequest, secrets: Container[str] = (), shows_host: 
     }
     target = (request.headers["host"] if shows_host else "") + mask_path(request.path.partition("?")[0], secrets)
     if parameters:
-        target += "?" + "&".join(parameters.values())
+        target += "?" + "&".join(sorted(parameters.values()))
     operations = ",".join(dict.fromkeys(mask_path(name, secrets) for name in _operations(request)))
     return printable(f"{request.method} {target} {operations}".rstrip())
 
