@@ -49,6 +49,7 @@ def random_token(kind: str, generator: random.Random) -> str:
         "jwt": f"eyJhbGciOiJIUzI1NiJ9.eyJ{safe[:20]}.{safe}",
         "uuid": str(uuid.UUID(bytes=data[:16])),
         "nanoid": safe[:21],
+        "short": safe[:8],
         "slug": f"my-post-{data.hex()[:6]}",
     }[kind]
 
@@ -66,7 +67,7 @@ CARRIERS = {
 
 @pytest.mark.slow
 @pytest.mark.parametrize("carrier", CARRIERS)
-@pytest.mark.parametrize("kind", ["base64", "slash", "jwt", "uuid", "nanoid", "slug"])
+@pytest.mark.parametrize("kind", ["base64", "slash", "jwt", "uuid", "nanoid", "short", "slug"])
 def test_a_token_is_replaced_in_each_spelling(tmp_path: Path, kind: str, carrier: str) -> None:
     def use(token: str) -> dict[str, Any]:
         url = f"/things/{quote(token, '=')}?t={quote(token, '')}"

@@ -60,7 +60,7 @@ def looks_random(text: str) -> bool:
 
 def may_be_short_ids(first: str, second: str) -> bool:
     """Return whether two texts may come from one generator. A short ID can look like a word, but has a fixed length."""
-    is_irregular = re.search(r"\d[A-Za-z]|[A-Za-z]\d.|[a-z][A-Z](?![a-z]{2})|[A-Z]{2}", f"{first}\n{second}")
+    is_irregular = re.search(r"\d[A-Za-z]|[a-z][A-Z](?![a-z]{2})|[A-Z]{2}[a-z]", f"{first} {second}")
     return len(first) == len(second) and bool(is_irregular or looks_random(first) or looks_random(second))
 
 

@@ -159,7 +159,7 @@ class ResponseMatcher:
 
     def _match_word(self, field: HttpField, new: str, is_result: bool) -> None:
         old = field.value
-        is_random = len(old) >= 5 and (looks_random(old) or looks_random(new))
+        is_random = len(old) >= 5 and (looks_random(old) or looks_random(new) or may_be_short_ids(old, new))
         if field.place != "path" and ((_is_url(old) and _is_url(new)) or field.name == "location"):
             self._match_url(old, new, is_result)
         elif is_token_name(field.name) and (is_random or (len(old) >= 6 and field.name != "key")):
