@@ -89,6 +89,8 @@ class PostgresRestorer(RowRestorer):
         self._journal = journal
         self._after_reset = after_reset
         self._widths_by_oid: dict[int, int] = {}
+        self._lock_plan = 0
+        """Selects the order and the mode of the locks. A restore begins with the plan that last succeeded."""
         self._reset_statements = ""
         self._last_values: dict[int, int] = {}
 
@@ -121,8 +123,9 @@ class PostgresRestorer(RowRestorer):
         for oid in self._rewound_sequences():
             self._client.execute(f"SELECT setval({oid}, {self._last_values[oid]});")
         names = list(names_by_oid.values())
-        random.Random(attempt).shuffle(names)  # a fixed order could deadlock with the same worker each time
-        lock = f"LOCK ONLY {', ONLY '.join(names)} IN {_LOCK_MODES[attempt % 2]} MODE;" if names else ""
+        plan = self._lock_plan + attempt
+        random.Random(plan).shuffle(names)  # a fixed order could deadlock with the same worker each time
+        lock = f"LOCK ONLY {', ONLY '.join(names)} IN {_LOCK_MODES[plan % 2]} MODE;" if names else ""
         needed = difference(delta, _delta_of(self._client.execute(_BEGIN + lock + _TAKE)))
         needed = RowDelta({row: count for row, count in needed.items() if int(row.table) in names_by_oid})
         try:
@@ -134,6 +137,7 @@ class PostgresRestorer(RowRestorer):
             self._client.execute("ROLLBACK;")
             raise UnrestorableRows(f"rows of {min(wrong)} differ after they were written back")
         self._commit()
+        self._lock_plan = plan
 
     def reset_ids(self) -> None:
         self._client.query(self._reset_statements)
