@@ -51,7 +51,12 @@ def described(directory):
     mounts = "data:/data ./bound:/bound ./nested:/bound/nested:ro external:/external device:/device /anonymous ./single:/single"
     idle = {"image": image, "command": ["sleep", "infinity"]}
     services = {
-        "api": {"image": image, "command": ["python3", "-c", APPLICATION], "volumes": mounts.split(), "depends_on": {"db": {"condition": "service_healthy"}}},
+        "api": {
+            "image": image,
+            "command": ["python3", "-c", APPLICATION],
+            "volumes": mounts.split(),
+            "depends_on": {"db": {"condition": "service_healthy"}},
+        },
         "db": {
             "image": shop_image("POSTGRES_IMAGE", "postgres:15"),
             "environment": {"POSTGRES_PASSWORD": "secret"},

@@ -259,6 +259,19 @@ def test_mariadb_restores_cascades_in_a_large_table_and_resets_sequences(mariadb
     mariadb.journal.unobserved.clear()
 
 
+@journals.needs_mariadb
+def test_mariadb_tells_an_update_without_effect_from_an_update_of_the_time(mariadb):
+    mariadb.sql(
+        "CREATE TABLE seen (id int PRIMARY KEY, n int, at datetime ON UPDATE CURRENT_TIMESTAMP);"
+        "INSERT INTO seen VALUES (1, 0, '2020-01-01');"
+    )
+    store = store_of(mariadb)
+    mariadb.sql("UPDATE seen SET n = 0; LOCK TABLES seen WRITE; UPDATE seen SET at = NOW(); UNLOCK TABLES;")
+    assert [change.old == change.new for change in store.changes()] == [True, False]
+    store.restore(INITIAL)
+    assert mariadb.sql("SELECT at FROM seen;") == ["2020-01-01 00:00:00"]
+
+
 def test_postgresql_needs_a_superuser(tmp_path):
     with journals.started(database_service("postgresql", tmp_path)) as db:
         db.sql(

@@ -56,7 +56,9 @@ _TRIGGER = """
 DROP TRIGGER IF EXISTS {name};
 DELIMITER //
 CREATE TRIGGER {name} AFTER {event} ON {table} FOR EACH ROW BEGIN
+  DECLARE is_skipped BOOL DEFAULT FALSE;
   DECLARE CONTINUE HANDLER FOR 1054 BEGIN END;
+  {check}
   INSERT INTO {journal} VALUES (UUID_SHORT(), @@foreign_key_checks, {old}, {new});
 END//
 DELIMITER ;
@@ -259,7 +261,11 @@ class MysqlJournal(RowJournal, RowRestorer):
             name = quote_name(table.database, f"{table.journal_name}_{event}")
             old = "'null'" if event == "INSERT" else table.as_json("OLD")
             new = "'null'" if event == "DELETE" else table.as_json("NEW")
-            statements += _TRIGGER.format(name=name, event=event, table=table.quoted, journal=journal, old=old, new=new)
+            if check := table.skipped_update_check() if event == "UPDATE" else "":
+                new = f"IF(is_skipped, {old}, {new})"
+            statements += _TRIGGER.format(
+                name=name, event=event, table=table.quoted, journal=journal, old=old, new=new, check=check
+            )
         try:
             self._client.execute(statements)
         except SqlError as error:

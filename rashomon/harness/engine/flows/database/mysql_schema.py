@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 from collections import defaultdict
+from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
@@ -46,7 +47,7 @@ class MysqlColumn(NamedTuple):
             return f"{value} + 0"
         elif self.data_type == "timestamp":
             utc = f"TIMESTAMP '1970-01-01 00:00:00' + INTERVAL UNIX_TIMESTAMP({value}) * 1000000 MICROSECOND"
-            value = f"DATE_FORMAT({utc}, '{_ISO_FORMAT}+00:00')"
+            value = f"IF({value} + 0 = 0, '0000-00-00', DATE_FORMAT({utc}, '{_ISO_FORMAT}+00:00'))"
         elif self.data_type == "datetime":
             value = f"DATE_FORMAT({value}, '{_ISO_FORMAT}')"
         elif not self.collation and self.data_type not in _PRINTABLE:
@@ -102,6 +103,33 @@ class MysqlTable:
 
     def as_json(self, row: str) -> str:
         return f"JSON_ARRAY({', '.join(column.as_json(row) for column in self.columns)})"
+
+    def skipped_update_check(self) -> str:
+        """Return the statement of a trigger that sets `is_skipped` if an update has left its row unchanged.
+
+        MariaDB then still shows a new time in the `ON UPDATE` columns of `NEW`. Only the stored row reveals whether that
+        time was written. With a key, the lookup reads only the row that the update has locked.
+        """
+        automatic = [column for column in self.columns if "on update" in column.extra.lower()]
+        if not automatic:
+            return ""
+
+        def equal(columns: Iterable[MysqlColumn], first: str, second: str) -> str:
+            tests = (
+                f"CAST({column.as_json(first)} AS BINARY) <=> CAST({column.as_json(second)} AS BINARY)"
+                for column in columns
+            )
+            return " AND ".join(tests) or "TRUE"
+
+        if self.observed.key:
+            key = " AND ".join(f"t.{name} = NEW.{name}" for name in map(quote_name, self.observed.key))
+            lookup = f"COUNT(*) = 0 INTO is_skipped FROM {self.quoted} t WHERE {key} AND {equal(automatic, 't', 'NEW')}"
+        else:
+            lookup = f"COUNT(*) > 0 INTO is_skipped FROM {self.quoted} t WHERE {equal(self.columns, 't', 'OLD')}"
+        others = [column for column in self.columns if column not in automatic and not column.is_generated]
+        return (
+            f"IF {equal(others, 'OLD', 'NEW')} AND NOT ({equal(automatic, 'OLD', 'NEW')}) THEN SELECT {lookup}; END IF;"
+        )
 
     def exact_row(self, values: list[Any]) -> Row:
         """Name the values of `as_json`. Fractions and JSON documents remain text."""
