@@ -125,7 +125,8 @@ class MysqlTable:
             key = " AND ".join(f"t.{name} = NEW.{name}" for name in map(quote_name, self.observed.key))
             lookup = f"COUNT(*) = 0 INTO is_skipped FROM {self.quoted} t WHERE {key} AND {equal(automatic, 't', 'NEW')}"
         else:
-            lookup = f"COUNT(*) > 0 INTO is_skipped FROM {self.quoted} t WHERE {equal(self.columns, 't', 'OLD')}"
+            is_now = f"TIMESTAMPDIFF(SECOND, NEW.{quote_name(automatic[0].name)}, NOW(6)) <=> 0"
+            lookup = f"COUNT(*) > 0 AND {is_now} INTO is_skipped FROM {self.quoted} t WHERE {equal(self.columns, 't', 'OLD')}"
         others = [column for column in self.columns if column not in automatic and not column.is_generated]
         return (
             f"IF {equal(others, 'OLD', 'NEW')} AND NOT ({equal(automatic, 'OLD', 'NEW')}) THEN SELECT {lookup}; END IF;"
