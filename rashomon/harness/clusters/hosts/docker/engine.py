@@ -288,7 +288,7 @@ class Engine:
         """Return the volumes that were created for a project, except those that stand for other storage."""
         with _as_cluster_error("the volumes could not be listed"):
             volumes = self._client.api.volumes(filters={"label": f"{PROJECT}={project}"})["Volumes"] or ()
-        return {volume["Name"] for volume in volumes if volume["Driver"] == "local" and not volume.get("Options")}
+        return {volume["Name"] for volume in volumes if not volume.get("Options")}
 
     def written_paths(self, container: Container) -> list[str]:
         """Return the paths outside its mounts that a container has changed, or opened for writing."""
