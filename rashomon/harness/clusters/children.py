@@ -21,7 +21,7 @@ from rashomon.faults.cluster import ClusterError, ReplicaState
 from rashomon.harness.clusters.executables.inside import WEB_PROXY
 from rashomon.harness.clusters.guard import Guard, start_guard
 from rashomon.harness.clusters.ports import PortLease
-from rashomon.harness.clusters.process_ids import is_stopped
+from rashomon.harness.clusters.process_ids import is_group_alive, is_stopped
 from rashomon.harness.clusters.records import ClusterRecord
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.death import last_line
@@ -164,6 +164,7 @@ class Children:
                 raise ClusterError(f"cannot start {name} because the cluster is shutting down")
             if name in self._processes:
                 _reap(self._processes[name])  # if the previous process exited unexpectedly, its pipe is still open
+                self._wait_for_descendants(name)
             leases = (
                 [file for lease in self._leases for file in lease.files] if keeps_ports and self.is_detached else []
             )
@@ -206,6 +207,12 @@ class Children:
         if child := self._processes.get(name):
             self._end(name)
             _reap(child)
+            self._wait_for_descendants(name)
+
+    def _wait_for_descendants(self, name: str) -> None:
+        """Wait for the programs of a supervisor that was killed from outside. They may still respond for a moment."""
+        if name in self._supervised:
+            wait_until(lambda: not is_group_alive(self._processes[name].pid), _STOP_SECONDS, poll_seconds=0.001)
 
     def pause(self, name: str) -> None:
         self._signal_and_wait(name, signal.SIGTSTP if name in self._supervised else signal.SIGSTOP, "paused")

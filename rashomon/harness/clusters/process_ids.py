@@ -62,6 +62,19 @@ def kill(process: ProcessId) -> bool:
     return True
 
 
+def is_group_alive(group: int) -> bool:
+    """Return whether a process group has a member that is not a zombie. This needs /proc."""
+    try:
+        os.killpg(group, 0)
+    except OSError:
+        return False
+    for pid in (int(path.name) for path in _PROC.glob("[0-9]*")):
+        with contextlib.suppress(OSError):
+            if os.getpgid(pid) == group and (process := identify(pid)) and is_alive(process):
+                return True
+    return False
+
+
 def find_marked(mark: str) -> list[ProcessId]:
     """Return this user's processes that have `mark` (`NAME=value`) in their environment. Empty on systems without /proc."""
     processes, entry = [], mark.encode()
