@@ -95,3 +95,19 @@ def test_a_stall_that_was_not_repeated_leaves_the_verdict_unknown_and_is_resumed
     assert search.outcome().verdict == "unknown"
     search.give_back(search.confirmations)
     assert Search([search.plans[0].subject], search.state).next_trial() == stalled
+
+
+def test_a_repetition_that_fails_to_start_does_not_clear_a_stall(tmp_path):
+    search = after_first_pass(describe(tmp_path))
+    search.record(search.next_trial(), discount_own_load(STALL))
+    search.record(search.next_trial(), RunOutcome("failed", "n1 did not start", "run"))
+    assert search.outcome().verdict == "unknown"
+
+
+def test_a_workload_keeps_its_own_readers_if_too_few_clients_are_stated(tmp_path):
+    def mixes_keys(concurrency):
+        search = search_of(describe(tmp_path), clients={"concurrency": concurrency})
+        return "mixed_keys" in str(search.next_trial().entry["workloads"])
+
+    assert mixes_keys(6)
+    assert not mixes_keys(3)

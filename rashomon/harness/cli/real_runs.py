@@ -5,8 +5,9 @@ from __future__ import annotations
 import math
 import threading
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
+from contextlib import contextmanager
 from contextvars import copy_context
 from dataclasses import dataclass, replace
 from functools import partial
@@ -83,6 +84,7 @@ class SearchRunner:
         self._has_printed_finding = False
         self._interrupted: list[Trial] = []
         self._output_lock = threading.Lock()
+        self._cancel_checks = threading.Event()
 
     def run(self) -> int:
         """Execute runs until the budget is used up. Return the number of failed runs in a row if they fail the search,
@@ -128,7 +130,7 @@ class SearchRunner:
             lines = [f"  running: {describe_trial(trial)}" for trial in list(running.values())]
             return Text("\n".join(lines), style="dim", no_wrap=True, overflow="ellipsis")
 
-        with LiveDisplay(self.out, view), ThreadPoolExecutor(self.jobs) as pool:
+        with LiveDisplay(self.out, view), ThreadPoolExecutor(self.jobs) as pool, self._cancelling_checks():
             trial: Trial | None = first
             while True:
                 if trial is not None and trial.may_share_machine:
@@ -138,6 +140,15 @@ class SearchRunner:
                 else:
                     return
                 trial = self._next_trial([*running.values()])
+
+    @contextmanager
+    def _cancelling_checks(self) -> Iterator[None]:
+        """Pass a second Ctrl-C on to the runs in other threads."""
+        try:
+            yield
+        except KeyboardInterrupt:
+            self._cancel_checks.set()
+            raise
 
     def _record_finished(self, running: dict[Future[RunOutcome], Trial]) -> None:
         """Wait until a run ends, and record it."""
@@ -180,6 +191,7 @@ class SearchRunner:
                     observe=observe,
                     make_phases=phases,
                     client_bug=client_bug,
+                    cancel_checks=self._cancel_checks,
                 )
         except RashomonError as error:
             if announced.is_set():  # a failed run would be set aside, and the search could still pass

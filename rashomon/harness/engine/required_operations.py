@@ -12,8 +12,7 @@ from rashomon.harness.history.events import WORK_OVER, Event
 from rashomon.harness.history.faults import fault_step_times
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads.client_process import OperationKind
-from rashomon.harness.workloads.workload import FinalOperation, Workload, keys_of
-from rashomon.node.machine import Operation
+from rashomon.harness.workloads.workload import FinalOperation, Workload, keys_of, operation_of
 
 _RETRY_SECONDS = 0.5
 
@@ -104,10 +103,6 @@ class RequiredOperations:
         changes = [event for event in filter(_is_completion, events) if not self._workload.is_read(operation_of(event))]
         functions -= {change["f"] for change in changes if change["type"] == "ok"}
         yield from (change for change in changes if change["f"] in functions and change["time"] < first_fault_at)
-
-
-def operation_of(event: Event) -> Operation:
-    return Operation(f=event["f"], key=event["key"], value=event["value"])
 
 
 def _is_completion(event: Event) -> bool:

@@ -24,7 +24,6 @@ from rashomon.faults.targets import has_replaced_target, names_role
 from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.campaign.validate import check_case
 from rashomon.harness.checkers.result import Finding
-from rashomon.harness.engine.required_operations import operation_of
 from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import reject_links
@@ -47,7 +46,7 @@ from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.text import list_first
 from rashomon.harness.workloads import make_workload
 from rashomon.harness.workloads.pacing import client_of
-from rashomon.harness.workloads.workload import keys_of
+from rashomon.harness.workloads.workload import keys_of, operation_of
 from rashomon.harness.yaml_document import explain, read_document
 from rashomon.node.machine import Operation
 from rashomon.node.registry import find_code

@@ -75,6 +75,7 @@ def run(
     observe: Observe | None = None,
     make_phases: MakePhases = Phases,
     client_bug: str | None = None,
+    cancel_checks: threading.Event | None = None,
 ) -> RunResult:
     """Execute a run and return its result, which is also saved as `results.json`.
 
@@ -83,7 +84,8 @@ def run(
     sets `interrupt`. A second one also cancels the checkers, and is re-raised after the cleanup. Any other
     exception from a signal handler, such as the timeout of a test, acts like the second `KeyboardInterrupt`.
 
-    `client_bug` is the bug that the client check found in the system's client.
+    `client_bug` is the bug that the client check found in the system's client. A caller outside the main thread gets
+    no `KeyboardInterrupt`, and can set `cancel_checks` instead.
 
     If the run itself fails, this function writes as many files as it can, and then raises `RunFailed` or `BadInput`.
     """
@@ -99,6 +101,8 @@ def run(
             ) from error
         record = RunRecord(spec, directory, datetime.now(UTC), client_bug=client_bug)
         execution = _Run(record, progress, interrupt, create, simulate, observe, make_phases)
+        if cancel_checks is not None:
+            execution.cancel_checks = cancel_checks
         with logging_to(directory / "harness.log"):
             _execute_in_thread(execution, interrupt)
     if execution.failure is not None:

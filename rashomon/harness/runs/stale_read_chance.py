@@ -16,8 +16,7 @@ from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS
-from rashomon.harness.workloads.workload import keys_of, written_keys
-from rashomon.node.machine import Operation
+from rashomon.harness.workloads.workload import keys_of, operation_of, written_keys
 
 MISSED_CHANCE = "stale reads were not tested: no read of a newly written key went to a cut-off replica"
 
@@ -54,7 +53,7 @@ def has_missed_chance(
             contacted.add(event["replica"])
         called = called_by_process.get(event["process"], 0)
         for cut in (cut for cut in cuts if cut.began <= called and event["time"] <= cut.ended):
-            operation = Operation(f=event["f"], key=event["key"], value=event["value"])
+            operation = operation_of(event)
             if is_read(operation):
                 outdated = (cut.outdated_by_key.get(key, ()) for key in keys_of(operation))
                 if event["type"] == "invoke" and any(event["replica"] in replicas for replicas in outdated):

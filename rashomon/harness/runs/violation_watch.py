@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Protocol, runtime_checkable
 
 from rashomon.harness.campaign.checks import check_options, checker_names, make_checkers, run_checkers
 from rashomon.harness.campaign.expectation import anomalies_of
-from rashomon.harness.checkers.checker import Checker, CheckOptions, Limits
+from rashomon.harness.checkers.checker import Checker, CheckOptions, Limits, run_checker
 from rashomon.harness.checkers.isolation.of_runs import Isolation
 from rashomon.harness.checkers.linearizable.checker import Linearizable
 from rashomon.harness.checkers.result import CheckResult
@@ -89,16 +89,16 @@ class ViolationWatch:
         A bug in the client can cause a false violation. If the run has the `client` checker, a violation is therefore
         confirmed by a second check that includes this checker.
         """
-        violation = self._first_violation(self._checkers(), history, options)
-        if violation is None or ClientErrors.name not in checker_names(self._spec):
-            return violation
-        return self._first_violation([*self._checkers(), ClientErrors()], history, options)
+        checkers = self._checkers()
+        if self._first_violation(run_checker(checker, history, options) for checker in checkers) is None:
+            return None
+        if ClientErrors.name in checker_names(self._spec):
+            checkers.append(ClientErrors())
+        return self._first_violation(run_checkers(checkers, history, options))
 
-    def _first_violation(
-        self, checkers: Sequence[Checker], history: Sequence[Event], options: CheckOptions
-    ) -> CheckResult | None:
+    def _first_violation(self, results: Iterable[CheckResult]) -> CheckResult | None:
         expected = self._spec.expected_anomalies
-        for result in run_checkers(checkers, history, options):
+        for result in results:
             if any(name in expected or not expected for name in anomalies_of([result])):
                 return result
         return None

@@ -87,6 +87,10 @@ class FinalOperation(NamedTuple):
     """The replica that receives the first attempt of the operation."""
 
 
+def operation_of(event: Event) -> Operation:
+    return Operation(f=event["f"], key=event["key"], value=event["value"])
+
+
 def keys_of(operation: Operation) -> list[str]:
     """Return the key of an operation, or the keys of the steps of a transaction."""
     return [key for _, key, _ in operation["value"]] if operation["f"] == TRANSACTION else [operation["key"]]

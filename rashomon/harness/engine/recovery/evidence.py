@@ -35,7 +35,7 @@ from rashomon.harness.history.operations import TRANSACTION, HistoryOperation, p
 from rashomon.harness.history.values import canonical
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.workloads.final_readers import FinalReadRound
-from rashomon.harness.workloads.workload import FinalOperation, keys_of, written_keys
+from rashomon.harness.workloads.workload import FinalOperation, keys_of, operation_of, written_keys
 from rashomon.node.machine import Operation
 
 _MAX_EXTRA_ROUNDS = 100
@@ -97,7 +97,7 @@ class VerifiedFinalReads(PatientFinalReads):
         self._serving -= reads.responsive
         self._diverted += [] if only_once else reads.diverted
         for event in events:
-            operation = _operation_of(event)
+            operation = operation_of(event)
             self._tried.update(keys_of(operation))
             if event["type"] == "ok":
                 self._add_success(FinalOperation(operation, event["replica"]))
@@ -200,7 +200,7 @@ class VerifiedFinalReads(PatientFinalReads):
         if self._seen and not keys:
             return condition_event(DATA_SEEN_AGAIN, None)
         doubt = self._doubt_about_failures(failures)
-        write = self._last_change({*keys} & {*keys_of(_operation_of(failures[0].as_json()))}) if failures else None
+        write = self._last_change({*keys} & {*keys_of(operation_of(failures[0].as_json()))}) if failures else None
         if write is not None and working and doubt is None:
             finding = unreadable_key_finding(keys, write, failures, working[0], self._spec.recovery_seconds)
             return condition_event(DATA_SEEN_AGAIN, None, finding)
@@ -241,7 +241,7 @@ class VerifiedFinalReads(PatientFinalReads):
 
     def _last_change(self, keys: Collection[str]) -> HistoryOperation | None:
         def changes_key(operation: HistoryOperation) -> bool:
-            sent = _operation_of(operation.as_json())
+            sent = operation_of(operation.as_json())
             is_change = not operation.is_final and not self._workload.is_read(sent)
             return is_change and any(key in keys for key in written_keys(sent))
 
@@ -326,10 +326,6 @@ class VerifiedFinalReads(PatientFinalReads):
             return condition_event(CAUGHT_UP, None, missing_update_finding(confirmed, seconds))
         problem = f"{update.read.replica} lacked an acknowledged write to {update.key} after healing, but {doubt}"
         return condition_event(CAUGHT_UP, problem)
-
-
-def _operation_of(event: Event) -> Operation:
-    return Operation(f=event["f"], key=event["key"], value=event["value"])
 
 
 def _operations_of(reads: FinalReadRound) -> list[HistoryOperation]:

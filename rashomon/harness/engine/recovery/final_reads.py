@@ -24,7 +24,7 @@ from rashomon.harness.history.events import HARNESS, NEMESIS, BadHistory, Event
 from rashomon.harness.history.values import canonical
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads.final_readers import FinalReadRound
-from rashomon.harness.workloads.workload import FinalOperation, Workload, keys_of
+from rashomon.harness.workloads.workload import FinalOperation, Workload, keys_of, operation_of
 from rashomon.node.machine import Operation
 
 _FIRST_PAUSE_SECONDS = 0.25
@@ -222,4 +222,4 @@ class PatientFinalReads:
 def _has_any_key(event: Event, keys: Collection[str]) -> bool:
     if event["process"] == NEMESIS:
         return False
-    return any(key in keys for key in keys_of(Operation(f=event["f"], key=event["key"], value=event["value"])))
+    return any(key in keys for key in keys_of(operation_of(event)))

@@ -291,11 +291,14 @@ class Plan:
         if subject.networks:
             entry["simulation"] = dict(rng.choice(subject.networks))
         if chooses_keys:
-            self._add_readers(entry)
+            self._add_readers(entry, named(workload, stated))
         return with_faults(entry, name, faults)
 
-    def _add_readers(self, entry: Entry) -> None:
-        """Give each replica a dedicated reader and a writer, if the run can show stale reads."""
+    def _add_readers(self, entry: Entry, stated_workload: Any) -> None:
+        """Give each replica a dedicated reader and a writer, if the run can show stale reads.
+
+        If the campaign's `clients` leave no room for them, the workload keeps its own readers, which `mixed_keys` turns off.
+        """
         simplest = {**entry, "faults": "none", "seeds": 1, "duration_seconds": 1}  # most runs share it, so it is cached
         if why_impossible(simplest):
             return
@@ -303,6 +306,8 @@ class Plan:
         if case.replicas > 1 and looks_for_stale_reads(case):
             readers = {"concurrency": max(case.clients.concurrency, 2 * case.replicas), "dedicated_readers": True}
             entry["clients"] |= {**readers, **self.subject.fixed_keys.get("clients", {})}
+            if not case.clients.model_copy(update=entry["clients"]).readers(case.replicas):
+                entry["workloads"] = stated_workload
 
     def _load(self, variant: _Variant) -> Mapping[str, Any]:
         if self.subject.cases[0].cluster_kind.runs_programs:

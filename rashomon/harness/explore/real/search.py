@@ -132,7 +132,8 @@ class Search:
         )
         if trial.confirms is not None:
             del self.confirmations[0]
-            state.runs[trial.confirms].set_aside = "load"
+            if outcome.verdict in ("valid", "violation"):
+                state.runs[trial.confirms].set_aside = "load"
         if outcome.set_aside == "load":
             state.runs[-1].set_aside = None  # the doubt stands until the run has been repeated
             self.confirmations.append(replace(trial, confirms=len(state.runs) - 1))
