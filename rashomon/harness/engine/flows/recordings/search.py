@@ -26,7 +26,7 @@ from rashomon.harness.engine.flows.recordings.finders import CommitFinder, PairF
 from rashomon.harness.engine.flows.recordings.pairs import RequestPair, count_distant_pairs, rank_pairs
 from rashomon.harness.engine.flows.recordings.replay import RecordingReplay
 from rashomon.harness.engine.flows.recordings.stages import PairPlacement, StageFinder, placements_of
-from rashomon.harness.engine.flows.recordings.steps import RecordedSteps
+from rashomon.harness.engine.flows.recordings.steps import CheckpointSteps
 from rashomon.harness.engine.flows.trials import OutOfTime, TrialContext, TrialRecipe, TrialRunner
 from rashomon.harness.errors import NOTICES
 from rashomon.harness.history.flow_trials import FlowEnd, FlowPlan, flow_event
@@ -210,7 +210,7 @@ class RecordingSearch:
             checkpoint=placement.name,
         )
         recipe = TrialRecipe(
-            new_steps=partial(RecordedSteps, self._stages, placement),
+            new_steps=partial(CheckpointSteps, self._stages, placement),
             quiet_by_action={request.name: self._replay.late_work.period_of(request.route) for request in requests},
             resendable={request.name for request in requests if "idempotency-key" in request.request.headers},
         )

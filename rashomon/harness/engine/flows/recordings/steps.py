@@ -28,7 +28,7 @@ class _SentRequest(NamedTuple):
     response: LiteralResponse
 
 
-class RecordedSteps(TrialSteps):
+class CheckpointSteps(TrialSteps):
     def __init__(self, stages: StageFinder, placement: PairPlacement) -> None:
         super().__init__(stages.replay.sender)
         self._stages = stages
