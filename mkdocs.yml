@@ -53,6 +53,7 @@ nav:
       - how-to/test-a-lock.md
       - how-to/test-a-compose-project.md
       - how-to/use-the-runner.md
+      - how-to/find-races-in-a-recording.md
       - how-to/find-races.md
       - how-to/observe-a-database.md
       - how-to/test-a-running-cluster.md

@@ -23,6 +23,7 @@ import yaml
 from rashomon.harness.clusters.hosts.docker.engine import Engine
 from rashomon.harness.runner.image import BASE, ensure_packages
 from rashomon.harness.systems.compose.format import Project, Variables
+from tests.end_to_end.test_recorded_shop import EXPLORE, PASSWORD, RECORD, record, send_requests
 from tests.end_to_end.test_shop import SHOP, in_turn
 from tests.end_to_end.test_wheel import build, pip
 from tests.support import ROOT
@@ -160,13 +161,34 @@ def store(machine, request):
     return project
 
 
-def test_the_shop_is_valid_in_the_runner(machine):
-    shop = shutil.copytree(SHOP, machine.share / "shop", ignore=shutil.ignore_patterns("results"))
+def copy_shop(directory):
+    shop = shutil.copytree(SHOP, directory, ignore=shutil.ignore_patterns("results", "*.har"))
     compose = yaml.safe_load((shop / "docker-compose.yml").read_text())
     for service in compose["services"].values():
         if service.pop("build", None):
             service["image"] = API_IMAGE
     (shop / "docker-compose.yml").write_text(yaml.safe_dump(compose))
+    return shop
+
+
+@pytest.mark.long
+def test_the_shop_is_recorded_and_searched_in_the_runner(machine):
+    shop = copy_shop(machine.share / "recorded")
+    variables = {"ADMIN_PASSWORD": PASSWORD, "SHOP_BUG": "coupon-race"}
+    record(machine.start(shop, *RECORD, variables=variables, stderr=subprocess.STDOUT), send_requests, signal.SIGTERM)
+    status = (shop / "shop.har").stat()
+    assert (status.st_uid, status.st_mode & 0o777) == (NOBODY, 0o600)
+    assert not machine.remains_of_tests()
+
+    (shop / "shop.har").rename(machine.share / "shop.har")  # outside the project
+    description = shop / "recorded.yaml"
+    description.write_text(description.read_text().replace("shop.har", "../shop.har"))
+    output, errors = machine.run(shop, *EXPLORE, variables=variables, expect=1)
+    assert NOTICE in errors and "race between POST /coupons/{id}/redeem" in output
+
+
+def test_the_shop_is_valid_in_the_runner(machine):
+    shop = copy_shop(machine.share / "shop")
     campaign = yaml.safe_load((shop / "break-shop.yaml").read_text())
     kill, *lost_responses = campaign["faults"]
     (shop / "trial.yaml").write_text(yaml.safe_dump(campaign | in_turn([*lost_responses, kill], spacing_seconds=3)))

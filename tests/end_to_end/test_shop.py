@@ -109,7 +109,7 @@ def test_the_race_is_found_as_the_manual_shows_and_becomes_a_regression_test(
     output = output_of("rashomon", "explore", "coupons.yaml", "--runs", "1")
     for page in (DOCS.parent / "README.md", DOCS / "tutorial" / "test-an-application.md"):
         blocks = (block["text"] for block in CODE_BLOCK.finditer(page.read_text("utf-8")))
-        (shown,) = (text for text in blocks if "race between" in text)
+        (shown,) = (text for text in blocks if "race between redeem" in text)
         assert matches(f"...{shown}...", output), output
     assert output.count("race between") == 1, output
     stored = [path for path in (shop / "results").rglob("*") if path.is_file()]
@@ -128,6 +128,6 @@ def test_the_race_is_found_as_the_manual_shows_and_becomes_a_regression_test(
     assert "1 passed" in output, output
 
 
-@pytest.mark.parametrize("name", ["shop.yaml", "break-shop.yaml", "coupons.yaml"])
+@pytest.mark.parametrize("name", ["recorded.yaml", "shop.yaml", "break-shop.yaml", "coupons.yaml"])
 def test_the_tutorial_shows_the_real_files(name: str) -> None:
     assert example("tutorial/test-an-application.md", name) == (SHOP / name).read_text("utf-8")

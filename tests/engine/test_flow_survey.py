@@ -24,7 +24,7 @@ def survey(monkeypatch, steps_with_job=(), delay=0, background=(), quiet_seconds
         sent.extend([MESSAGE] * (1 + jobs.count(0)))
 
     steps = SimpleNamespace(set_up=lambda: execute("setup"), act=lambda request: execute(request.action))
-    monkeypatch.setattr(flow_survey, "TrialSteps", lambda *_: steps)
+    monkeypatch.setattr(flow_survey, "WrittenSteps", lambda *_: steps)
     traffic = SimpleNamespace(
         is_silent_when_idle=not background,
         now=lambda: 0,

@@ -13,7 +13,7 @@ from urllib.parse import parse_qsl
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.engine.flows.steps import StepFailed, StepSender, TrialSteps
+from rashomon.harness.engine.flows.steps import StepFailed, StepSender, WrittenSteps
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.flow_trials import PlannedRequest
 from rashomon.harness.runs.directories import referenced_files
@@ -58,7 +58,7 @@ def start(tmp_path, monkeypatch):
             sender = StepSender(cluster, system.http, "n1", 30, time.monotonic_ns)
 
             def new_trial():
-                steps = TrialSteps(sender, system.http.flows["flow"])
+                steps = WrittenSteps(sender, system.http.flows["flow"])
                 steps.set_up()
                 return steps
 

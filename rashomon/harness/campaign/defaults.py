@@ -88,7 +88,7 @@ def default_workload(system: System, machine: str | None) -> Named:
 
     If an external system's client lacks the methods for that workload, return the workload that best fits the client.
     """
-    if system.http is not None and system.http.flows and system.http.operations.keys() <= {"role"}:
+    if system.http is not None and system.http.flow_names and system.http.operations.keys() <= {"role"}:
         return Named(name=FlowsWorkload.name)
     names = [name for name in default_candidates() if WORKLOADS[name].machine == machine] if machine else []
     default = names[0] if names else system.default_workload

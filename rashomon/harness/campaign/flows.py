@@ -8,6 +8,7 @@ from rashomon.harness.sources import short_name
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.assertion import problem_of_place
 from rashomon.harness.systems.compose.system import ComposeSystem
+from rashomon.harness.systems.http.description import HttpDescription
 from rashomon.harness.systems.http.flows import Flow
 from rashomon.harness.systems.system import System
 from rashomon.harness.text import join_names
@@ -37,12 +38,13 @@ def problem_of_flows(case: RunSpec, system: System) -> str | None:
     """Return why a case cannot run the system's flows, or None if it can."""
     flows = system.http.flows if system.http else {}
     options = FlowsOptions.model_validate(case.workload.options)
-    if not flows:
+    if not (system.http and system.http.flow_names):
         name = short_name(case.system.name)
-        return f"{name} has no flows: this workload needs a system description with `flows` under `http`"
+        return f"{name} has no flows: this workload needs a system description with `flows` or `recording` under `http`"
     return (
         _problem_of_keys(case)
-        or _problem_of_options(options, flows)
+        or _problem_of_options(options, system.http)
+        or _problem_of_recording(system, system.http)
         or _problem_of_commands(case, system, flows)
         or _problem_of_databases(case, system, flows)
     )
@@ -66,12 +68,30 @@ def _problem_of_keys(case: RunSpec) -> str | None:
     return None
 
 
-def _problem_of_options(options: FlowsOptions, flows: Mapping[str, Flow]) -> str | None:
-    if options.flow and options.flow not in flows:
-        return str(unknown_name("flow", options.flow, flows))
+def _problem_of_recording(system: System, http: HttpDescription) -> str | None:
+    if http.recording is None:
+        return None
+    advice = "write `flows` instead, which work with any store"
+    if not isinstance(system, ComposeSystem):
+        return f"`recording` needs `compose`, because only the data of a Compose project can be restored: {advice}"
+    if not any((stores := system.stores()).values()):
+        store = join_names(sorted(stores)) or "SQLite or other files"
+        return (
+            f"`recording` needs PostgreSQL, MySQL or MariaDB, and no image in {system.compose_path.name} looks like one. "
+            f"Data in {store} cannot be observed: {advice}"
+        )
+    return None
+
+
+def _problem_of_options(options: FlowsOptions, http: HttpDescription) -> str | None:
+    flows = http.flows
+    if options.flow and options.flow not in http.flow_names:
+        return str(unknown_name("flow", options.flow, http.flow_names))
     if (options.pair and not options.flow) or (options.hold and not options.pair):
         return "the option `pair` needs `flow`, and `hold` needs `pair`: add the missing option"
-    for action in options.pair:
+    if options.checkpoint and (options.flow in flows or not options.pair):
+        return "the option `checkpoint` needs a recording as `flow`, and `pair`: add them, or remove `checkpoint`"
+    for action in options.pair if options.flow in flows else ():
         if action not in flows[options.flow].actions:
             return str(unknown_name(f"action of {options.flow}:", action, flows[options.flow].actions))
     return None

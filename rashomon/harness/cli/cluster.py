@@ -30,12 +30,23 @@ running_cluster_option = click.option(
 @running_cluster_option
 @click.option("--replicas", type=click.IntRange(1, 25), metavar="N",
               help="The number of replicas, at most 5 in containers. Default: 5, or 3 for an external system.")  # fmt: skip
+@click.option("--record", "recording", type=click.Path(path_type=Path), metavar="FILE",
+              help="Record the requests to a Compose project in this new HAR file, which will hold passwords.")  # fmt: skip
+@click.option("--port", type=click.IntRange(1, 65535), metavar="PORT",
+              help="The local port for --record. Default: the port that the Compose file publishes, "
+              "or else a free port.")  # fmt: skip
 @click.argument("system", default="multi-paxos")
-def up_command(cluster: str | None, replicas: int | None, system: str) -> None:
+def up_command(
+    cluster: str | None, replicas: int | None, recording: Path | None, port: int | None, system: str
+) -> None:
     """Start a cluster and leave it running, so that you can send requests and inject faults by hand.
 
     SYSTEM is the name of a built-in system (default: multi-paxos) or a system description (a YAML file). Use
     `rashomon exec` and `rashomon logs` to inspect an external system.
+
+    With --record, the command starts a Compose project with its initial data, and prints an address for a browser or a
+    test suite. Several users can share that address. Ctrl-C or SIGTERM ends the recording and removes the project.
+    `rashomon explore` searches the recording for races.
 
     Examples:
 
@@ -43,10 +54,14 @@ def up_command(cluster: str | None, replicas: int | None, system: str) -> None:
     rashomon up primary-backup --cluster local
     rashomon status --cluster local
     rashomon down --cluster local
+    # Record what you do in an application.
+    rashomon up shop.yaml --record shop.har
     """
     from rashomon.harness.campaign.locate import locate_system  # slow to import
     from rashomon.harness.systems.by_name import make_system
 
+    if port and not recording:
+        raise BadInput("--port is the port of a recording: add --record FILE, or remove --port")
     with (
         detached.noting_failure(short_url(system) if is_database_url(system) else system),
         _deferred_notices() as notify,
@@ -57,7 +72,12 @@ def up_command(cluster: str | None, replicas: int | None, system: str) -> None:
         except UnknownName as error:
             raise BadInput(str(error)) from error
         kind, size = instance.detached_cluster(cluster, replicas)
-        _print(detached.up(kind, size, name, notify))
+        if recording:
+            from rashomon.harness.cli.record import record
+
+            record(instance, size, recording, port)
+        else:
+            _print(detached.up(kind, size, name, notify))
 
 
 @click.command("exec", context_settings={"ignore_unknown_options": True, "allow_interspersed_args": False})

@@ -197,9 +197,8 @@ def _print_plan(out: Console, search: Search, budget: ExplorationBudget, notes: 
         subject = plan.subject
         within = ", limited to the campaign's faults" if "faults" in subject.entry else ""
         faults = f"{counted(len(plan.shapes), 'fault pattern')}{within}"
-        parts = []
-        if subject.flow_options:
-            parts.append(counted(len(subject.flow_options), "flow"))
+        kinds = Counter("recording" if subject.is_recording(options) else "flow" for options in subject.flow_options)
+        parts = [counted(number, kind) for kind, number in kinds.items()]
         if subject.workloads:
             parts += [", ".join(subject.workloads), faults]
         out.print(f"  {subject.name}: {'; '.join(parts)}", markup=False)

@@ -9,9 +9,10 @@ import hashlib
 import json
 import os
 import sys
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import asdict
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -62,6 +63,23 @@ def hand_over(runner: Runner, run_command_line: Callable[[list[str]], None], arg
         raise
 
 
+@contextmanager
+def forwarding_port(runner: Runner, parameters: Mapping[str, Any]) -> Iterator[list[str]]:
+    """For `up --record`, forward a port of this machine to the same port in the runner. Yields the options that name it."""
+    if not parameters.get("recording") or not (names := _system_names(parameters)):
+        yield []
+        return
+    from rashomon.harness.cli.record import open_listener
+    from rashomon.harness.runner.tunnel import tunnel
+    from rashomon.harness.systems.by_name import make_system
+    from rashomon.harness.systems.recordings.proxy import accepting
+
+    with open_listener(make_system(names[0]), parameters["port"]) as listener:
+        port = listener.getsockname()[1]
+        with accepting(listener, partial(tunnel, runner, port)):
+            yield ["--port", str(port)]
+
+
 def _runner_for_start(command: str, parameters: Mapping[str, Any]) -> Runner | None:
     from rashomon.harness.cli.output.json_document import json_output
     from rashomon.harness.runner.choice import runner_for_systems
@@ -72,7 +90,7 @@ def _runner_for_start(command: str, parameters: Mapping[str, Any]) -> Runner | N
         if _has_cluster(earlier):
             return earlier  # which says that a cluster is already up
         _note_file(_CLUSTER).unlink()
-    files = [parameters.get("campaign"), os.environ.get("GITHUB_STEP_SUMMARY")]
+    files = [parameters.get("campaign"), parameters.get("recording"), os.environ.get("GITHUB_STEP_SUMMARY")]
     directories = [parameters.get("results"), parameters.get("run_directory")]
     directories += [Path(file).parent for file in files if file]
     try:

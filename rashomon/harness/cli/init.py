@@ -5,8 +5,9 @@ from __future__ import annotations
 import json
 import os
 import re
+import shlex
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -17,7 +18,12 @@ from rashomon.faults.cluster import CLIENT
 from rashomon.faults.targets import TARGETS
 from rashomon.harness.cli.compose.choice import Guess, size_of
 from rashomon.harness.cli.compose.logins import login_of
-from rashomon.harness.cli.compose.summary import describe_choice, describe_services, warnings_about
+from rashomon.harness.cli.compose.summary import (
+    describe_choice,
+    describe_services,
+    warnings_about,
+    warnings_about_stores,
+)
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.compose.format import ComposeService, Project
 from rashomon.harness.systems.compose.roles import database_of, is_sql_database
@@ -32,6 +38,7 @@ _CLIENTS = click.Choice(["http", "python", *_BUILTIN_CLIENTS])
 _OPTIONS_FOR_EXISTING_CLUSTERS = {"redis": {"sentinel": False}}
 """Client options for replicas that are started by a compose file or are already running. They have no Redis Sentinel."""
 _PORT = 8000
+_HEADING = '# All keys: see "System description keys" in the manual.\n'
 _END = "\n..."  # PyYAML appends this end marker to a document that is a single scalar
 
 _FLOW = """\
@@ -192,6 +199,9 @@ def _target(service: ComposeService) -> str:
               help="How clients talk to the system: `http`, `python` (a class that you complete), or the client of a built-in "
               "system. Default: http, unless an image in COMPOSE_FILE is recognized.")  # fmt: skip
 @click.option("--port", type=click.IntRange(1, 65535), help=f"The port that each replica listens on. Default: {_PORT}.")
+@click.option("--recording", "recordings", type=click.Path(dir_okay=False, path_type=Path), multiple=True, metavar="FILE",
+              help="A HAR file to search for races. It need not exist yet. Repeat the option for several files. Only the "
+              "system description is then written.")  # fmt: skip
 def init_command(
     compose_file: Path | None,
     name: str | None,
@@ -200,6 +210,7 @@ def init_command(
     replicas: str | None,
     client: str | None,
     port: int | None,
+    recordings: tuple[Path, ...],
 ) -> None:
     """Create the files for testing your own system: a system description, a client and a first campaign.
 
@@ -214,6 +225,8 @@ def init_command(
     rashomon init
     # Describe an application and its database.
     rashomon init docker-compose.yml
+    # Search a recording of the application's use for races.
+    rashomon init docker-compose.yml --recording ann.har
     # Describe a program that serves HTTP on port 8000.
     rashomon init --name store --run 'python3 store.py $ME $REPLICAS'
     # Describe an etcd cluster that is already running.
@@ -221,10 +234,15 @@ def init_command(
     """
     if sum(map(bool, (compose_file, script, addresses))) > 1:
         raise BadInput("a compose file, --run and --addresses are mutually exclusive: use only one of them")
+    if recordings and (not compose_file or client not in (None, "http")):
+        raise BadInput("--recording is for an HTTP application: name its compose file, and leave out --client")
     try:
         start = _read_compose_file(compose_file, replicas) if compose_file else _prompt_for_setup(script, addresses)
         name = _prompt("Name of the system", name, start.system or Path.cwd().name)
         name = re.sub(r"[^A-Za-z0-9_-]+", "-", name).strip("-") or "system"
+        if recordings:
+            _init_recording(start, name, port, recordings)
+            return
         question = "Type of client (python: a class that you complete)"
         client = _prompt(question, client, start.client, _CLIENTS)
         if start.compose and client != "http":
@@ -242,7 +260,7 @@ def init_command(
             requests["write"] = _prompt("Request that writes a value (sent as the body)", None, "PUT /kv/{key}")
     except click.Abort as error:
         raise KeyboardInterrupt("before anything was written") from error
-    texts = {f"{name}.yaml": '# All keys: see "System description keys" in the manual.\n' + _as_yaml(start.keys)}
+    texts = {f"{name}.yaml": _HEADING + _as_yaml(start.keys)}
     keys, code = _describe_client(name, client, port, requests, start)
     texts[f"{name}.yaml"] += keys
     if code:
@@ -254,6 +272,33 @@ def init_command(
     click.echo(f"wrote {', '.join(texts)}; next:")
     click.echo(f"  rashomon up {name}.yaml            # start the system, to check the description")
     click.echo(f"  rashomon run break-{name}.yaml     # inject faults, and check the history")
+
+
+def _init_recording(start: ReplicaSetup, name: str, port: int | None, recordings: Sequence[Path]) -> None:
+    """Write the description of an application whose requests come from recordings, and print the next steps."""
+    assert start.compose
+    project, guess, replicas, databases = start.compose
+    if replicas[0] in guess.databases:
+        raise BadInput(
+            f"--recording needs an application, but {replicas[0].name} is a database: use --replicas SERVICE"
+        )
+    port = _prompt("Port of a replica", port, start.port, click.IntRange(1, 65535))
+    files = list(dict.fromkeys(map(os.path.relpath, recordings)))
+    http = f"http:\n  port: {port or _PORT}\n  " + _as_yaml({"recording": files if len(files) > 1 else files[0]})
+    write_new_files(Path(), {f"{name}.yaml": _HEADING + _as_yaml(start.keys) + http})
+    click.echo(_describe_port(port))
+    for warning in (*warnings_about(project, guess, replicas, "http"), *warnings_about_stores(replicas, databases)):
+        click.echo(warning)
+    missing = [file for file in files if not Path(file).exists()]
+    if missing and len(files) > 1:
+        click.echo(
+            "The files must come from the same start of the project. `up --record` records all users in one file: "
+            f"if you use it, remove the other files from {name}.yaml."
+        )
+    click.echo(f"wrote {name}.yaml; next:")
+    if missing:
+        click.echo(f"  rashomon up {name}.yaml --record {shlex.quote(missing[0])}   # use the application once")
+    click.echo(f"  rashomon explore {name}.yaml   # search the recording for races")
 
 
 def _prompt(question: str, given: Any, default: Any, kind: Any = None) -> Any:
@@ -328,14 +373,20 @@ def _read_compose_file(path: Path, replicas: str | None) -> ReplicaSetup:
     )
 
 
+def _describe_port(port: int | None) -> str:
+    return (
+        f"They connect to port {port}."
+        if port
+        else f"Cannot tell the port, and wrote {_PORT}: check it, or use --port."
+    )
+
+
 def _remarks(compose: ComposeSetup, name: str, client: str, port: int | None) -> Iterator[str]:
     """Yield sentences about the client of a compose project. `port` is None if nothing revealed it."""
     if client in _BUILTIN_CLIENTS:
         yield f"They use the built-in client for {client}."
-    elif port is None:
-        yield f"Cannot tell the port, and wrote {_PORT}: check it, or use --port."
     else:
-        yield f"They connect to port {port}."
+        yield _describe_port(port)
     if client == "http":
         yield f"The requests in {name}.yaml are examples: change them to those of your service."
     login = login_of(compose.replicas[0], compose.project)

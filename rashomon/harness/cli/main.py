@@ -132,10 +132,11 @@ class _Group(click.Group):
 
 def _execute(name: str, callback: Callable[..., Any], arguments: list[str], /, **parameters: Any) -> Any:
     """Execute a command whose arguments have been parsed, either in this process or in the runner container."""
-    from rashomon.harness.cli.hand_over import hand_over, runner_for
+    from rashomon.harness.cli.hand_over import forwarding_port, hand_over, runner_for
 
     if runner := runner_for(name, parameters):
-        hand_over(runner, _run_command_line, arguments)
+        with forwarding_port(runner, parameters) as options:
+            hand_over(runner, _run_command_line, [name, *options, *arguments[1:]])
     return callback(**parameters)
 
 

@@ -177,8 +177,12 @@ class SearchRunner:
             observe = None
             flows = sum(other.purpose == "flow" and other.settled is None for other in self.search.targeted_trials())
             share_seconds = self._seconds_left / max(1, flows)
-            phases = partial(FlowPhases, deadline=time.monotonic() + share_seconds, settled=trial.settled or ())
-            seconds = min(seconds, share_seconds)
+            overtime = 0.0
+            if self.budget.minutes and self.search.plans[trial.subject].subject.is_recording(case.workload.options):
+                overtime = max(0.0, self._seconds_left - share_seconds)
+            deadline = time.monotonic() + share_seconds
+            phases = partial(FlowPhases, deadline=deadline, settled=trial.settled or (), overtime_seconds=overtime)
+            seconds = min(seconds, share_seconds + overtime)
         client_bug = self.client_bugs.get(case.system.name)
         announced = threading.Event()
         try:

@@ -126,7 +126,7 @@ class RealCluster:
         self.system.acquire_resources()
         self.host.open()
         self.network.open()
-        if self.system.http and self.system.http.flows:
+        if self.system.http and self.system.http.flow_names:
             with suppress(ClusterError):  # other workloads also run on networks that cannot be watched
                 self.network.watch_exchanges().follow_connections()
         places = {replica: self._place(replica) for replica in self.replicas}

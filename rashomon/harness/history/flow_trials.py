@@ -5,12 +5,14 @@
     {"type": "ok", "process": 0, "f": "trial", "key": "coupons", "value": Schedule, "result": TrialResult}
     {"process": "harness", "f": "flow ends", "end": FlowEnd, ...}
 
+A recording has one flow for each pair, and a flow without pairs whose end accounts for all its requests.
 A trial whose setup or observers fail has the type `info`. All times except `unix_time` are nanoseconds on the history's clock.
 """
 
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterable
 from typing import Any, Literal, NamedTuple
 
@@ -250,6 +252,18 @@ class FlowPlan(Struct, frozen=True):
     fail_on_errors: bool = False
     max_chance: float = 1.0
     """The highest probability with which a random choice may explain a finding. Older runs had no such limit."""
+    recording: str = ""
+    """The name of the recording from which the flow's requests come, if any."""
+    checkpoint: str = ""
+
+    @property
+    def source(self) -> str:
+        """The name under which the description has the flow."""
+        return self.recording or self.flow
+
+    def routes_of(self, actions: Iterable[str]) -> tuple[str, ...]:
+        """Remove the numbers that tell the recorded requests of one route apart."""
+        return tuple(re.sub(r" #\d+$", "", action) if self.recording else action for action in actions)
 
     @property
     def describes_refusals(self) -> bool:
@@ -259,6 +273,16 @@ class FlowPlan(Struct, frozen=True):
     @property
     def actions(self) -> list[str]:
         return list(dict.fromkeys(action for pair in self.pairs for action in pair))
+
+
+class RecordingCoverage(Struct, frozen=True):
+    """How many writing requests a recording has, and how many of them were replayed and tested."""
+
+    recorded: int
+    replayed: int
+    tested: int
+    left_out: dict[str, list[str]]
+    """The names of requests and pairs, by a noun phrase such as `logouts`."""
 
 
 class FlowEnd(Struct, frozen=True):
@@ -271,6 +295,7 @@ class FlowEnd(Struct, frozen=True):
     """Sentences about what the run could not see, which do not change the verdict."""
     is_cut_short: bool = False
     """Whether the time was up before the search had ended."""
+    coverage: RecordingCoverage | None = None
 
 
 class RecordedFlow(NamedTuple):

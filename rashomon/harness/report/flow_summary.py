@@ -50,6 +50,7 @@ class FlowsView:
     ignored_by_flow: dict[str, list[str]]
     left_out_by_reason: dict[str, list[str]]
     notes: list[str]
+    left_out_of_recording: dict[str, list[str]]
 
 
 def read_flows(run: RunDirectory) -> FlowsView | None:
@@ -68,12 +69,18 @@ def read_flows(run: RunDirectory) -> FlowsView | None:
             proofs[number] = _proof(with_whole_statements(trials[details.trial], trials.values()), details)
     noise = as_dictionary(statistics.get("ignored_fields"))
     left_out = as_dictionary(statistics.get("left_out"))
+    coverages = [flow.end.coverage for flow in flows if flow.end and flow.end.coverage]
     return FlowsView(
         proofs,
         [schedule for flow in flows for schedule in _tried(flow)],
-        {flow.plan.flow: _distinct([*as_list(noise.get(flow.plan.flow)), *flow.plan.ignore]) for flow in flows},
+        {
+            flow.plan.flow: _distinct([*as_list(noise.get(flow.plan.flow)), *flow.plan.ignore])
+            for flow in flows
+            if not flow.plan.recording
+        },
         {plain_text(reason): _distinct(holds) for reason, holds in left_out.items()},
         [plain_text(note, _MAX_NOTE_LENGTH) for note in as_list(statistics.get("note"))],
+        {plain_text(kind): _distinct(names) for coverage in coverages for kind, names in coverage.left_out.items()},
     )
 
 

@@ -10,6 +10,7 @@
 | image      | builds the runner's image from the installed package |
 | container  | defines and starts the runner |
 | calls      | calls a function in the runner, and relays its input, output and Ctrl-C |
+| tunnel     | relays the connections of a browser to `rashomon up --record` in the runner |
 | agent      | the other end of a call, and the runner's main process |
 | messages   | the messages between these two ends |
 | invocation | encodes a call, and its result or exception |

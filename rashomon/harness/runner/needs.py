@@ -26,6 +26,7 @@ class Needs:
         modules: set[str] = set()
         for system in systems:
             self.paths |= {system.path.parent, system.compose_path.parent, *system.uploaded_files()}
+            self.paths.update(filter(exists_or_raise, system.recording_files()))
             if client := system.client_class:
                 self.paths.add(client.path.parent)
                 modules.update(_imported_packages(client.path, client.path.parent, set()))

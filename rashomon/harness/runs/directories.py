@@ -30,11 +30,18 @@ def referenced_files(description: Path) -> list[Path]:
     return sorted(files)
 
 
+def recordings_of(description: Path) -> list[Path]:
+    """Return the HAR files that a system description names. They may not exist yet."""
+    with suppress(BadDescription):
+        return load_external_system(str(description)).recording_files()
+    return []
+
+
 def save_system(spec: RunSpec, directory: Path) -> None:
     """Copy an external system's description and client into a directory. Do nothing for other systems.
 
     Files of up to 1 MB are copied too, if the scripts refer to them and they are in the same directory as the
-    description.
+    description. Recordings are never copied, because they hold passwords.
     """
     remember_database(spec.system.name)
     remember_command(spec.system.command)
@@ -42,8 +49,11 @@ def save_system(spec: RunSpec, directory: Path) -> None:
     if (description := source_of(spec.system.name).copied_file) is None:
         return
     directory.mkdir(exist_ok=True)
+    recordings = {file.resolve() for file in recordings_of(description)}
     referenced = [
-        file for file in referenced_files(description) if file.parent == description.parent and file.is_file()
+        file
+        for file in referenced_files(description)
+        if file.parent == description.parent and file.is_file() and file.resolve() not in recordings
     ]
     for file in files_of_system(description) + [
         path for path in referenced if path.stat().st_size <= _MAX_COPIED_FILE_BYTES

@@ -54,6 +54,8 @@ from rashomon.harness.systems.description import (
 from rashomon.harness.systems.external_client import ExternalClient
 from rashomon.harness.systems.http.header_variables import problem_of_headers
 from rashomon.harness.systems.place import PING_SECONDS, Place, ProgramEnded, Programs, RunClients
+from rashomon.harness.systems.recordings.exchanges import Recording
+from rashomon.harness.systems.recordings.har import read_recording
 from rashomon.harness.systems.replica_kinds import ReplicaKind, kind_variables, problem_of_kinds
 from rashomon.harness.systems.software import DOCKER_COMPOSE, PROGRAMS_BY_SYSTEM, Software, describe_missing, drivers_of
 from rashomon.harness.systems.system import HARNESS, System
@@ -324,6 +326,16 @@ class ExternalSystem(System):
     def uploaded_files(cls) -> list[Path]:
         """Return the files that the requests of the description send."""
         return [cls.path.parent / name for name in cls.http.file_paths] if cls.http else []
+
+    @classmethod
+    def recording_files(cls) -> list[Path]:
+        return [cls.path.parent / name for name in cls.http.recording.files] if cls.http and cls.http.recording else []
+
+    @classmethod
+    def recording(cls) -> Recording:
+        """Read the files of `http.recording`. Raises `BadInput`."""
+        assert cls.http is not None
+        return read_recording(cls.recording_files(), cls.http.port)
 
     @property
     def client_command(self) -> list[str]:

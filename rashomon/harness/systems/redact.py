@@ -20,7 +20,7 @@ _PASSWORD_IN_URL = re.compile(r"://[^/\s:@]*:([^/\s@]+)@")
 MIN_SECRET_LENGTH = 6
 """Shorter secrets are not redacted, because they are often ordinary words or numbers that a log contains anyway."""
 _added_variables: set[tuple[str, str]] = set()
-_learned_by_start: dict[str, list[str]] = {}
+_learned_by_start: dict[str, set[str]] = {}
 """The secrets from responses, by their first characters. There can be thousands, too many for a regular expression."""
 
 
@@ -38,8 +38,7 @@ def reread_environment() -> None:
 def learn_secrets(secrets: Iterable[str]) -> None:
     """From now on, also redact these tokens and cookies, which a system has issued."""
     for secret in _spellings(secrets):
-        if secret not in (known := _learned_by_start.setdefault(secret[:MIN_SECRET_LENGTH], [])):
-            known.append(secret)
+        _learned_by_start.setdefault(secret[:MIN_SECRET_LENGTH], set()).add(secret)
 
 
 def is_secret_name(name: str) -> bool:
@@ -49,7 +48,8 @@ def is_secret_name(name: str) -> bool:
 def redact(text: str, replacement: Callable[[str], str] = lambda _: "***") -> str:
     """Replace each password and token from this process's environment, and each learned secret, with `***`."""
     starts = (text[index : index + MIN_SECRET_LENGTH] for index in range(len(text) if _learned_by_start else 0))
-    learned = [secret for start in {*filter(_learned_by_start.get, starts)} for secret in _learned_by_start[start]]
+    # The sets are copied, because another thread may be adding a secret.
+    learned = [secret for start in {*filter(_learned_by_start.get, starts)} for secret in [*_learned_by_start[start]]]
     for secret in sorted(learned, key=lambda secret: (-len(secret), secret)):
         text = text.replace(secret, replacement(secret))
     return _secrets().sub(lambda match: replacement(match[0]), text)

@@ -15,7 +15,11 @@ STEP_FAULTS = ("reset", "lose-response", "kill")
 
 
 class FlowsOptions(WorkloadOptions):
-    flow: str = Field(default="", description="The only flow to test. By default, all flows share the run's time.")
+    flow: str = Field(
+        default="",
+        description="The only flow to test. A recording has the names of its files, as in `ann.har+bob.har`. By default, "
+        "all flows share the run's time.",
+    )
     pair: list[str] = Field(
         default=[],
         max_length=2,
@@ -26,13 +30,16 @@ class FlowsOptions(WorkloadOptions):
         description="The hold of `pair` to try first, such as `redeem before UPDATE coupons`, or with faults "
         "`order: kill api after COMMIT`. The other holds are tried only if it shows no anomaly, or no longer exists.",
     )
+    checkpoint: str = Field(
+        default="", description="The place in a recording at which `pair` is tested, such as `before POST /orders`."
+    )
     repetitions: int = Field(
         default=2, ge=2, le=1000, description="How often a schedule that shows an anomaly is run, at least."
     )
 
 
 class FlowsWorkload(Workload):
-    """Runs the `flows` of an `http` description, and holds each action before each of its messages while another one runs.
+    """Runs the `flows` and the `recording` of a description, and holds each action before its messages while another runs.
 
     A case with `faults` instead injects them at each step of each action.
     The run ends when all schedules have been tried, or after `duration_seconds`, which defaults to ten minutes.

@@ -7,6 +7,7 @@ refusals        tells whether a response reports success
 serial          compares a trial with the serial trials
 harmless        recognizes records of failures, the bookkeeping of queues, and deletions
 causes          groups the trials that differ by their cause, and decides which causes are confirmed
+merging         merges the causes of the flows of a recording
 evidence        the conditions for `valid`, with `observers`
 jobs            reads the states of background work
 checker         the verdict

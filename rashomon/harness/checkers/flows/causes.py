@@ -81,7 +81,7 @@ def are_related(model: SerialModel, first: Deviation, second: Deviation) -> bool
     """Return whether two trials damage the same field, with the same actions or with the same hold."""
     schedule = first.trial.schedule
     other = second.trial.schedule
-    if _need_separate_fixes(schedule, other):
+    if need_separate_fixes(schedule, other):
         return False
     shares_field = not set(first.fields).isdisjoint(second.fields)
     if shares_field and schedule.fault and schedule != other:
@@ -99,7 +99,7 @@ def are_related(model: SerialModel, first: Deviation, second: Deviation) -> bool
     return is_same_damage and _run_same_code(first.trial, second.trial)
 
 
-def _need_separate_fixes(first: Schedule, second: Schedule) -> bool:
+def need_separate_fixes(first: Schedule, second: Schedule) -> bool:
     """Return whether two faults show different bugs, even if they leave the same state."""
     if first.fault is None or second.fault is None:
         return False

@@ -18,11 +18,13 @@ from rashomon.harness.checkers.flows.causes import RaceCause, find_causes
 from rashomon.harness.checkers.flows.details import RACES, RaceDetails
 from rashomon.harness.checkers.flows.evidence import REASON_BY_OVERLAP, is_coincidence, problems_of_flow
 from rashomon.harness.checkers.flows.explain import (
+    describe_coverage,
     describe_finding,
     describe_unconfirmed,
     describe_valid,
 )
-from rashomon.harness.checkers.flows.notes import accepted_findings, describe_notes
+from rashomon.harness.checkers.flows.merging import MergedCause, merge_causes
+from rashomon.harness.checkers.flows.notes import accepted_findings, describe_left_out, describe_notes
 from rashomon.harness.checkers.flows.serial import Deviation, SerialModel
 from rashomon.harness.checkers.flows.tables import rows_of_proof
 from rashomon.harness.checkers.result import CheckResult, Finding
@@ -46,20 +48,21 @@ class FlowsChecker(Checker):
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         flows = find_flows(history)
         findings: list[Finding] = []
-        accepted = 0
         doubts = [] if flows else ["there is nothing to check: the history has no flow"]
         statistics: dict[str, Any] = {"schedules": 0, "ignored_fields": {}, "left_out": {}, RACES: []}
-        for flow in flows:
-            model = SerialModel(flow.plan, flow.trials)
-            causes = find_causes(model)
-            for cause in causes:
-                if cause.proof is not None:
-                    details = _details(model, cause, cause.proof)
-                    findings.append(_finding(model, cause, cause.proof, details))
-                    statistics[RACES].append(as_json(details))
-            doubts += [f"{flow.plan.flow}: {doubt}" for doubt in _doubts(flow, model, causes)]
-            _add_statistics(statistics, flow, model, causes)
-            accepted += len(accepted_findings(model))
+        models = [SerialModel(flow.plan, flow.trials) for flow in flows]
+        for merged in merge_causes(models):
+            finding, details = finding_of(merged)
+            findings.append(finding)
+            statistics[RACES].append(as_json(details))
+        for flow, model in zip(flows, models, strict=True):
+            doubts += [f"{flow.plan.flow}: {doubt}" for doubt in _doubts(flow, model, find_causes(model))]
+            _add_statistics(statistics, flow, model)
+        if notes := list(_notes(flows, models)):
+            statistics["note"] = notes
+        if findings or doubts:
+            for coverage in describe_coverage(flows):
+                statistics.setdefault("note", []).insert(0, coverage)
         if findings:
             if problems := [f"{flow.plan.flow}: {flow.end.problem}" for flow in flows if flow.end and flow.end.problem]:
                 statistics["unfinished"] = problems
@@ -67,6 +70,7 @@ class FlowsChecker(Checker):
             return CheckResult(self.name, "violation", first_line(findings[0].sentence), findings, statistics)
         if doubts:
             return CheckResult(self.name, "unknown", doubts[0], statistics=statistics, unmet=OPERATIONS_WORKED)
+        accepted = len({(model.plan.source, entry) for model in models for entry in accepted_findings([model])})
         summary = describe_valid(flows, statistics["schedules"], statistics["left_out"], accepted)
         return CheckResult(self.name, "valid", summary, statistics=statistics)
 
@@ -75,7 +79,7 @@ def _details(model: SerialModel, cause: RaceCause, proof: Deviation) -> RaceDeta
     schedule = proof.trial.schedule
     planned_pairs = (pair for pair in model.plan.pairs if sorted(pair) == sorted(schedule.actions))
     return RaceDetails(
-        flow=model.plan.flow,
+        flow=model.plan.source,
         pair=list(next(planned_pairs, schedule.actions)),
         hold=schedule.hold_name,
         trial=proof.trial.index,
@@ -83,13 +87,16 @@ def _details(model: SerialModel, cause: RaceCause, proof: Deviation) -> RaceDeta
         shown=sum(deviation.trial.schedule == schedule for deviation in cause.deviations),
         tried=sum(trial.schedule == schedule for trial in model.trials),
         rows=rows_of_proof(model, proof),
+        checkpoint=model.plan.checkpoint,
     )
 
 
-def _finding(model: SerialModel, cause: RaceCause, proof: Deviation, details: RaceDetails) -> Finding:
-    sentence = describe_finding(model, cause, proof, details)
+def finding_of(merged: MergedCause) -> tuple[Finding, RaceDetails]:
+    model, cause, proof, _ = merged
+    details = _details(model, cause, proof)
+    sentence = describe_finding(merged, details)
     ended = max(response.ended for response in proof.trial.result.responses)
-    return Finding(FlowsChecker.name, str(proof.anomaly), sentence, details.flow, prefix_end=ended)
+    return Finding(FlowsChecker.name, str(proof.anomaly), sentence, model.plan.flow, prefix_end=ended), details
 
 
 def _doubts(flow: RecordedFlow, model: SerialModel, causes: Sequence[RaceCause]) -> Iterator[str]:
@@ -108,13 +115,11 @@ def _is_chance(model: SerialModel, cause: RaceCause) -> bool:
     return cause.proof is None and all(is_coincidence(model, deviation) for deviation in cause.deviations)
 
 
-def _add_statistics(
-    statistics: dict[str, Any], flow: RecordedFlow, model: SerialModel, causes: Sequence[RaceCause]
-) -> None:
-    name = flow.plan.flow
+def _add_statistics(statistics: dict[str, Any], flow: RecordedFlow, model: SerialModel) -> None:
+    name = flow.plan.source
     tested = {trial.schedule for trial in flow.trials if trial.is_concurrent}
     statistics["schedules"] += len(tested)
-    statistics["ignored_fields"][name] = model.noise.ignored
+    statistics["ignored_fields"][name] = sorted({*statistics["ignored_fields"].get(name, ()), *model.noise.ignored})
     left_out = statistics["left_out"]
     if flow.end:
         for reason, holds in flow.end.left_out.items():
@@ -123,6 +128,17 @@ def _add_statistics(
     for schedule, overlap in overlap_by_schedule.items():
         if schedule not in tested:
             left_out.setdefault(REASON_BY_OVERLAP[overlap], []).append(schedule.hold_name)
-    by_chance = [describe_unconfirmed(model, cause.deviations[0]) for cause in causes if _is_chance(model, cause)]
-    for note in [*by_chance, *describe_notes(model), *(flow.end.notes if flow.end else ())]:
-        statistics.setdefault("note", []).append(f"{name}: {note}")
+
+
+def _notes(flows: Sequence[RecordedFlow], models: Sequence[SerialModel]) -> Iterator[str]:
+    """Yield the notes of each written flow, and those of all flows of a recording together."""
+    for name in dict.fromkeys(flow.plan.source for flow in flows):
+        own = [model for model in models if model.plan.source == name]
+        ends = [flow.end for flow in flows if flow.plan.source == name and flow.end]
+        notes = [note for end in ends if end.coverage for note in describe_left_out(end.coverage)]
+        for model in own:
+            by_chance = (cause for cause in find_causes(model) if _is_chance(model, cause))
+            notes += [describe_unconfirmed(model, cause.deviations[0]) for cause in by_chance]
+        notes += describe_notes(own)
+        notes += [note for end in ends for note in end.notes]
+        yield from (f"{name}: {note}" for note in dict.fromkeys(notes))

@@ -22,9 +22,9 @@ class ComparedField(Struct, frozen=True, array_like=True):
     """The value in each allowed outcome, such as `one at a time`."""
 
 
-class RaceDetails(Struct, frozen=True):
-    """Where a race or a half-done request occurred, and how its state differs. The first three fields repeat it, as options
-    of the workload.
+class RaceDetails(Struct, frozen=True, omit_defaults=True):
+    """Where a race or a half-done request occurred, and how its state differs. The first three fields and `checkpoint`
+    repeat it, as options of the workload.
     """
 
     flow: str
@@ -38,6 +38,7 @@ class RaceDetails(Struct, frozen=True):
     """The number of trials of this schedule that showed the anomaly."""
     tried: int
     rows: list[ComparedField]
+    checkpoint: str = ""
 
 
 def details_of(finding: Finding, checks: Iterable[CheckResult]) -> RaceDetails | None:

@@ -14,6 +14,7 @@ from rashomon.harness.checkers.flows.causes import RaceCause, held_message
 from rashomon.harness.checkers.flows.details import ComparedField, RaceDetails
 from rashomon.harness.checkers.flows.evidence import READING_METHODS
 from rashomon.harness.checkers.flows.fields import template_of, varies
+from rashomon.harness.checkers.flows.merging import FlowCause, MergedCause
 from rashomon.harness.checkers.flows.notes import listed
 from rashomon.harness.checkers.flows.observers import observers_without_data
 from rashomon.harness.checkers.flows.refusals import as_text, describe_response
@@ -27,7 +28,7 @@ from rashomon.harness.checkers.flows.serial import (
     orders_of,
 )
 from rashomon.harness.checkers.flows.tables import SERIAL, rows_of_deviation
-from rashomon.harness.history.flow_trials import FlowTrial, RecordedFlow, TrialMessage
+from rashomon.harness.history.flow_trials import FlowTrial, RecordedFlow, Schedule, TrialMessage
 from rashomon.harness.text import counted, join_names
 
 _MAX_ROWS = 6
@@ -37,8 +38,10 @@ _REMARK_BY_ANOMALY: dict[str | None, str] = {
 }
 
 
-def describe_finding(model: SerialModel, cause: RaceCause, proof: Deviation, details: RaceDetails) -> str:
+def describe_finding(merged: MergedCause, details: RaceDetails) -> str:
     """Explain a confirmed cause by the trial that proves it."""
+    model, cause, proof, similar = merged
+    causes = [FlowCause(model, cause), *similar]
     trial = proof.trial
     action, *others = details.pair
     if trial.schedule.fault:
@@ -53,8 +56,9 @@ def describe_finding(model: SerialModel, cause: RaceCause, proof: Deviation, det
     if details.tried > REPETITIONS:  # every finding has been repeated, so only other counts are news
         lines.append(f"This schedule showed it in {details.shown} of {counted(details.tried, 'trial')}.")
     lines += _describe_new_bodies(model, trial)
-    lines += _describe_merged(cause, trial)
-    lines.append(f"To accept it, add this to the flow: {_accepting_entry(model, cause)}")
+    lines += _describe_merged(causes, trial)
+    place = "`recording`" if model.plan.recording else "the flow"
+    lines.append(f"To accept it, add this to {place}: {_accepting_entries(causes)}")
     return "\n".join(lines)
 
 
@@ -81,7 +85,8 @@ def describe_valid(
         parts = [f"{counted(tested, 'schedule')} of {counted(pairs, 'pair')} ended like a serial order"]
     if accepted:
         parts[0] += f", apart from {counted(accepted, 'accepted finding')}"
-    if unheld := [pair for flow in flows for pair in _pairs_without_held_write(flow)]:
+    parts += describe_coverage(flows)
+    if unheld := [pair for flow in flows if not flow.plan.recording for pair in _pairs_without_held_write(flow)]:
         parts.append(
             f"no write could be held for {listed(unheld)}, so the requests were sent at once, which can miss a race"
         )
@@ -89,6 +94,13 @@ def describe_valid(
         distinct = list(dict.fromkeys(holds))
         parts.append(f"{counted(len(distinct), 'hold')} left out because {reason} ({listed(distinct)})")
     return "; ".join(parts)
+
+
+def describe_coverage(flows: Sequence[RecordedFlow]) -> Iterator[str]:
+    for flow in flows:
+        if flow.end and (coverage := flow.end.coverage):
+            recorded = counted(coverage.recorded, "writing request")
+            yield f"{flow.plan.flow}: {recorded} recorded, {coverage.replayed:,} replayed, {coverage.tested:,} tested"
 
 
 def _pairs_without_held_write(flow: RecordedFlow) -> Iterator[str]:
@@ -100,17 +112,18 @@ def _pairs_without_held_write(flow: RecordedFlow) -> Iterator[str]:
             yield " and ".join(pair)
 
 
-def _accepting_entry(model: SerialModel, cause: RaceCause) -> str:
-    schedules = [deviation.trial.schedule for deviation in cause.deviations]
-    entry: dict[str, object] = {}
-    if faults := [schedule.fault for schedule in schedules if schedule.fault]:
-        entry["interrupted"] = schedules[0].actions[0]
-        entry["by"] = sorted(set(map(class_of_fault, faults)))
+def _accepting_entries(causes: Sequence[FlowCause]) -> str:
+    plan = causes[0].model.plan
+    schedules = _schedules_of(causes)
+    subjects: list[dict[str, object]]
+    if faults := {class_of_fault(schedule.fault) for schedule in schedules if schedule.fault}:
+        actions = dict.fromkeys(plan.routes_of(schedule.actions)[0] for schedule in schedules)
+        subjects = [{"interrupted": action, "by": sorted(faults)} for action in actions]
     else:
-        entry["pairs"] = sorted({tuple(sorted(schedule.actions)) for schedule in schedules})
-    entry["damage"] = sorted({name for deviation in cause.deviations for name in model.damage(deviation)})
-    entry["reason"] = "known bug"
-    text = yaml.safe_dump([entry], default_flow_style=True, sort_keys=False, allow_unicode=True, width=math.inf)
+        subjects = [{"pairs": sorted({tuple(sorted(plan.routes_of(schedule.actions))) for schedule in schedules})}]
+    damage = {name for model, cause in causes for deviation in cause.deviations for name in model.damage(deviation)}
+    entries = [{**subject, "damage": sorted(damage), "reason": "known bug"} for subject in subjects]
+    text = yaml.safe_dump(entries, default_flow_style=True, sort_keys=False, allow_unicode=True, width=math.inf)
     return f"accept: {text.strip()}"
 
 
@@ -142,11 +155,16 @@ def _format_table(rows: Sequence[ComparedField]) -> Iterator[str]:
         yield f"  and {counted(len(rows) - len(shown), 'more field')}"
 
 
-def _describe_merged(cause: RaceCause, trial: FlowTrial) -> Iterator[str]:
+def _schedules_of(causes: Sequence[FlowCause]) -> list[Schedule]:
+    return list(dict.fromkeys(deviation.trial.schedule for _, cause in causes for deviation in cause.deviations))
+
+
+def _describe_merged(causes: Sequence[FlowCause], trial: FlowTrial) -> Iterator[str]:
     """Name the other pairs and faults of a finding, because only a fix can show that they have the same cause."""
-    schedules = dict.fromkeys(deviation.trial.schedule for deviation in cause.deviations)
-    pairs = dict.fromkeys(tuple(sorted(schedule.actions)) for schedule in schedules)
-    own_pair = tuple(sorted(trial.schedule.actions))
+    plan = causes[0].model.plan
+    pairs = dict.fromkeys(tuple(sorted(plan.routes_of(schedule.actions))) for schedule in _schedules_of(causes))
+    own_pair = tuple(sorted(plan.routes_of(trial.schedule.actions)))
+    schedules = _schedules_of(causes[:1])
     if others := [" with ".join(pair) for pair in pairs if pair != own_pair]:
         yield f"The same hold also showed an anomaly for {listed(others)}: search again after the fix."
     if faults := [schedule.fault_name for schedule in schedules if schedule.fault and schedule != trial.schedule]:

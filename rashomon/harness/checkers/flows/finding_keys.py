@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from rashomon.harness.checkers.flows.details import details_of
+from rashomon.harness.checkers.flows.details import RaceDetails, details_of
 from rashomon.harness.checkers.result import CheckResult, Finding
 
 
@@ -16,10 +16,15 @@ class FindingKey(NamedTuple):
     pair: tuple[str, ...]
     hold: str
     anomaly: str
+    checkpoint: str = ""
+
+    @classmethod
+    def of(cls, finding: Finding, details: RaceDetails) -> FindingKey:
+        return cls(details.flow, tuple(details.pair), details.hold, finding.anomaly, details.checkpoint)
 
 
 def keyed_findings(checks: Sequence[CheckResult]) -> Iterator[tuple[FindingKey, Finding]]:
     """Yield the races and half-done requests among the findings of a run."""
     for finding in (finding for check in checks for finding in check.findings):
         if details := details_of(finding, checks):
-            yield FindingKey(details.flow, tuple(details.pair), details.hold, finding.anomaly), finding
+            yield FindingKey.of(finding, details), finding

@@ -72,10 +72,10 @@ def marks_as_deleted(effects: Sequence[FieldPath]) -> bool:
 def _may_be_used(table: str, trials: Sequence[FlowTrial]) -> bool:
     """Return whether a statement may touch a table. A lock or an outbox is empty again at the end of a serial trial."""
     names = {name for trial in trials for message in trial.result.messages for name in message.tables}
-    return not any(names) or _unqualified(table) in map(_unqualified, names)
+    return not any(names) or unqualified(table) in map(unqualified, names)
 
 
-def _unqualified(table: str) -> str:
+def unqualified(table: str) -> str:
     return table.rpartition(".")[2].lower()
 
 

@@ -11,40 +11,46 @@ from rashomon.harness.checkers.flows.layout import TrialSnapshot
 from rashomon.harness.checkers.flows.noise import Noise
 from rashomon.harness.checkers.flows.refusals import DECLARED, is_success
 from rashomon.harness.checkers.flows.serial import SERVER_ERROR, SerialModel, orders_of
-from rashomon.harness.history.flow_trials import AcceptedFinding, FlowTrial
+from rashomon.harness.history.flow_trials import AcceptedFinding, FlowTrial, RecordingCoverage
 from rashomon.harness.history.values import single_line
 from rashomon.harness.text import counted, join_names, list_first, shorten
 
 _MAX_LISTED_FIELDS = 12
 
 
-def describe_notes(model: SerialModel) -> Iterator[str]:
-    for entry, count in accepted_findings(model).items():
+def describe_notes(models: Sequence[SerialModel]) -> Iterator[str]:
+    """Describe a written flow, or all flows of a recording."""
+    for entry, count in accepted_findings(models).items():
         subject = entry.interrupted or ", ".join(" with ".join(pair) for pair in entry.pairs)
         finding = f"{subject}: {listed(entry.damage)}"
         yield f"an accepted finding ({finding}) occurred in {counted(count, 'trial')}: {single_line(entry.reason)}"
 
-    bodies = _ResponseBodies(model)
     counts = Counter[tuple[str, str]]()
-    for trial in model.trials:
-        if trial.is_concurrent:
-            actions = join_names(sorted(trial.schedule.actions))
+    for model in models:
+        bodies = _ResponseBodies(model)
+        for trial in (trial for trial in model.trials if trial.is_concurrent):
+            actions = join_names(sorted(model.plan.routes_of(trial.schedule.actions)))
             subject = f"{actions} with a fault" if trial.schedule.fault else actions
             counts.update((subject, note) for note in dict.fromkeys(_notes_of_trial(model, trial, bodies)))
     for (subject, note), count in counts.items():
         yield f"in {counted(count, 'trial')} of {subject}, {note}"
 
-    if names := model.noise.partly_compared:
+    if names := list(dict.fromkeys(name for model in models for name in model.noise.partly_compared)):
         yield f"the exact values of these fields vary, and were ignored: {listed(names, _MAX_LISTED_FIELDS)}"
-    if names := model.noise.not_compared:
+    if names := sorted({name for model in models for name in model.noise.not_compared}):
         yield f"serial trials disagree on these fields, so they were ignored completely: {listed(names, _MAX_LISTED_FIELDS)}"
-    if model.plan.ignore:
-        yield f"ignored as the description says: {listed(model.plan.ignore, _MAX_LISTED_FIELDS)}"
+    if ignore := models[0].plan.ignore:
+        yield f"ignored as the description says: {listed(ignore, _MAX_LISTED_FIELDS)}"
 
 
-def accepted_findings(model: SerialModel) -> Counter[AcceptedFinding]:
+def describe_left_out(coverage: RecordingCoverage) -> Iterator[str]:
+    for kind, names in coverage.left_out.items():
+        yield f"left out {kind}: {listed(list(dict.fromkeys(names)))}"
+
+
+def accepted_findings(models: Sequence[SerialModel]) -> Counter[AcceptedFinding]:
     """Count the trials that each entry of `accept` applies to."""
-    deviations = (model.compare(trial) for trial in model.trials if trial.is_concurrent)
+    deviations = (model.compare(trial) for model in models for trial in model.trials if trial.is_concurrent)
     return Counter(entry for deviation in deviations if deviation for entry in deviation.accepted_by)
 
 

@@ -243,7 +243,7 @@ class SerialModel:
         return {name_of_field(path): path for path in paths} or {str(deviation.anomaly): None}
 
     def _without_accepted_damage(self, deviation: Deviation) -> Deviation:
-        entries = [entry for entry in self.plan.accept if _covers(entry, deviation.trial.schedule)]
+        entries = [entry for entry in self.plan.accept if _covers(self.plan, entry, deviation.trial.schedule)]
         damage = self.damage(deviation) if entries else {}
         used = tuple(entry for entry in entries if damage.keys() & set(entry.damage))
         if not used:
@@ -310,10 +310,11 @@ def class_of_fault(fault: StepFault) -> str:
     return f"a kill of {service}" if fault_traits(fault.name).kills_target else f"a lost message of {service}"
 
 
-def _covers(entry: AcceptedFinding, schedule: Schedule) -> bool:
+def _covers(plan: FlowPlan, entry: AcceptedFinding, schedule: Schedule) -> bool:
+    actions = plan.routes_of(schedule.actions)
     if schedule.fault is None:
-        return sorted(schedule.actions) in map(sorted, entry.pairs)
-    return schedule.actions == (entry.interrupted,) and (not entry.by or class_of_fault(schedule.fault) in entry.by)
+        return sorted(actions) in map(sorted, entry.pairs)
+    return actions == (entry.interrupted,) and (not entry.by or class_of_fault(schedule.fault) in entry.by)
 
 
 def orders_of(requests: Order, optional: Collection[int] = ()) -> list[Order]:

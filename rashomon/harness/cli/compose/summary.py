@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from rashomon.harness.cli.compose.choice import Group, Guess, size_of
 from rashomon.harness.systems.compose.format import ComposeService, Project
-from rashomon.harness.systems.compose.roles import Role, database_of
+from rashomon.harness.systems.compose.roles import Role, database_of, is_sql_database
 from rashomon.harness.text import counted, join_names, list_names
 
 _REPLICATION = re.compile(r"repl|slave|standby|primary|master|cluster|patroni|wsrep|basebackup|\.(conf|cnf|sh)\b", re.I)
@@ -43,6 +43,25 @@ def describe_choice(guess: Guess, replicas: Group, is_guessed: bool) -> Iterator
     others = [",".join(service.name for service in group) for group in guess.alternatives(replicas)]
     if is_guessed and (others or not guess.is_certain):
         yield f"To test other services, use --replicas {' or '.join(others[:3]) or 'SERVICE,...'}."
+
+
+def warnings_about_stores(replicas: Group, stores: Group) -> Iterator[str]:
+    """Yield a warning if an application has stores that the search of a recording can neither restore nor observe."""
+    unsupported = []
+    for store in stores:
+        database = database_of(store)
+        if database is None:
+            unsupported.append(store.name)
+        elif database.client != "redis" and not is_sql_database(store):
+            unsupported.append(f"{store.name} ({database.title})")
+    if any("sqlite" in service.settings.lower() for service in replicas):
+        unsupported.append("SQLite")
+    advice = 'write `flows` (see "Find races between requests" in the manual).'
+    if not any(map(is_sql_database, stores)):
+        found = join_names(unsupported) if unsupported else "none of them"
+        yield f"Warning: a recording needs PostgreSQL, MySQL or MariaDB, but the project seems to use {found}. If so, {advice}"
+    elif unsupported:
+        yield f"Warning: a recording cannot restore or observe {join_names(unsupported)}. For the data there, {advice}"
 
 
 def warnings_about(project: Project, guess: Guess, replicas: Group, client: str) -> Iterator[str]:

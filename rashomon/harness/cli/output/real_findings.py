@@ -17,6 +17,7 @@ from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.subject import load_entry
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.sources import source_of
+from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.text import counted
 from rashomon.harness.workloads import WORKLOADS
 
@@ -127,7 +128,10 @@ def describe_trial(trial: Trial) -> str:
     if WORKLOADS[case.workload.name].runs_flows:
         faults = " with faults at each step" if case.nemesis.streams else ""
         rest = "" if trial.settled is None else "the rest of "
-        return f"{rest}the flow {case.workload.options['flow']}{faults} ({counted(case.replicas, 'replica')})"
+        name = case.workload.options["flow"]
+        http = make_system(case.system.name).http
+        kind = "flow" if http and name in http.flows else "recording"
+        return f"{rest}the {kind} {name}{faults} ({counted(case.replicas, 'replica')})"
     size = f"{counted(case.replicas, 'replica')}, {counted(case.clients.concurrency, 'client')}"
     seconds = f"up to {case.duration_seconds:g} s" if case.skip_idle_time else f"{case.duration_seconds:g} s"
     length = counted(len(case.nemesis.streams), "step") if case.has_request_steps else seconds

@@ -54,16 +54,22 @@ def up(kind: str, replicas: int, name: str, say: Say = _say_nothing) -> list[str
     """
     from rashomon.harness.systems.by_name import make_system  # slow to import
 
-    system, other = make_system(name), next(iter(_left_running(kind)), None)
+    system = make_system(name)
+    require_none_up(kind)
+    if kind not in system.clusters:
+        raise ClusterError(f"{name} cannot run on a {kind} cluster: add --cluster {system.clusters[0]}")
+    DETACHED_KINDS[kind].start(replicas, name)
+    return describe(kind, say)
+
+
+def require_none_up(kind: str) -> None:
+    """Raise `ClusterError` if a running cluster prevents this directory from starting a cluster of this kind."""
+    other = next(iter(_left_running(kind)), None)
     if other is not None and other.folder == current_directory():
         raise ClusterError(
             f"a {kind} cluster is already up ({describe_origin(other)}): stop it with `rashomon down --cluster {kind}`"
         )
     DETACHED_KINDS[kind].check_available(other)
-    if kind not in system.clusters:
-        raise ClusterError(f"{name} cannot run on a {kind} cluster: add --cluster {system.clusters[0]}")
-    DETACHED_KINDS[kind].start(replicas, name)
-    return describe(kind, say)
 
 
 @contextmanager

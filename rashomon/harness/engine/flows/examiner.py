@@ -8,14 +8,14 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable, Iterator, Sequence
-from itertools import count, cycle
+from itertools import count, cycle, filterfalse
 
-from rashomon.harness.checkers.flows.causes import find_causes, rules_out_luck
+from rashomon.harness.checkers.flows.causes import RaceCause, find_causes, rules_out_luck
 from rashomon.harness.checkers.flows.fields import name_of_field
 from rashomon.harness.checkers.flows.refusals import describe_response
 from rashomon.harness.checkers.flows.serial import REPETITIONS, Order
 from rashomon.harness.engine.flows.messages import common_messages, renumbered
-from rashomon.harness.engine.flows.steps import StepFailed
+from rashomon.harness.engine.flows.steps import DataRenewed, StepFailed
 from rashomon.harness.engine.flows.trials import OutOfTime, SetupFailed, TrialRunner
 from rashomon.harness.history.flow_trials import FlowTrial, PlannedRequest, Schedule
 
@@ -40,12 +40,17 @@ _MIN_RETRIES = 3
 class FlowExaminer:
     """Runs the trials of one flow. A schedule that shows an anomaly is run at least `repetitions` times.
 
-    `on_examined` is called whenever a cause may have been confirmed.
+    `on_examined` is called whenever a cause may have been confirmed. `is_known` recognizes the findings of other flows.
     Every method that runs a trial can raise `StepFailed` or `OutOfTime`.
     """
 
     def __init__(
-        self, runner: TrialRunner, replicas: Sequence[str], repetitions: int, on_examined: Callable[[], None]
+        self,
+        runner: TrialRunner,
+        replicas: Sequence[str],
+        repetitions: int,
+        on_examined: Callable[[], None],
+        is_known: Callable[[RaceCause], bool] = lambda cause: False,
     ) -> None:
         self.runner = runner
         self.model = runner.model
@@ -54,6 +59,7 @@ class FlowExaminer:
         self._examined: set[Schedule] = set()
         self._interrupted: FlowTrial | None = None
         self._on_examined = on_examined
+        self._is_known = is_known
         self._orders_with_gap: set[Order] = set()
         self._single_orders = [self.requests_for([action]) for action in self.model.plan.actions]
 
@@ -97,18 +103,26 @@ class FlowExaminer:
     def run(self, schedule: Schedule, patience_seconds: float = 0.0, gap_seconds: float = 0.0) -> FlowTrial:
         """Run one trial. After a fault, wait until the application works again."""
         try:
-            trial = self.runner.run(schedule, patience_seconds, gap_seconds)
+            trial = self._run_trial(schedule, patience_seconds, gap_seconds)
         except SetupFailed:
             if self._interrupted is None:
                 raise
             self._wait_until_working(self._interrupted)  # a pool may still have had a broken connection
-            trial = self.runner.run(schedule, patience_seconds, gap_seconds)
+            trial = self._run_trial(schedule, patience_seconds, gap_seconds)
         if schedule.fault and trial.result.overlap != "missed":
             self._interrupted = trial
             self._wait_until_working(trial)
         elif self._has_damaged_shared_data(trial):  # the next request may repair it, as a recount does
-            self.runner.run(Schedule("warm-up", schedule.requests))
+            self._run_trial(Schedule("warm-up", schedule.requests))
         return trial
+
+    def _run_trial(self, schedule: Schedule, patience_seconds: float = 0.0, gap_seconds: float = 0.0) -> FlowTrial:
+        try:
+            return self.runner.run(schedule, patience_seconds, gap_seconds)
+        except DataRenewed:
+            for order in list(self.model.serial):  # the new random values must turn out to be noise
+                self.runner.run(Schedule("serial", order))
+            return self.runner.run(schedule, patience_seconds, gap_seconds)
 
     def _has_damaged_shared_data(self, trial: FlowTrial) -> bool:
         deviation = self.model.compare(trial) if trial.is_concurrent else None
@@ -140,7 +154,7 @@ class FlowExaminer:
     def confirms_finding(self) -> bool:
         """Confirm all anomalies so far, and return whether the flow has a finding."""
         self.confirm()
-        return any(cause.proof for cause in find_causes(self.model))
+        return any(cause.proof or self._is_known(cause) for cause in find_causes(self.model))
 
     def confirm(self, may_postpone: bool = False) -> None:
         """Repeat a few schedules of each cause, until the cause is confirmed or turns out to be noise.
@@ -168,7 +182,7 @@ class FlowExaminer:
             self.run(Schedule("serial", order))
 
     def _unexamined(self) -> Iterator[FlowTrial]:
-        for cause in find_causes(self.model):
+        for cause in filterfalse(self._is_known, find_causes(self.model)):
             schedules = {deviation.trial.schedule for deviation in cause.deviations}
             if cause.proof is None and len(schedules & self._examined) < _MAX_SCHEDULES_OF_CAUSE:
                 trials = [found.trial for found in cause.deviations if found.trial.schedule not in self._examined]
@@ -243,7 +257,7 @@ class FlowExaminer:
         successes = 0
         for attempt in count():
             try:
-                trial = self.runner.run(Schedule("warm-up", after.requests))
+                trial = self._run_trial(Schedule("warm-up", after.requests))
                 if attempt >= _MIN_RETRIES and self._has_only_drifted(trial, interrupted):
                     self.revisit_actions()
                 problem = self._problem_of_undisturbed_trial(trial)

@@ -60,9 +60,18 @@ class FlowFinder(ABC):
         except StepFailed as error:
             return FlowEnd(flow, str(error), self._left_out)
         except OutOfTime as error:
-            problem = self._give_up(str(error))
-            return FlowEnd(flow, problem, self._left_out, is_cut_short=True)
+            return self.end_early(str(error))
         return FlowEnd(flow, "", self._left_out)
+
+    def end_early(self, undecided: str = "") -> FlowEnd:
+        """End the search because the time is up."""
+        problem = self._give_up(undecided)
+        return FlowEnd(self._model.plan.flow, problem, self._left_out, is_cut_short=True)
+
+    def _pause(self) -> Iterator[None]:
+        """End the current turn."""
+        self._turn_ends = 0.0
+        yield
 
     def _take_step(self, schedule: Schedule, execute: Callable[[Schedule], None]) -> None:
         """Execute a schedule, unless it is settled. The verdict of this run still needs each kind of trial for each pair."""

@@ -70,7 +70,9 @@ class HalfDoneFinder(FlowFinder):
         ranked = self._ranked()
         named = [schedule for schedule in ranked if schedule.hold_name == self._options.hold]
         yield
-        for schedule in dict.fromkeys([*named, *first, *ranked]):
+        for position, schedule in enumerate(dict.fromkeys([*named, *first, *ranked])):
+            if position == len({*named, *first}):
+                yield from self._end_first_pass()
             if named or schedule not in first or self._is_time_short():
                 examiner.confirm()
             if not self._has_required_trials and all(rank is StepRank.READ for rank, _ in self._untried.values()):
@@ -81,6 +83,9 @@ class HalfDoneFinder(FlowFinder):
             self._take_step(schedule, examiner.try_schedule)
             del self._untried[schedule]
             yield
+
+    def _end_first_pass(self) -> Iterator[None]:
+        yield
 
     def _is_time_short(self) -> bool:
         """Return whether another wait for recovery could leave too little time to confirm the anomalies so far."""

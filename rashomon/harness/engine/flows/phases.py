@@ -8,6 +8,7 @@ import time
 from collections.abc import Collection
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
+from functools import partial
 from typing import Any, cast
 
 import msgspec
@@ -24,7 +25,7 @@ from rashomon.harness.engine.flows.races import RaceFinder
 from rashomon.harness.engine.flows.readiness import wait_until_ready
 from rashomon.harness.engine.flows.steps import StepSender
 from rashomon.harness.engine.flows.survey import rules_out_late_work
-from rashomon.harness.engine.flows.trials import OutOfTime, TrialContext, TrialRunner, TrialsStopped
+from rashomon.harness.engine.flows.trials import OutOfTime, TrialContext, TrialRecipe, TrialRunner, TrialsStopped
 from rashomon.harness.engine.phases import Phases, show_phase
 from rashomon.harness.engine.step_injector import StepInjector
 from rashomon.harness.engine.traffic import RequestTraffic
@@ -36,7 +37,9 @@ from rashomon.harness.history.flow_trials import (
     Schedule,
     flow_event,
 )
+from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.http.description import HttpDescription
+from rashomon.harness.systems.http.flows import Flow
 from rashomon.harness.workloads.flows import FlowsOptions
 
 
@@ -46,17 +49,24 @@ class FlowPhases(Phases):
     _cluster: RealCluster
 
     def __init__(
-        self, *arguments: Any, deadline: float = math.inf, settled: Collection[Schedule] = (), **options: Any
+        self,
+        *arguments: Any,
+        deadline: float = math.inf,
+        settled: Collection[Schedule] = (),
+        overtime_seconds: float = 0.0,
+        **options: Any,
     ) -> None:
         """Take the arguments of `Phases`. The trials end at `deadline`, which is a time of `time.monotonic`.
 
-        `settled` has the schedules that an earlier run of the same flow has decided.
+        `settled` has the schedules that an earlier run of the same flow has decided. A recording may use
+        `overtime_seconds` after the deadline for the pairs that its verdict needs.
         """
         super().__init__(*arguments, **options)
-        self._deadline = deadline
+        self._share_ends = deadline
+        self._deadline = deadline + overtime_seconds
         self._stopped = threading.Event()
         self._settled = settled
-        self._news = FlowProgress(self._progress, self._history)
+        self._news = FlowProgress(self._progress)
 
     def _tick(self, seconds_left: float) -> bool:
         self._news.show()
@@ -90,28 +100,61 @@ class FlowPhases(Phases):
         interrupter = RequestInterrupter(faults, injector, sender, traffic, pool, self._stopped)
         outcomes = self.clients.outcomes
         context = TrialContext(sender, traffic, history, outcomes, pool, interrupter, spec.recovery_seconds)
-        names = [options.flow] if options.flow else http.flows
+        names = [options.flow] if options.flow else http.flow_names
         plans = [_plan(name, http, options, sender, bool(faults)) for name in names]
         for plan in plans:
-            self._history.append(flow_event(plan))
+            history.append(flow_event(plan))
         with suppress(TrialsStopped), closing(sender), closing(traffic.watch):
             with suppress(OutOfTime):  # each flow reports it
                 traffic.learn_background()
-                if problem := wait_until_ready(sender, traffic, plans[0], self._deadline):
-                    history.append(flow_event(FlowEnd(plans.pop(0).flow, problem)))
-                traffic.is_synchronous = bool(plans) and not faults and rules_out_late_work(sender, traffic, plans)
-            finders: list[FlowFinder] = []
-            runners = {
-                plan.flow: TrialRunner(http.flows[plan.flow], SerialModel(plan), context, self._deadline)
-                for plan in plans
-            }
-            for runner in runners.values():
-                examiner = FlowExaminer(runner, replicas, options.repetitions, self._news.collect_findings)
-                finders.append((HalfDoneFinder if faults else RaceFinder)(examiner, options, self._settled))
-            for end in share_time(finders, self._deadline, self._news.set_steps):
-                runner = runners[end.flow]
-                end.notes.extend(sender.databases.notes(http.flows[end.flow], runner.model.trials))
-                history.append(flow_event(runner.blind_spots.added_to(end)))
+            if names[-1] not in http.flows:  # the recording comes first, because it needs the initial data
+                now = time.monotonic()
+                share_ends = min(self._share_ends, now + (self._deadline - now) / len(plans))
+                history.append(flow_event(self._search_recording(plans.pop(), context, replicas, share_ends)))
+            if plans:
+                self._search_written_flows(plans, context, replicas)
+
+    def _search_recording(
+        self, plan: FlowPlan, context: TrialContext, replicas: list[str], share_ends: float
+    ) -> FlowEnd:
+        # Importing the package `docker` would slow down every run.
+        from rashomon.harness.engine.flows.recordings.search import RecordingSearch
+
+        options = cast(FlowsOptions, self._workload.options)
+        settings = context.sender.http.recording
+        assert settings is not None
+        recording = cast(ExternalSystem, self._cluster.system).recording()
+        search = RecordingSearch(
+            recording, settings, plan, options, context, replicas, self._news, share_ends, self._deadline
+        )
+        return search.run()
+
+    def _search_written_flows(self, plans: list[FlowPlan], context: TrialContext, replicas: list[str]) -> None:
+        options = cast(FlowsOptions, self._workload.options)
+        sender = context.sender
+        traffic = context.traffic
+        flows = sender.http.flows
+        has_faults = bool(context.interrupter.choices)
+        with suppress(OutOfTime):  # each flow reports it
+            traffic.sleep(0)
+            if problem := wait_until_ready(sender, traffic, plans[0], self._deadline):
+                self._history.append(flow_event(FlowEnd(plans.pop(0).flow, problem)))
+            traffic.is_synchronous = bool(plans) and not has_faults and rules_out_late_work(sender, traffic, plans)
+        finders: list[FlowFinder] = []
+        runners = {
+            plan.flow: TrialRunner(
+                TrialRecipe.of(flows[plan.flow], context), SerialModel(plan), context, self._deadline
+            )
+            for plan in plans
+        }
+        for runner in runners.values():
+            on_examined = partial(self._news.collect_findings, runner.model)
+            examiner = FlowExaminer(runner, replicas, options.repetitions, on_examined)
+            finders.append((HalfDoneFinder if has_faults else RaceFinder)(examiner, options, self._settled))
+        for end in share_time(finders, self._deadline, self._news.set_steps):
+            runner = runners[end.flow]
+            end.notes.extend(sender.databases.notes(flows[end.flow], runner.model.trials))
+            self._history.append(flow_event(runner.blind_spots.added_to(end)))
 
     def _sleep(self, seconds: float) -> None:
         if self._stopped.wait(seconds):
@@ -119,23 +162,26 @@ class FlowPhases(Phases):
 
 
 def _plan(name: str, http: HttpDescription, options: FlowsOptions, sender: StepSender, has_faults: bool) -> FlowPlan:
-    flow = http.flows[name]
-    pairs = (tuple(options.pair),) if options.pair else flow.all_pairs
-    methods = {action: request.method for action, request in flow.actions.items()}
-    if has_faults:
-        pairs = tuple((action,) for action in dict.fromkeys(options.pair or flow.actions))
-    until = {observer: step.until for observer, step in flow.observe.items() if step.until}
-    return FlowPlan(
+    flow = http.flows.get(name) or http.recording
+    assert flow is not None
+    plan = FlowPlan(
         name,
         sender.prefix,
-        pairs,
-        methods,
-        tuple(flow.ignore),
-        tuple(http.not_done),
-        until,
-        databases=tuple(sender.databases.services_of(flow)),
+        pairs=(),
+        methods={},
+        ignore=tuple(flow.ignore),
+        not_done=tuple(http.not_done),
         refused=msgspec.convert(http.refused, tuple[RefusalPattern, ...], from_attributes=True),
         accept=msgspec.convert(flow.accept, tuple[AcceptedFinding, ...], from_attributes=True),
         fail_on_errors=flow.fail_on_errors,
         max_chance=MAX_CHANCE,
     )
+    if not isinstance(flow, Flow):
+        return plan
+    pairs = (tuple(options.pair),) if options.pair else flow.all_pairs
+    methods = {action: request.method for action, request in flow.actions.items()}
+    if has_faults:
+        pairs = tuple((action,) for action in dict.fromkeys(options.pair or flow.actions))
+    until = {observer: step.until for observer, step in flow.observe.items() if step.until}
+    databases = tuple(sender.databases.services_of(flow))
+    return msgspec.structs.replace(plan, pairs=pairs, methods=methods, until=until, databases=databases)

@@ -6,10 +6,10 @@ import logging
 from collections import deque
 from typing import Protocol, runtime_checkable
 
-from rashomon.harness.checkers.checker import CheckOptions
-from rashomon.harness.checkers.flows.checker import FlowsChecker
-from rashomon.harness.checkers.flows.finding_keys import FindingKey, keyed_findings
-from rashomon.harness.engine.runtime import History
+from rashomon.harness.checkers.flows.checker import finding_of
+from rashomon.harness.checkers.flows.finding_keys import FindingKey
+from rashomon.harness.checkers.flows.merging import MergedCause, merge_causes
+from rashomon.harness.checkers.flows.serial import SerialModel
 from rashomon.harness.text import counted
 
 _log = logging.getLogger(__name__)
@@ -29,9 +29,11 @@ class FlowDisplay(Protocol):
 class FlowProgress:
     """Collects news in the thread of the trials. The run's main thread calls `show`."""
 
-    def __init__(self, display: object, history: History) -> None:
+    def __init__(self, display: object) -> None:
         self._display = display if isinstance(display, FlowDisplay) else None
-        self._history = history
+        self._examined: list[SerialModel] = []
+        self.causes: list[MergedCause] = []
+        """The causes that have been confirmed so far."""
         self._steps = "learning the serial orders"
         self._known: set[FindingKey] = set()
         self._unshown = deque[tuple[FindingKey, str]]()
@@ -39,11 +41,19 @@ class FlowProgress:
     def set_steps(self, flow: str, done: int, total: int) -> None:
         self._steps = f"{flow}: {done:,} of {counted(total, 'step')}"
 
-    def collect_findings(self) -> None:
-        if self._display is None:
-            return
-        for key, finding in keyed_findings([FlowsChecker().check(self._history.recorded(), CheckOptions())]):
-            if key not in self._known:
+    def set_text(self, text: str) -> None:
+        self._steps = text
+
+    def collect_findings(self, model: SerialModel) -> None:
+        """Look for new findings after the trials of a flow. Those that only repeat an entry of a log wait for the end."""
+        if model not in self._examined:
+            self._examined.append(model)
+        self.causes[:] = merge_causes(self._examined)
+        for merged in self.causes:
+            if merged.model is not model or merged.only_repeats_entry:
+                continue
+            finding, details = finding_of(merged)
+            if (key := FindingKey.of(finding, details)) not in self._known:
                 self._known.add(key)
                 self._unshown.append((key, finding.sentence))
 

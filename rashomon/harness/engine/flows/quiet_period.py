@@ -74,3 +74,10 @@ class QuietPeriod:
             gap if statement in self._regular else min(gap, _MAX_QUIET_SECONDS_IF_IRREGULAR)
             for statement, gap in zip(statements, gaps, strict=True)
         ]
+
+
+class FixedQuietPeriod(QuietPeriod):
+    """The period of a recorded request whose replay was followed by no work that is compared."""
+
+    def wait(self, responded: int) -> list[SeenExchange]:
+        return self._traffic.wait_for_silence(self.seconds)

@@ -48,6 +48,18 @@ class RaceFinder(FlowFinder):
     def _search(self) -> Iterator[None]:
         examiner = self._examiner
         examiner.learn_actions()
+        yield from self._try_likely_holds()
+        if self._untested:
+            return
+        yield from self._try_possible_schedules()
+        examiner.revisit_actions()
+        self._has_required_trials = True
+        while not examiner.confirms_finding() and self._unlikely:
+            yield from self._try_first(self._unlikely)
+
+    def _try_likely_holds(self) -> Iterator[None]:
+        """Empty the list of untested pairs, unless the hold that the options name shows a finding."""
+        examiner = self._examiner
         while self._untested:
             yield
             named = self._plan_holds(examiner.requests_for(self._untested[0]))
@@ -61,14 +73,12 @@ class RaceFinder(FlowFinder):
                 self._postpone_locked_holds()
             examiner.confirm(may_postpone=True)
         examiner.confirm()
+
+    def _try_possible_schedules(self) -> Iterator[None]:
         for schedules in (self._at_once, self._possible):
             while schedules:
                 yield from self._try_first(schedules)
-                examiner.confirm(may_postpone=True)
-        examiner.revisit_actions()
-        self._has_required_trials = True
-        while not examiner.confirms_finding() and self._unlikely:
-            yield from self._try_first(self._unlikely)
+                self._examiner.confirm(may_postpone=True)
 
     def _try_first(self, schedules: list[Schedule]) -> Iterator[None]:
         self._take_step(schedules[0], self._examiner.try_schedule if schedules[0].hold else self._try_at_once)

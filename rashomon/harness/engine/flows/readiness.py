@@ -7,7 +7,7 @@ import time
 from rashomon.harness.checkers.flows.refusals import describe_response
 from rashomon.harness.clusters.waiting import WaitNotices
 from rashomon.harness.engine.exchanges import ends_of
-from rashomon.harness.engine.flows.steps import StepFailed, StepRejected, StepSender, TrialSteps
+from rashomon.harness.engine.flows.steps import StepFailed, StepRejected, StepSender, WrittenSteps
 from rashomon.harness.engine.traffic import RequestTraffic
 from rashomon.harness.history.flow_trials import FlowPlan, PlannedRequest
 from rashomon.harness.history.request_steps import name_of
@@ -44,7 +44,7 @@ def wait_until_ready(sender: StepSender, traffic: RequestTraffic, plan: FlowPlan
 
 def _attempt(sender: StepSender, traffic: RequestTraffic, plan: FlowPlan) -> str:
     """Run `setup` and an action. Describe a failure that a starting service could explain."""
-    steps = TrialSteps(sender, sender.http.flows[plan.flow])
+    steps = WrittenSteps(sender, sender.http.flows[plan.flow])
     traffic.watch.take_refusals()
     try:
         steps.set_up()

@@ -7,6 +7,7 @@ import json
 import secrets
 import threading
 import time
+from abc import ABC, abstractmethod
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
@@ -22,7 +23,7 @@ from rashomon.harness.engine.assertions import run_command
 from rashomon.harness.engine.flows.action_values import ActionValues
 from rashomon.harness.engine.flows.database.client import SqlError
 from rashomon.harness.engine.flows.database.observers import DatabaseObservers
-from rashomon.harness.history.flow_trials import ActionResponse, ObservedValue, PlannedRequest
+from rashomon.harness.history.flow_trials import ActionResponse, ObservedValue, PlannedRequest, Schedule
 from rashomon.harness.systems.assertion import place_of
 from rashomon.harness.systems.client import Connections, RequestId
 from rashomon.harness.systems.executables.http_requests import NotDone
@@ -42,6 +43,10 @@ _OBSERVER_ATTEMPTS = 2
 
 class StepFailed(Exception):
     """A step of `setup` or `observe` did not work. The message says which step, and why."""
+
+
+class DataRenewed(StepFailed):
+    """A trial must be repeated, because the data from which it began has been created again, with other random values."""
 
 
 class _SessionExpired(Exception):
@@ -90,13 +95,35 @@ class StepSender:
         return f"{self.prefix}{next(self._trials):05}"
 
 
-class TrialSteps:
-    """Executes the steps of one trial, and keeps the values that they save."""
+class TrialSteps(ABC):
+    """The steps of one trial. All methods except `act` can raise `StepFailed`."""
 
-    def __init__(self, sender: StepSender, flow: Flow) -> None:
+    def __init__(self, sender: StepSender) -> None:
         self.unique = sender.new_unique()
         self.began = time.time()
         self._sender = sender
+
+    @abstractmethod
+    def set_up(self) -> None: ...
+
+    @abstractmethod
+    def act(
+        self, request: PlannedRequest, barrier: threading.Barrier | None = None, request_id: RequestId | None = None
+    ) -> ActionResponse:
+        """Send an action. Requests with the same `barrier` are sent together. Only a trial with a fault sets `request_id`."""
+
+    @abstractmethod
+    def observe(self) -> dict[str, ObservedValue]: ...
+
+    def finish(self, schedule: Schedule) -> None:  # noqa: B027 (it is optional)
+        """Reject a trial that must not count. This follows the last observation."""
+
+
+class WrittenSteps(TrialSteps):
+    """Executes the steps of a written flow, and keeps the values that they save."""
+
+    def __init__(self, sender: StepSender, flow: Flow) -> None:
+        super().__init__(sender)
         self._flow = flow
         self._saved = SavedValues(sender.http, {"unique": self.unique})
         self._action_values = ActionValues(flow)
@@ -131,7 +158,6 @@ class TrialSteps:
     def act(
         self, request: PlannedRequest, barrier: threading.Barrier | None = None, request_id: RequestId | None = None
     ) -> ActionResponse:
-        """Send an action. Requests with the same `barrier` are sent together. Only a trial with a fault sets `request_id`."""
         step = self._flow.actions[request.action]
         operation = self._saved.operation(step)
         if barrier is not None:

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from rashomon.harness.clusters.executables.exchanges import MAX_EXCHANGES
 from rashomon.harness.engine.flows.quiet_period import FIRST_QUIET_SECONDS
-from rashomon.harness.engine.flows.steps import StepFailed, StepSender, TrialSteps
+from rashomon.harness.engine.flows.steps import StepFailed, StepSender, WrittenSteps
 from rashomon.harness.engine.traffic import RequestTraffic, signature_of
 from rashomon.harness.history.flow_trials import FlowPlan, PlannedRequest
 
@@ -40,7 +40,7 @@ def rules_out_late_work(sender: StepSender, traffic: RequestTraffic, plans: Sequ
     is_regular = False
     with suppress(StepFailed):  # the first trial reports it
         if sender.http.login:  # only the first setup has the messages of a login
-            TrialSteps(sender, sender.http.flows[plans[0].flow]).set_up()
+            WrittenSteps(sender, sender.http.flows[plans[0].flow]).set_up()
         traffic.restart()
         for step in _execute(sender, [*steps, *reversed(steps)]):
             signature = signature_of(traffic.seen(), skipped=range(count))
@@ -55,7 +55,7 @@ def rules_out_late_work(sender: StepSender, traffic: RequestTraffic, plans: Sequ
 def _execute(sender: StepSender, steps: Sequence[_SurveyStep]) -> Iterator[_SurveyStep]:
     """Run each step on fresh data, and yield after each setup and each action."""
     for flow, action in steps:
-        trial = TrialSteps(sender, sender.http.flows[flow])
+        trial = WrittenSteps(sender, sender.http.flows[flow])
         trial.set_up()
         yield _SurveyStep(flow, None)
         if action is not None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 import time
-from collections import defaultdict
+from collections.abc import Callable, Collection, Mapping
 from concurrent.futures import Executor, wait
 from contextlib import suppress
 from dataclasses import dataclass
@@ -23,7 +23,7 @@ from rashomon.harness.engine.flows.blind_spots import BlindSpots
 from rashomon.harness.engine.flows.faults import RequestInterrupter
 from rashomon.harness.engine.flows.holds import hold_request
 from rashomon.harness.engine.flows.quiet_period import QuietPeriod
-from rashomon.harness.engine.flows.steps import StepFailed, StepSender, TrialSteps
+from rashomon.harness.engine.flows.steps import StepFailed, StepSender, TrialSteps, WrittenSteps
 from rashomon.harness.engine.runtime import History
 from rashomon.harness.engine.traffic import RequestTraffic
 from rashomon.harness.history.flow_statements import StatementAbbreviator
@@ -83,6 +83,27 @@ class TrialContext:
     process: int = 0
 
 
+@dataclass
+class TrialRecipe:
+    """What a `TrialRunner` needs of a written flow, or of a pair of recorded requests."""
+
+    new_steps: Callable[[], TrialSteps]
+    quiet_by_action: Mapping[str, QuietPeriod]
+    resendable: Collection[str]
+    """The actions that have a request ID."""
+    setup_quiet: QuietPeriod | None = None
+
+    @classmethod
+    def of(cls, flow: Flow, context: TrialContext) -> TrialRecipe:
+        new_period = partial(QuietPeriod, context.traffic, flow.quiet_seconds)
+        return cls(
+            new_steps=partial(WrittenSteps, context.sender, flow),
+            quiet_by_action={action: new_period() for action in flow.actions},
+            resendable={name for name, action in flow.actions.items() if context.sender.http.uses_request_id(action)},
+            setup_quiet=new_period() if flow.setup else None,
+        )
+
+
 class _WorkerDelay(NamedTuple):
     links: list[Link]
     seconds: float
@@ -101,7 +122,7 @@ class TrialRunner:
     No trial begins or keeps waiting after `deadline`, which is a time of `time.monotonic`.
     """
 
-    def __init__(self, flow: Flow, model: SerialModel, context: TrialContext, deadline: float) -> None:
+    def __init__(self, recipe: TrialRecipe, model: SerialModel, context: TrialContext, deadline: float) -> None:
         self.model = model
         self.context = context
         self.client_requests: dict[str, HoldPoint | None] = {}
@@ -111,9 +132,8 @@ class TrialRunner:
         self._deadline = deadline
         self._has_job: dict[str, bool] = {}
         """Whether each action, when sent alone, leads to a final state of `until`."""
-        self.quiet_by_action = defaultdict[str, QuietPeriod](lambda: QuietPeriod(context.traffic, flow.quiet_seconds))
-        self._setup_quiet = QuietPeriod(context.traffic, flow.quiet_seconds)
-        self._flow = flow
+        self.quiet_by_action = recipe.quiet_by_action
+        self._recipe = recipe
         self._delay_by_action: dict[str, _WorkerDelay] = {}
         self.blind_spots = BlindSpots(context.traffic)
         self._statements = StatementAbbreviator()
@@ -133,7 +153,7 @@ class TrialRunner:
         if "time" not in invoked:
             raise TrialsStopped
         try:
-            steps = TrialSteps(context.sender, self._flow)
+            steps = self._recipe.new_steps()
             self._set_up(steps)
             trial = FlowTrial(invoked["index"], schedule, self._send(schedule, steps, gap_seconds))
             trial.result.unix_time = steps.began
@@ -141,6 +161,7 @@ class TrialRunner:
                 self._observe_recovery(trial, steps)
             else:
                 self._observe(trial, steps, patience_seconds)
+            steps.finish(schedule)
         except (StepFailed, TrialsStopped, OutOfTime) as error:
             context.history.append({"type": "info", **event, "error": str(error) or "the run ended"})
             context.process += 1
@@ -185,7 +206,7 @@ class TrialRunner:
         """Look for slow heartbeats, and for the polls of a worker that has started late. Then learn all waits again."""
         self.context.traffic.learn_background(_HEARTBEAT_SECONDS)
         self._has_job.clear()
-        for period in (self._setup_quiet, *self.quiet_by_action.values()):
+        for period in filter(None, [self._recipe.setup_quiet, *self.quiet_by_action.values()]):
             period.forget()
 
     def _set_up(self, steps: TrialSteps) -> None:
@@ -194,8 +215,8 @@ class TrialRunner:
             steps.set_up()
         except StepFailed as error:
             raise SetupFailed(str(error)) from None
-        if self._flow.setup:
-            self._setup_quiet.wait(self.context.history.now())
+        if self._recipe.setup_quiet:
+            self._recipe.setup_quiet.wait(self.context.history.now())
 
     def _send(self, schedule: Schedule, steps: TrialSteps, gap_seconds: float) -> TrialResult:
         """Send the requests, and wait for the work that follows them."""
@@ -231,7 +252,7 @@ class TrialRunner:
                 problem = f"{request.action} got no response although it ran alone ({response.body})"
                 raise StepFailed(f"{problem}: fix the action, or raise `clients.timeout_seconds`")
             result.responses.append(response)
-            if self.context.sender.http.uses_request_id(self._flow.actions[request.action]):
+            if request.action in self._recipe.resendable:
                 self.client_requests[request.action] = traffic.client_request()
             seen = self.quiet_by_action[request.action].wait(response.ended)
             result.messages += traffic.messages(seen, repeat(index), result.responses)

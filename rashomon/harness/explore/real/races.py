@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from itertools import product
+from typing import Any
 
 import msgspec
 
@@ -59,7 +60,8 @@ class RaceSearch:
                 if has_faults and not faults:
                     continue
                 entry = {"duration_seconds": _MAX_SECONDS, **subject.with_flow(options, self._state.seed, faults)}
-                words = ["the flow", options["flow"], *options.get("pair", ())]
+                kind = "the recording" if subject.is_recording(options) else "the flow"
+                words = [kind, options["flow"], *options.get("pair", ())]
                 if has_faults:
                     words.append("with faults")
                 yield Trial("flow", number, entry, " ".join(words))
@@ -108,7 +110,15 @@ class RaceSearch:
 def key_of(finding: RealFinding) -> FindingKey:
     """Return the key of a finding that the run of a flow has shown."""
     options = finding.best.entry["workloads"][FlowsWorkload.name]
-    return FindingKey(options["flow"], tuple(options.get("pair", ())), options.get("hold", ""), finding.anomalies[0])
+    pair = tuple(options.get("pair", ()))
+    return FindingKey(
+        options["flow"], pair, options.get("hold", ""), finding.anomalies[0], options.get("checkpoint", "")
+    )
+
+
+def _options_of(key: FindingKey) -> dict[str, Any]:
+    options = {"pair": list(key.pair), "hold": key.hold}
+    return {**options, "checkpoint": key.checkpoint} if key.checkpoint else options
 
 
 def number_of_finding(state: SearchState, subject: int, key: FindingKey) -> int | None:
@@ -142,9 +152,7 @@ def flow_findings(result: RunResult, printed: Sequence[FindingKey] = ()) -> list
         return []
     position_by_key = {key: position for position, key in enumerate(printed)}
     keyed = sorted(keyed_findings(result.checks), key=lambda item: position_by_key.get(item[0], len(printed)))
-    races = [
-        FlowFinding(key.anomaly, found.sentence, {"pair": list(key.pair), "hold": key.hold}) for key, found in keyed
-    ]
+    races = [FlowFinding(key.anomaly, found.sentence, _options_of(key)) for key, found in keyed]
     others_by_anomaly: dict[str, FlowFinding] = {}
     for finding in result.findings:
         if not details_of(finding, result.checks):

@@ -33,7 +33,7 @@ from rashomon.harness.explore.saved_searches import (
     write_search_file,
 )
 from rashomon.harness.files import is_locked
-from rashomon.harness.runs.directories import campaign_directory, referenced_files
+from rashomon.harness.runs.directories import campaign_directory, recordings_of, referenced_files
 from rashomon.harness.sources import files_of_system, hash_command, short_name, source_of
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 
@@ -103,7 +103,7 @@ def new_state(subjects: Sequence[Subject], seed: int) -> SearchState:
 
 
 def _digests(subjects: Sequence[Subject]) -> Digests:
-    """Return the digests of the cases, their systems' files, and the files that scripts name as `$HERE/server`."""
+    """Return the digests of the cases, their systems' files and recordings, and files such as `$HERE/server`."""
     settings = [
         [{**subject.entry, "systems": system_of(subject.entry)}, [case.case for case in subject.cases]]
         for subject in subjects
@@ -111,7 +111,11 @@ def _digests(subjects: Sequence[Subject]) -> Digests:
     digests = {SETTINGS: digest_settings(settings)}
     for description in _descriptions(subjects):
         for file in dict.fromkeys(
-            [*files_of_system(description), *filter(Path.is_file, referenced_files(description))]
+            [
+                *files_of_system(description),
+                *recordings_of(description),
+                *filter(Path.is_file, referenced_files(description)),
+            ]
         ):
             name = os.path.relpath(file, description.parent)
             digest = _BUILT_IN if description.parent == BUILTIN_SYSTEMS_DIRECTORY.resolve() else digest_file(file)

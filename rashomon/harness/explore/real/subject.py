@@ -75,7 +75,7 @@ class Subject:
         for case in cases if "workloads" in entry else ():
             self.workloads.setdefault(case.workload.name, []).append(_stated(case.workload))
         stated_flows = self.workloads.pop(FlowsWorkload.name, [] if "workloads" in entry else [{}])
-        flows = self.system.http.flows if self.system.http else {}
+        flows = self.system.http.flow_names if self.system.http else []
         self.flow_options: list[dict[str, Any]] = [
             {**options, "flow": name}
             for options in stated_flows
@@ -118,6 +118,9 @@ class Subject:
             "seeds": seed,
             "faults": {"at each step": list(faults)} if faults else "none",
         }
+
+    def is_recording(self, flow_options: Mapping[str, Any]) -> bool:
+        return self.system.http is not None and flow_options["flow"] not in self.system.http.flows
 
     def step_faults(self, flow_options: Mapping[str, Any]) -> list[FaultItem]:
         """Return the faults for the steps of a flow that both the campaign and the system allow."""

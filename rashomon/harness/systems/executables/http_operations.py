@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 
 STEP = "http step"
 """The function of an operation that sends the request in its value. See `rashomon.harness.systems.http.steps`."""
+LITERAL = "http literal"
+"""The function of an operation that sends a recorded request as it is. Its body is encoded as Latin-1."""
 _responsive_hosts: set[str] = set()
 """The replicas that have passed a health check."""
 
@@ -91,6 +93,9 @@ class HttpOperations:
         if function == STEP:
             with closing(self.sender):  # an idle connection would block a server with one thread
                 return self._send_step(values, **arguments["value"])
+        if function == LITERAL:
+            with closing(self.sender):
+                return self._send_literal(**arguments["value"])
         operation: OperationTemplate = self.options["operations"][function]
         if operation["takes_value"]:
             arguments = {**arguments, **arguments["value"]}
@@ -155,6 +160,18 @@ class HttpOperations:
             )
         start = operation_errors.unexpected_status(status, request=self.options["operations"][function]["request"])
         raise (http_requests.NotDone if is_not_done else RuntimeError)(start + quoted)
+
+    def _send_literal(self, method: str, path: str, headers: dict[str, str], body: str) -> dict[str, Any]:
+        """Send a request. The common headers of the description replace the recorded ones."""
+        sent = {name: text.encode("latin-1", "replace") for name, text in headers.items()}
+        sent.update({name.lower(): text for name, text in self.sender.headers({}, self.options["options"]).items()})
+        self.sender.connection.open(self.sender.deadline)
+        response = self.sender.connection.exchange(method, path, body.encode("latin-1") or None, sent)
+        return {
+            "status": response.status,
+            "headers": [(name.lower(), text) for name, text in response.headers.items()],
+            "text": response.body.decode("utf-8", "replace"),
+        }
 
     def _send_step(
         self,

@@ -47,7 +47,7 @@ if TYPE_CHECKING:
 _MAX_REDIRECTS = 10
 _SECRET_COOKIE = re.compile(r"\d|.{12}")
 """Matches the value of a cookie unless it is a short word such as `default`, which a log may contain anyway."""
-_LOGIN_PAGE = r"(?i)/(log|sign)[-_]?in(\.\w+)?/?$|/sessions?/new$"
+LOGIN_PAGE = r"(?i)/(log|sign)[-_]?in(\.\w+)?/?$|/sessions?/new$"
 _LOGIN = "login ID"
 ALWAYS_JSON = "RASHOMON_ALWAYS_JSON"
 """If this variable is set, a request without a body also has the type JSON. Stored runs in virtual time need these bytes."""
@@ -148,7 +148,7 @@ class UserRequests:
         if request["is_operation"]:
             return False
         if target is not None:
-            return re.search(_LOGIN_PAGE, target.path) is not None
+            return re.search(LOGIN_PAGE, target.path) is not None
         code = templates.select_or_none(response.body, "errors.0.extensions.code")
         return code == "UNAUTHENTICATED" and not any(templates.select_or_none(response.body, "data.*") or ())
 
@@ -332,7 +332,7 @@ class UserRequests:
         for header in response.headers.get_all("Set-Cookie", ()):
             (name, _, value), *others = (part.partition("=") for part in header.split(";"))
             attributes = {key.strip().lower(): text.strip() for key, _, text in others}
-            user.cookies[name.strip()] = "" if _has_expired(attributes) else value.strip()
+            user.cookies[name.strip()] = "" if has_expired(attributes) else value.strip()
             if _SECRET_COOKIE.search(value):
                 self.secrets.update((value.strip('" '), unquote(value.strip('" '))))
 
@@ -417,7 +417,7 @@ def _with_cookies(headers: Mapping[str, bytes], user: HttpUser) -> dict[str, byt
     return {**headers, name: b"; ".join(filter(None, [headers.get(name), *pairs]))} if pairs else dict(headers)
 
 
-def _has_expired(attributes: Mapping[str, str]) -> bool:
+def has_expired(attributes: Mapping[str, str]) -> bool:
     with suppress(KeyError, ValueError):
         return int(attributes["max-age"]) <= 0
     date = parsedate_tz(attributes.get("expires", ""))

@@ -16,6 +16,7 @@ from rashomon.harness.systems.executables.http_templates import OperationTemplat
 from rashomon.harness.systems.executables.templates import placeholders_in
 from rashomon.harness.systems.http.flow_verdicts import RefusedResponse
 from rashomon.harness.systems.http.flows import CommandStep, Flow
+from rashomon.harness.systems.http.recording import RecordingSettings
 from rashomon.harness.systems.http.request import Headers, HttpRequest, media_type_of, stated_type
 from rashomon.harness.systems.redact import is_secret_name
 from rashomon.harness.workloads import workloads_with_operation
@@ -161,6 +162,11 @@ class HttpDescription(BaseModel):
     flows: dict[str, Flow] = Field(
         default={}, description="Groups of requests that are searched for races, by name. See [`flows`](#flows)."
     )
+    recording: RecordingSettings | None = Field(
+        default=None,
+        description="HAR files whose requests are searched for races, such as `[ann.har, bob.har]`. See "
+        "[`recording`](#recording).",
+    )
     refused: list[RefusedResponse] = Field(
         default=[],
         description="The responses with which the application refuses an action of a flow although their status does not "
@@ -187,6 +193,11 @@ class HttpDescription(BaseModel):
     def file_paths(self) -> list[str]:
         """The files that requests upload, relative to the description."""
         return sorted({path for request in self.requests() for path in request.file_paths})
+
+    @property
+    def flow_names(self) -> list[str]:
+        """The names of the written flows, and then that of the recording."""
+        return [*self.flows, self.recording.name] if self.recording else list(self.flows)
 
     @property
     def users_with_login(self) -> list[str]:
@@ -298,8 +309,8 @@ class HttpDescription(BaseModel):
 
     def check(self, options: Collection[str]) -> None:
         """Reject requests that use an unknown placeholder, or lack what their workload needs. `options` names the system's."""
-        if not any(request not in self.login for request in self.requests()):
-            raise validation_error("`http` has no requests to test: add `operations` or `flows`", "http")
+        if not self.recording and not any(request not in self.login for request in self.requests()):
+            raise validation_error("`http` has no requests to test: add `operations`, `flows` or `recording`", "http")
         if wrong := sorted(placeholders_in(self.headers) - {*options, *_GENERATED, *self.saved_names}):
             sentence = (
                 f"{{{wrong[0]}}} is not an option, and nothing saves it: add a `save` to `login`, or move the header to an "

@@ -118,26 +118,11 @@ class StepPlace(NamedTuple):
     key: str | int
 
 
-class Flow(BaseModel):
-    """Requests that work on the same data, with the steps that create and show that data."""
+class FlowSettings(BaseModel):
+    """The keys that a flow and a recording have in common."""
 
     model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
-    setup: list[FlowStep] = Field(
-        default=[], description="The requests or commands that create fresh data for a trial, usually with `{unique}`."
-    )
-    actions: dict[str, HttpRequest] = Field(min_length=1, description="The requests that run concurrently, by name.")
-    observe: Annotated[dict[str, _ObserverStep], BeforeValidator(_name_database)] = Field(
-        default={},
-        description="The requests, commands or databases that show the state after the actions, by name. The default is "
-        "every PostgreSQL, MySQL and MariaDB of a Compose project.",
-    )
-    pairs: list[list[str]] | None = Field(
-        default=None,
-        min_length=1,
-        description="The pairs of actions to test, such as `[[redeem, withdraw]]`. The default is all pairs, including each "
-        "action with itself.",
-    )
     ignore: list[str] = Field(
         default=[],
         description="Fields that are not compared, in addition to the learned noise. Each is a key such as `etag`, or a path "
@@ -157,6 +142,26 @@ class Flow(BaseModel):
     fail_on_errors: bool = Field(
         default=False,
         description="Whether a 5xx or a missing response that only concurrent requests get is a finding, instead of a note.",
+    )
+
+
+class Flow(FlowSettings):
+    """Requests that work on the same data, with the steps that create and show that data."""
+
+    setup: list[FlowStep] = Field(
+        default=[], description="The requests or commands that create fresh data for a trial, usually with `{unique}`."
+    )
+    actions: dict[str, HttpRequest] = Field(min_length=1, description="The requests that run concurrently, by name.")
+    observe: Annotated[dict[str, _ObserverStep], BeforeValidator(_name_database)] = Field(
+        default={},
+        description="The requests, commands or databases that show the state after the actions, by name. The default is "
+        "every PostgreSQL, MySQL and MariaDB of a Compose project.",
+    )
+    pairs: list[list[str]] | None = Field(
+        default=None,
+        min_length=1,
+        description="The pairs of actions to test, such as `[[redeem, withdraw]]`. The default is all pairs, including each "
+        "action with itself.",
     )
 
     @property

@@ -54,7 +54,7 @@ class ValueSource(BaseModel):
         return self
 
 
-_FilePath = Annotated[str, Field(min_length=1), AfterValidator(lambda path: re.sub(r"^\$(HERE|\{HERE\})/", "", path))]
+FilePath = Annotated[str, Field(min_length=1), AfterValidator(lambda path: re.sub(r"^\$(HERE|\{HERE\})/", "", path))]
 
 
 def media_type_of(filename: str) -> str:
@@ -67,7 +67,7 @@ class Upload(BaseModel):
 
     model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
-    path: _FilePath | None = Field(default=None, description="The file to send, relative to the description.")
+    path: FilePath | None = Field(default=None, description="The file to send, relative to the description.")
     content: str | None = Field(default=None, description="Text to send instead of a file. It can have placeholders.")
     filename: str | None = Field(
         default=None,
@@ -124,7 +124,7 @@ class HttpRequest(BaseModel):
         default={},
         description="The [files](#files) of a multipart form, by field, such as `{photo: cat.png}`. A list repeats its field.",
     )
-    body_file: _FilePath | None = Field(
+    body_file: FilePath | None = Field(
         default=None, description="A file that is sent as the whole body. Its path is relative to the description."
     )
     headers: Headers = Field(

@@ -27,7 +27,7 @@ from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 
 _PARAMETER = re.compile(r"(?<=[?&#;])([^=?&#;]+)=([^?&#;]+)")
-_SECRET_PARAMETER = re.compile(
+SECRET_PARAMETER = re.compile(
     r"^(code|sig|sid|jwt|otp|pwd?|pass|ticket|auth)$|signature|sess|[cx]srf|saml", re.IGNORECASE
 )
 _USER_INFO = re.compile(r"(?<=//)[^/?#]*@")
@@ -110,7 +110,7 @@ def redact_url(url: str) -> str:
     def replace(parameter: re.Match[str]) -> str:
         name = unquote(parameter[1])
         value = unquote(parameter[2])  # may be another URL, as in `?next=`
-        is_secret = is_secret_name(name) or _SECRET_PARAMETER.search(name) or redact_url(value) != value
+        is_secret = is_secret_name(name) or SECRET_PARAMETER.search(name) or redact_url(value) != value
         return f"{parameter[1]}=***" if is_secret else parameter[0]
 
     return _PARAMETER.sub(replace, _USER_INFO.sub("***@", redact(url)))

@@ -13,6 +13,7 @@ from datetime import datetime
 from functools import cached_property, partial
 from http import HTTPStatus
 from pathlib import Path
+from tempfile import TemporaryFile
 from typing import IO, Any, Self
 
 import docker
@@ -277,6 +278,42 @@ class Engine:
         """Return the IDs of a project's containers that are running or paused."""
         with _as_cluster_error("the containers could not be listed"):
             return {entry["Id"] for entry in self._client.api.containers(filters={"label": f"{PROJECT}={project}"})}
+
+    def inspect(self, container: Container) -> Mapping[str, Any]:
+        """Return the output of `docker inspect`."""
+        with _as_cluster_error(f"{container.part} could not be inspected"):
+            return dict(self._client.api.inspect_container(container.id))
+
+    def private_volumes(self, project: str) -> set[str]:
+        """Return the volumes that were created for a project, except those that stand for other storage."""
+        with _as_cluster_error("the volumes could not be listed"):
+            volumes = self._client.api.volumes(filters={"label": f"{PROJECT}={project}"})["Volumes"] or ()
+        return {volume["Name"] for volume in volumes if not volume.get("Options")}
+
+    def written_paths(self, container: Container) -> list[str]:
+        """Return the paths outside its mounts that a container has changed, or opened for writing."""
+        with _as_cluster_error(f"the files of {container.part} could not be listed"):
+            return [change["Path"] for change in self._client.api.diff(container.id) or ()]
+
+    def read_file(self, container: Container, path: str, limit: int) -> bytes:
+        """Return the first `limit` bytes of a file in a container, or nothing if there is no such regular file."""
+        with (
+            _as_cluster_error(f"{path} in {container.part} could not be read"),
+            contextlib.suppress(NotFound),
+            TemporaryFile() as copy,
+        ):
+            copy.writelines(self._client.api.get_archive(container.id, path)[0])
+            copy.seek(0)
+            with tarfile.open(fileobj=copy) as archive:
+                if (entry := archive.next()) and entry.isfile() and (file := archive.extractfile(entry)):
+                    return file.read(limit)
+        return b""
+
+    def create_helper(self, project: str, service: str, **settings: Any) -> Container:
+        """Create a container that is removed with a project. `settings` are those of the SDK's `containers.create`."""
+        with _as_cluster_error(f"the container {service} could not be created"):
+            created = self._client.containers.create(labels={PROJECT: project, SERVICE: service}, **settings)
+        return _parse_container(created.attrs)
 
     def fill(self, container: Container, target: str, archive: IO[bytes]) -> None:
         """Unpack a tar archive at `target` in a container that is not running."""

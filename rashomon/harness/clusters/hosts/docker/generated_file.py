@@ -24,6 +24,9 @@ from rashomon.harness.clusters.interception.services import Interceptors
 from rashomon.harness.in_runner import is_in_runner
 from rashomon.harness.systems.compose.file import ComposeFile, Instance, Service
 
+COPIED_FILES = "copied.files"
+"""The directory, next to the generated file, with the copies of mounted single files."""
+
 
 @dataclass
 class GeneratedFile:
@@ -79,7 +82,7 @@ class GeneratedFile:
             self.compose("pull", *missing)
         for name, key in keys.items():
             image = self.engine.image_config(services[key]["image"]) or {}
-            copy_mounted_files(services[key], file, self.path.with_name("copied.files"))
+            copy_mounted_files(services[key], file, self.path.with_name(COPIED_FILES))
             name_volumes(key, services[key], image, self._project["volumes"])
             self.interceptors.adapt(name, services[key], holders.get(key + NETWORK_SUFFIX), image)
         self._save()

@@ -3,10 +3,15 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from collections import Counter
+from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 Row = dict[str, Any]
 
+MATERIALIZED_VIEW = "a materialized view has no triggers"
+TOO_MANY_ROWS = "more than"
+"""The beginning of the reason in `unobserved` for a table that is too large to be copied."""
 INSTALL_ATTEMPTS = 3
 """How often adding triggers to a table may fail. A migration or a vacuum can lock the table for a while."""
 MIN_DISTINCT_ID = 10_000_000
@@ -49,6 +54,49 @@ class IdRanges:
         return start
 
 
+class RowImage(NamedTuple):
+    """The exact content of a row. Each dialect has its own notation for the table and the text."""
+
+    table: str
+    text: str
+
+
+RowDelta = Counter[RowImage]
+"""How many copies of each row were added, or removed if negative. Deltas can be summed in any order."""
+
+
+def difference(first: RowDelta, second: RowDelta) -> RowDelta:
+    """Subtract two deltas. Unlike the operator of `Counter`, this keeps negative counts."""
+    return RowDelta({row: count for row in (*first, *second) if (count := first[row] - second[row])})
+
+
+class UnrestorableRows(Exception):
+    """Rows cannot be restored exactly, and another attempt would not help."""
+
+
+class RowRestorer(ABC):
+    """Restores the tables that one transaction can reach. After a `SqlError`, a call can be repeated."""
+
+    @abstractmethod
+    def prepare(self) -> None:
+        """Check the login's privileges, and remember the values of the sequences."""
+
+    @abstractmethod
+    def take_delta(self) -> RowDelta:
+        """Clear the journal, and return the sum of its entries."""
+
+    @abstractmethod
+    def restore(self, delta: RowDelta, attempt: int) -> None:
+        """Undo and clear the journal's entries, and apply `delta`, in one transaction.
+
+        The journal also records these writes, and thereby verifies them. `attempt` counts from 0, and selects the locks.
+        """
+
+    @abstractmethod
+    def reset_ids(self) -> None:
+        """Give the sequences the values that they had at `prepare`."""
+
+
 class RowJournal(ABC):
     """The journal of all databases in one server. Every method except `close` can raise `SqlError`."""
 
@@ -57,6 +105,10 @@ class RowJournal(ABC):
         """The names of the tables that have got their triggers."""
         self.unobserved: dict[str, str] = {}
         """The reason for each table, or other part of the data, whose changes the journal lacks."""
+        self.caveats: dict[str, str] = {}
+        """For each table that is restored only in part, a predicate such as "is unlogged"."""
+        self.altered: set[str] = set()
+        """The tables that are no longer restored, because they were altered or dropped."""
 
     def _record_attempt(self, table: str, problem: str | None) -> None:
         """Record whether a table has got its triggers."""
@@ -82,6 +134,14 @@ class RowJournal(ABC):
     @abstractmethod
     def clear(self) -> None:
         """Remove the committed changes, without waiting for open transactions."""
+
+    @abstractmethod
+    def is_standby(self) -> bool:
+        """Return whether the server is read-only."""
+
+    @abstractmethod
+    def restorers(self) -> Sequence[RowRestorer]:
+        """Return the restorers of the observed tables. Later calls return the same objects, and those of new databases."""
 
     @abstractmethod
     def close(self) -> None: ...

@@ -34,7 +34,7 @@ class DatabaseObservers:
         self._keeping_ids = {step.database for step in written if step.keep_ids}
         self._stores = cluster.system.stores() if isinstance(cluster.system, ComposeSystem) else {}
         self._journals: dict[str, RowJournal] = {}
-        self._ranges = IdRanges()
+        self.id_ranges = IdRanges()
         self._trial = ""
         self._began = 0.0
         self._setup_entries: dict[str, set[str]] = {}
@@ -78,7 +78,7 @@ class DatabaseObservers:
                 if flow.setup:
                     _install(journal)
                 if service not in self._keeping_ids:
-                    journal.move_ids(self._ranges)
+                    journal.move_ids(self.id_ranges)
                 self._setup_entries[service] = {change.entry for change in journal.read()} if flow.setup else set()
 
     def observe(self, flow: Flow, unique: str) -> dict[str, ObservedValue]:
@@ -119,12 +119,16 @@ class DatabaseObservers:
         for journal in self._journals.values():
             journal.close()
 
+    def journal_of(self, service: str) -> RowJournal:
+        """Return the journal of a service, which may not be installed yet. Raises `SqlError` or `ClusterError`."""
+        if service not in self._journals:
+            self._journals[service] = self._open_journal(service)
+        return self._journals[service]
+
     @contextmanager
     def _journal(self, service: str) -> Iterator[RowJournal]:
         try:
-            if service not in self._journals:
-                self._journals[service] = self._open_journal(service)
-            yield self._journals[service]
+            yield self.journal_of(service)
         except (SqlError, ClusterError) as error:
             advice = "fix that, or list only requests and commands in `observe`"
             raise SqlError(f"the database {service} cannot be observed ({error}): {advice}") from None

@@ -13,17 +13,20 @@ from collections.abc import Iterator
 from rashomon.harness.engine.flows.database.client import SqlClient, SqlError, SqlServer
 from rashomon.harness.engine.flows.database.journal import (
     INSTALL_ATTEMPTS,
+    MATERIALIZED_VIEW,
     MAX_MOVED_ID,
     MIN_DISTINCT_ID,
     IdRanges,
     ObservedTable,
     RowChange,
     RowJournal,
+    RowRestorer,
 )
+from rashomon.harness.engine.flows.database.postgresql_restore import PostgresRestorer
 
 _SETTINGS = """
 SET client_min_messages = error; SET lock_timeout = '900ms'; SET statement_timeout = 0; SET search_path = pg_catalog;
-SET default_transaction_isolation = 'read committed'; SET synchronous_commit = local;
+SET default_transaction_isolation = 'read committed'; SET synchronous_commit = local; SET standard_conforming_strings = on;
 """
 """The lock timeout is shorter than `deadlock_timeout`, so that no transaction of the application is aborted."""
 _DATABASES = """
@@ -32,22 +35,23 @@ SELECT json_build_array(datname, datname = current_database()) FROM pg_database 
 _CREATE = """
 BEGIN;
 CREATE SCHEMA IF NOT EXISTS rashomon;
-CREATE TABLE IF NOT EXISTS rashomon.journal (position pg_lsn, relation oid, old_row text, new_row text);
+CREATE TABLE IF NOT EXISTS rashomon.journal (position pg_lsn, relation oid, old_row text, new_row text,
+                                             old_image text, new_image text);
 ALTER TABLE rashomon.journal REPLICA IDENTITY FULL; -- a publication of all tables would otherwise forbid deletions
 
 CREATE OR REPLACE FUNCTION rashomon.record_change() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
-SET search_path = pg_catalog SET timezone = 'UTC' SET intervalstyle = iso_8601 SET extra_float_digits = 1
+SET search_path = pg_catalog SET timezone = 'UTC' SET intervalstyle = iso_8601 SET extra_float_digits = 3
 SET bytea_output = hex SET datestyle = iso AS $$
-DECLARE old_row text; new_row text;
+DECLARE old_row text; new_row text; old_image text; new_image text;
 BEGIN
   IF TG_OP = 'TRUNCATE' THEN
-    EXECUTE format('INSERT INTO rashomon.journal SELECT pg_current_wal_insert_lsn(), %s, to_json(t.*) FROM ONLY %s t',
-                   TG_ARGV[0], TG_RELID::regclass);
+    EXECUTE format('INSERT INTO rashomon.journal SELECT pg_current_wal_insert_lsn(), %s, to_json(t.*), NULL, ROW(t.*)::text
+                    FROM ONLY %s t', TG_ARGV[0], TG_RELID::regclass);
     RETURN NULL;
   END IF;
-  IF TG_OP <> 'INSERT' THEN old_row := to_json(OLD); END IF;
-  IF TG_OP <> 'DELETE' THEN new_row := to_json(NEW); END IF;
-  INSERT INTO rashomon.journal VALUES (pg_current_wal_insert_lsn(), TG_ARGV[0]::oid, old_row, new_row);
+  IF TG_OP <> 'INSERT' THEN old_row := to_json(OLD); old_image := OLD::text; END IF;
+  IF TG_OP <> 'DELETE' THEN new_row := to_json(NEW); new_image := NEW::text; END IF;
+  INSERT INTO rashomon.journal VALUES (pg_current_wal_insert_lsn(), TG_ARGV[0]::oid, old_row, new_row, old_image, new_image);
   RETURN NULL;
 END $$;
 
@@ -109,15 +113,16 @@ _READ = """
 SELECT json_build_array(concat(position, ctid), relation::bigint, old_row, new_row)
 FROM rashomon.journal ORDER BY position, ctid;
 """
-_REASON_BY_KIND = {"m": "a materialized view has no triggers", "f": "a foreign table has its rows elsewhere"}
+_REASON_BY_KIND = {"m": MATERIALIZED_VIEW, "f": "a foreign table has its rows elsewhere"}
 
 
 class _JournaledDatabase:
     """One database of the server. The names of its tables begin with `prefix`."""
 
-    def __init__(self, client: SqlClient, prefix: str) -> None:
+    def __init__(self, client: SqlClient, prefix: str, journal: RowJournal) -> None:
         self.client = client
         self.tables_by_oid: dict[int, ObservedTable] = {}
+        self.restorer = PostgresRestorer(client, self.tables_by_oid, journal, self._forget_moves)
         self._prefix = prefix
         self._failures_by_oid = Counter[int]()
         self._moved_oids: set[int] = set()
@@ -151,6 +156,10 @@ class _JournaledDatabase:
                 self._moved_oids.add(oid)
         self._may_have_new_sequences = False
 
+    def _forget_moves(self) -> None:
+        self._moved_oids.clear()
+        self._may_have_new_sequences = True
+
     def read(self) -> Iterator[RowChange]:
         for entry, oid, old, new in self.client.query(_READ):
             if oid not in self.tables_by_oid:
@@ -162,7 +171,7 @@ class PostgresJournal(RowJournal):
     def __init__(self, server: SqlServer) -> None:
         super().__init__()
         self._server = server
-        self._main = _JournaledDatabase(SqlClient(server, _SETTINGS), "")
+        self._main = _JournaledDatabase(SqlClient(server, _SETTINGS), "", self)
         self._databases: dict[str, _JournaledDatabase] = {}
 
     def install(self) -> None:
@@ -171,7 +180,7 @@ class PostgresJournal(RowJournal):
             if title in self.unobserved:
                 continue
             if name not in self._databases:
-                other = _JournaledDatabase(SqlClient(self._server, _SETTINGS, name), f"{name}.")
+                other = _JournaledDatabase(SqlClient(self._server, _SETTINGS, name), f"{name}.", self)
                 self._databases[name] = self._main if is_main else other
             database = self._databases[name]
             try:
@@ -192,6 +201,12 @@ class PostgresJournal(RowJournal):
     def clear(self) -> None:
         for database in self._with_tables():
             database.client.query("DELETE FROM rashomon.journal;")
+
+    def is_standby(self) -> bool:
+        return self._main.client.query_text("SELECT pg_is_in_recovery();") == ["t"]
+
+    def restorers(self) -> list[RowRestorer]:
+        return [database.restorer for database in self._with_tables()]
 
     def close(self) -> None:
         for database in (self._main, *self._databases.values()):

@@ -1,0 +1,97 @@
+"""The steps of a trial with recorded requests: restore a checkpoint, send the requests as they are, and observe the rows."""
+
+from __future__ import annotations
+
+import json
+import threading
+import time
+from contextlib import suppress
+from typing import Any, NamedTuple
+
+from rashomon.harness.checkers.flows.refusals import is_success
+from rashomon.harness.engine.flows.checkpoints.project import RestoreError
+from rashomon.harness.engine.flows.database.net_change import net_change
+from rashomon.harness.engine.flows.database.value_changes import TrialPeriod
+from rashomon.harness.engine.flows.recordings.sending import is_error, is_page, learn_trial_secrets, send_literal
+from rashomon.harness.engine.flows.recordings.stages import PairPlacement, StageFinder
+from rashomon.harness.engine.flows.steps import DataRenewed, StepFailed, TrialSteps
+from rashomon.harness.history.flow_trials import ActionResponse, ObservedValue, PlannedRequest, Schedule
+from rashomon.harness.systems.client import RequestId
+from rashomon.harness.systems.hashed_secrets import redact_json
+from rashomon.harness.systems.http.steps import redact_url
+from rashomon.harness.systems.recordings.divergence import asks_for_login
+from rashomon.harness.systems.recordings.exchanges import LiteralResponse, RecordedRequest
+
+
+class _SentRequest(NamedTuple):
+    request: RecordedRequest
+    response: LiteralResponse
+
+
+class CheckpointSteps(TrialSteps):
+    def __init__(self, stages: StageFinder, placement: PairPlacement) -> None:
+        super().__init__(stages.replay.sender)
+        self._stages = stages
+        self._replay = stages.replay
+        self._placement = placement
+        self._sent: list[_SentRequest] = []
+
+    def set_up(self) -> None:
+        try:
+            self._replay.checkpoints.restore(self._stages.stage_of(self._placement).checkpoint)
+        except RestoreError as error:
+            raise StepFailed(str(error)) from None
+
+    def act(
+        self, request: PlannedRequest, barrier: threading.Barrier | None = None, request_id: RequestId | None = None
+    ) -> ActionResponse:
+        requests = self._stages.stage_of(self._placement).requests
+        recorded = next(known for known in requests if known.name == request.action)
+        if barrier is not None:
+            barrier.wait()
+        began = self._sender.now()
+        response = send_literal(self._sender, request.replica, requests[recorded])
+        ended = self._sender.now()
+        learn_trial_secrets(response)
+        self._sent.append(_SentRequest(recorded, response))
+        location = redact_url(response.header("location"))
+        return ActionResponse(response.status, self._body_of(response), began, ended, location, recorded.route)
+
+    def observe(self) -> dict[str, ObservedValue]:
+        try:
+            changes = self._replay.changes()
+        except RestoreError as error:
+            raise StepFailed(str(error)) from None
+        period = TrialPeriod(self.began, time.time())
+        return {
+            service: ObservedValue(None, redact_json(net_change(rows, (), period)), unix_time=period.ended)
+            for service, rows in changes.items()
+        }
+
+    def finish(self, schedule: Schedule) -> None:
+        """Discard the trial if a request was refused only because its token has expired, or a restart has ended its login."""
+        if schedule.fault:
+            return
+        renewals = self._stages.renewals
+        for position, (request, response) in enumerate(self._sent):
+            ran_alone = position == 0 and schedule.kind in ("warm-up", "serial")
+            is_refused = not (is_success(response.status) or is_error(response))
+            has_no_effect = len(self._sent) == 1 and not (is_error(response) or any(self._replay.changes().values()))
+            if asks_for_login(response) or (ran_alone and (is_refused or has_no_effect)):
+                self._stages.verify(request)
+            if request in self._stages.broken:
+                raise StepFailed(f"{request.name} no longer works at its checkpoint: it {self._stages.broken[request]}")
+        if self._stages.renewals > renewals:
+            raise DataRenewed(
+                "a login had ended: if tokens expire within seconds, give them a longer life for the test"
+            )
+
+    def _body_of(self, response: LiteralResponse) -> Any:
+        """Return the body for the history. A page is large and has tokens, so only the texts of `refused` are kept."""
+        text = response.text or ""
+        with suppress(ValueError, RecursionError):
+            return redact_json(json.loads(text, parse_constant=str))
+        if not is_page(response):
+            return redact_json(text)
+        refusals = [pattern.text for pattern in self._sender.http.refused if pattern.text and pattern.text in text]
+        return " ".join(["(a page)", *refusals])

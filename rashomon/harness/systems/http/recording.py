@@ -1,0 +1,39 @@
+"""The schema of `recording` in the `http` section of a system description. `engine/flows/recordings/` searches it for races."""
+
+from __future__ import annotations
+
+from pathlib import PurePath
+from typing import Annotated, Any
+
+from pydantic import BeforeValidator, Field, model_validator
+
+from rashomon.harness.systems.http.flows import FlowSettings
+from rashomon.harness.systems.http.request import FilePath
+
+
+def _as_list(given: Any) -> Any:
+    return given if isinstance(given, list) else [given]
+
+
+class RecordingSettings(FlowSettings):
+    """HAR files whose requests are searched for races. A file name or a list of them is short for `files`."""
+
+    files: Annotated[list[FilePath], BeforeValidator(_as_list)] = Field(
+        min_length=1, description="The HAR files, relative to the description. Their requests are merged by time."
+    )
+    skip: Annotated[list[str], BeforeValidator(_as_list)] = Field(
+        default=[],
+        description="Requests that are replayed, but neither tested nor required to work, such as `POST /search`. "
+        "`*` matches any text.",
+    )
+    keep_ids: bool = Field(default=False, description="Leaves the sequences unchanged, as for a database observer.")
+
+    @model_validator(mode="before")
+    @classmethod
+    def _is_mapping(cls, given: Any) -> Any:
+        return given if isinstance(given, dict) else {"files": given}
+
+    @property
+    def name(self) -> str:
+        """The name under which the option `flow` selects the recording."""
+        return "+".join(PurePath(file).name for file in self.files)

@@ -1,0 +1,37 @@
+"""Parses cookies. Domains and paths are ignored, because all requests go to one application."""
+
+from __future__ import annotations
+
+import re
+from urllib.parse import unquote
+
+from rashomon.harness.systems.executables.http_requests import has_expired
+from rashomon.harness.systems.recordings.exchanges import LiteralRequest, LiteralResponse
+
+SESSION_COOKIE = re.compile(r"(?i)sess|sid$|auth|token|jwt")
+
+
+def sent_cookies(request: LiteralRequest) -> dict[str, str]:
+    pairs = (pair.partition("=") for pair in request.headers.get("cookie", "").split(";"))
+    return {name.strip(): value.strip() for name, equals, value in pairs if equals}
+
+
+def received_cookies(response: LiteralResponse) -> dict[str, str]:
+    """Return the cookies that a response sets, whether or not they have expired since. See `live_cookies`."""
+    pairs = (text.partition(";")[0].partition("=") for header, text in response.headers if header == "set-cookie")
+    return {name.strip(): value.strip() for name, equals, value in pairs if equals}
+
+
+def live_cookies(response: LiteralResponse) -> dict[str, str]:
+    """Return the cookies that a response has just set. A deleted cookie has an empty value."""
+    cookies = {}
+    for header, text in response.headers:
+        if header == "set-cookie":
+            (name, _, value), *others = (part.partition("=") for part in text.split(";"))
+            attributes = {key.strip().lower(): setting.strip() for key, _, setting in others}
+            cookies[name.strip()] = "" if has_expired(attributes) else value.strip()
+    return cookies
+
+
+def decode_cookie(value: str) -> str:
+    return unquote(value.strip('"'))

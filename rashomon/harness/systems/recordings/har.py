@@ -1,0 +1,151 @@
+"""Turns HAR files into a recording: selects the requests to the application, merges them by time, and names them."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from collections import Counter, defaultdict
+from collections.abc import Sequence
+from functools import lru_cache
+from pathlib import Path
+from typing import NamedTuple
+
+from rashomon.harness.errors import BadInput
+from rashomon.harness.systems.recordings.exchanges import RecordedRequest, Recording
+from rashomon.harness.systems.recordings.fields import READING_METHODS
+from rashomon.harness.systems.recordings.har_file import HarEntry, read_entries
+from rashomon.harness.systems.recordings.routes import is_login, is_logout, route_of
+from rashomon.harness.systems.recordings.secrets import has_password, request_secrets, response_secrets
+from rashomon.harness.systems.recordings.users import BrowserUser, UserTracker
+
+MAX_FILE_BYTES = 500_000_000
+
+
+class _FileVersion(NamedTuple):
+    path: Path
+    inode: int
+    modified_ns: int
+    size: int
+
+
+class _WebOrigin(NamedTuple):
+    host: str
+    port: int | None
+
+
+def read_recording(paths: Sequence[Path], port: int) -> Recording:
+    """Read HAR files, or return the cached result if they are unchanged. Raises `BadInput`.
+
+    `port` is the application's port in its container. It is only a hint, because the published port may differ.
+    """
+    try:
+        return _read(tuple(map(_version_of, dict.fromkeys(paths))), port)
+    except OSError as error:
+        raise BadInput(f"{error.filename}: cannot read the recording ({error.strerror}): check the path") from None
+
+
+def _version_of(path: Path) -> _FileVersion:
+    status = path.stat()
+    if not path.is_file():
+        raise BadInput(f"{path}: is not a regular file: name a HAR file")
+    if status.st_size > MAX_FILE_BYTES:
+        raise BadInput(
+            f"{path}: is larger than the limit of {MAX_FILE_BYTES // 1_000_000} MB for a recording: record fewer "
+            "requests, or export them without images and scripts"
+        )
+    return _FileVersion(path, status.st_ino, status.st_mtime_ns, status.st_size)
+
+
+@lru_cache(maxsize=4)
+def _read(files: tuple[_FileVersion, ...], port: int) -> Recording:
+    left_out: defaultdict[str, list[str]] = defaultdict(list)
+    entries_by_path = {file.path: read_entries(file.path) for file in files}
+    secrets = {
+        secret
+        for entries in entries_by_path.values()
+        for entry in entries
+        for secret in request_secrets(entry.request) | response_secrets(entry.response)
+    }
+    timeline: list[tuple[HarEntry, UserTracker]] = []
+    for path, entries in entries_by_path.items():
+        origin = _application_origin(path, [entry for entry in entries if not entry.is_websocket], port)
+        selected = []
+        for entry in entries:
+            if entry.is_websocket:
+                left_out["WebSockets"].append(route_of(entry.request, secrets))
+            elif _origin_of(entry) == origin:
+                selected.append(entry)
+            elif entry.request.method not in READING_METHODS:
+                left_out["requests to other hosts"].append(route_of(entry.request, secrets, shows_host=True))
+        tracker = UserTracker(selected)
+        timeline += [(entry, tracker) for entry in selected]
+
+    requests: list[RecordedRequest] = []
+    count_by_route: Counter[str] = Counter()
+    name_by_user: dict[BrowserUser, str] = {}
+    for entry, tracker in sorted(timeline, key=lambda pair: pair[0].time):
+        route = route_of(entry.request, secrets)
+        if is_logout(route):
+            tracker.log_out(entry)
+            left_out["logouts"].append(route)
+            continue
+        sends_password = has_password(entry.request)
+        logs_in = is_login(route, sends_password)
+        user = tracker.user_of(entry, logs_in)
+        count_by_route[route] += 1
+        requests.append(
+            RecordedRequest(
+                number=len(requests) + 1,
+                route=route,
+                name=_numbered(route, count_by_route[route]),
+                user=name_by_user.setdefault(user, f"user{len(name_by_user) + 1}"),
+                request=entry.request,
+                response=entry.response,
+                has_password=sends_password,
+                is_login=logs_in,
+                has_incomplete_body=entry.has_incomplete_body,
+                is_sanitized=tracker.is_sanitized(entry),
+                follows_logout=user.follows_logout,
+            )
+        )
+    return Recording(requests, {reason: _names(routes) for reason, routes in left_out.items()})
+
+
+def _numbered(route: str, number: int) -> str:
+    return route if number == 1 else f"{route} #{number}"
+
+
+def _names(routes: list[str]) -> list[str]:
+    return [_numbered(route, index + 1) for route, count in Counter(routes).items() for index in range(count)]
+
+
+def _application_origin(path: Path, entries: list[HarEntry], port: int) -> _WebOrigin:
+    """Choose the origin that receives the application's writes, as opposed to a front end's server or an analytics service."""
+    if not entries:
+        raise BadInput(
+            f"{path}: has no HTTP requests, apart from any for assets: start recording before you use the application"
+        )
+    candidates = [entry for entry in entries if _is_local(entry.host)]
+    if not candidates:
+        pages = [entry for entry in entries if "html" in entry.response.header("content-type")]
+        site = Counter(_site(entry.host) for entry in pages or entries).most_common(1)[0][0]
+        candidates = [entry for entry in entries if _site(entry.host) == site]
+    requests = Counter(map(_origin_of, candidates))
+    writes = Counter(_origin_of(entry) for entry in candidates if entry.request.method not in READING_METHODS)
+    return max(writes or requests, key=lambda origin: (origin.port == port, writes[origin], requests[origin]))
+
+
+def _origin_of(entry: HarEntry) -> _WebOrigin:
+    host = "localhost" if entry.host in ("127.0.0.1", "::1", "0.0.0.0") else entry.host
+    return _WebOrigin(host, None if entry.port in (80, 443) else entry.port)
+
+
+def _is_local(host: str) -> bool:
+    try:
+        return ipaddress.ip_address(host).is_private
+    except ValueError:
+        return re.search(r"^[^.]*$|\.(localhost|local|test|internal)$", host) is not None
+
+
+def _site(host: str) -> str:
+    return ".".join(host.split(".")[-2:])

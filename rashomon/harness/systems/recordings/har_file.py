@@ -1,0 +1,236 @@
+"""Parses one HAR file, and evens out the differences between the programs that write such files."""
+
+from __future__ import annotations
+
+import base64
+import json
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from datetime import UTC, datetime
+from pathlib import Path
+from string import punctuation
+from typing import Any, NamedTuple
+from urllib.parse import SplitResult, quote, quote_plus, urlsplit
+
+import msgspec
+
+from rashomon.harness.errors import BadInput
+from rashomon.harness.systems.recordings.exchanges import LiteralRequest, LiteralResponse
+from rashomon.harness.systems.recordings.fields import READING_METHODS, boundary_of
+
+_HTTP_NAME = re.compile(r"[\w!#$%&'*+.^`|~-]+", re.ASCII)
+_DROPPED_HEADER = re.compile(
+    r"connection|keep-alive|proxy-.*|te|trailer|transfer-encoding|upgrade|http2-settings|expect|content-length"
+    r"|accept-encoding|range|if-range|if-modified-since"
+)
+_ASSET_PATH = re.compile(
+    r"(?i)\.(s?css|m?js|[jt]sx|ts|vue|svelte|map|wasm|png|jpe?g|gif|svg|ico|webp|avif|woff2?|[ot]tf|eot|mp[34]|webm"
+    r"|webmanifest)$"
+)
+_ASSET_TYPE = re.compile(r"(image|font|audio|video)/|text/(css|event-stream)|\w+/(x-)?(javascript|font|wasm)")
+_ASSET_RESOURCES = ("image", "font", "media", "stylesheet", "script", "manifest", "eventsource")
+_DEVELOPMENT_PATH = re.compile(
+    r"/(@vite|@react-refresh|__vite|__webpack|__nextjs|sockjs-node|\.well-known/appspecific)"
+)
+_EMPTY_UPLOAD = re.compile(rb'filename="[^"\r\n]+"\r\n(?:[^\r\n]+\r\n)?\r\n\r\n--')
+
+
+class HarEntry(NamedTuple):
+    time: datetime
+    host: str
+    port: int | None
+    request: LiteralRequest
+    response: LiteralResponse
+    is_websocket: bool
+    has_incomplete_body: bool
+
+
+class _HarPair(msgspec.Struct, rename="camel"):
+    name: str
+    value: str | None = None
+    file_name: str | None = None
+    content_type: str | None = None
+
+
+class _HarBody(msgspec.Struct, rename="camel"):
+    mime_type: str | None = None
+    text: str | None = None
+    encoding: str | None = None
+    params: list[_HarPair] | None = None
+    attachment: str | None = msgspec.field(default=None, name="_file")
+
+
+class _HarRequest(msgspec.Struct, rename="camel"):
+    method: str
+    url: str
+    headers: list[_HarPair] = []
+    post_data: _HarBody | None = None
+
+
+class _HarResponse(msgspec.Struct):
+    status: int | None = None
+    headers: list[_HarPair] = []
+    content: _HarBody | None = None
+
+
+class _HarExchange(msgspec.Struct, rename="camel"):
+    started_date_time: str
+    request: _HarRequest
+    response: _HarResponse | None = None
+    resource_type: str | None = msgspec.field(default=None, name="_resourceType")
+
+
+class _HarLog(msgspec.Struct):
+    entries: list[msgspec.Raw]
+
+
+class _HarDocument(msgspec.Struct):
+    log: _HarLog
+
+
+def read_entries(path: Path) -> list[HarEntry]:
+    """Return the entries in the order of time, without assets, preflights and event streams. Raises `BadInput` or `OSError`."""
+    entries = []
+    for number, raw in enumerate(_raw_entries(path), 1):
+        try:
+            parsed = json.loads(bytes(raw).decode(errors="surrogateescape")) if isinstance(raw, msgspec.Raw) else raw
+            if entry := _convert(msgspec.convert(parsed, _HarExchange, strict=False), path.parent):
+                entries.append(entry)
+        except (msgspec.ValidationError, ValueError, RecursionError) as error:
+            # The other errors may quote a secret.
+            reason = error if isinstance(error, msgspec.ValidationError) else "malformed time, method, URL or body"
+            raise BadInput(f"{path}: entry {number} is not valid HAR ({reason}): export the recording again") from None
+    return sorted(entries, key=lambda entry: entry.time)
+
+
+def _raw_entries(path: Path) -> list[Any]:
+    data = path.read_bytes()
+    if data.startswith((b"PK\x03\x04", b"\x1f\x8b", b"\x78\xda")):
+        raise BadInput(f"{path}: is compressed: unpack it, and name the HAR file that it contains")
+    with suppress(msgspec.DecodeError, ValueError, RecursionError):
+        return msgspec.json.decode(data, type=_HarDocument).log.entries
+    # This parser needs more memory, but accepts UTF-16 and the lone surrogates that stand for binary data.
+    text = data.decode(json.detect_encoding(data), "replace")
+    try:
+        match json.loads(text):
+            case {"log": {"entries": list(entries)}}:
+                return entries
+    except (ValueError, RecursionError) as error:
+        if re.match(r'\s*\{\s*"log"', text):
+            raise BadInput(f"{path}: is truncated or damaged ({error}): export the recording again") from None
+    raise BadInput(f"{path}: is not a HAR file, which is JSON with a list `log.entries`: export the recording as HAR")
+
+
+def _convert(exchange: _HarExchange, directory: Path) -> HarEntry | None:
+    if not exchange.request.url.lower().startswith(("http:", "https:", "ws:", "wss:")):
+        return None
+    url = urlsplit(exchange.request.url)
+    method = exchange.request.method.upper()
+    if not _HTTP_NAME.fullmatch(method):
+        raise ValueError(method)
+    headers = _request_headers(exchange.request, url)
+    recorded = exchange.response or _HarResponse()
+    content = recorded.content or _HarBody()
+    status = recorded.status if recorded.status and recorded.status > 0 else None
+    response = LiteralResponse(status, tuple(_header_lines(recorded.headers)))
+    is_websocket = url.scheme in ("ws", "wss") or status == 101 or "sec-websocket-key" in headers or "EIO=" in url.query
+    is_asset = (
+        exchange.resource_type in _ASSET_RESOURCES
+        or _ASSET_TYPE.match(media_type := content.mime_type or response.header("content-type"))
+        or (_ASSET_PATH.search(url.path) and not (status == 200 and "html" in media_type))
+        or headers.get("accept") == "text/event-stream"
+    )
+    if (
+        method in ("OPTIONS", "CONNECT")
+        or (is_asset and method in READING_METHODS and not is_websocket)
+        or _DEVELOPMENT_PATH.match(url.path)
+        or response.header("non-authoritative-reason")  # Chrome redirected without sending the request
+    ):
+        return None
+    length = int(headers.get("content-length") or 0)
+    body = _request_body(exchange.request.post_data or _HarBody(), headers, length, directory)
+    is_incomplete = len(body) != length if length else _EMPTY_UPLOAD.search(body) is not None
+    path = quote((url.path or "/") + (f"?{url.query}" if url.query else ""), punctuation, errors="replace")
+    time = datetime.fromisoformat(exchange.started_date_time)
+    with suppress(ValueError):  # Firefox truncates long bodies, also in the middle of base64
+        response = response._replace(text=_content(content, directory).decode(errors="replace") or None)
+    return HarEntry(
+        time if time.tzinfo else time.replace(tzinfo=UTC),
+        url.hostname or "",
+        url.port,
+        LiteralRequest(method, path, {name: value for name, value in headers.items() if _is_sent(name, method)}, body),
+        response,
+        is_websocket,
+        is_incomplete or (not body and "multipart/" in headers.get("content-type", "")),
+    )
+
+
+def _header_lines(headers: list[_HarPair]) -> Iterator[tuple[str, str]]:
+    """Yield the headers without those of HTTP/2, such as `:path`. Firefox joins repeated headers with newlines."""
+    for header in headers:
+        if _HTTP_NAME.fullmatch(header.name):
+            for line in re.split(r"[\r\n\0]+", (header.value or "").strip()):
+                is_latin = line.isascii() or max(line) <= "\xff"
+                yield header.name.lower(), line if is_latin else _as_bytes(line).decode("latin-1")
+
+
+def _request_headers(request: _HarRequest, url: SplitResult) -> dict[str, str]:
+    headers: dict[str, str] = {}
+    for name, value in _header_lines(request.headers):
+        separator = "; " if name == "cookie" else ", "
+        headers[name] = value if headers.get(name, value) == value else headers[name] + separator + value
+    headers.setdefault("host", quote(url.netloc.rpartition("@")[2], punctuation))
+    return headers
+
+
+def _is_sent(header: str, method: str) -> bool:
+    return not _DROPPED_HEADER.fullmatch(header) and not (header.startswith("if-") and method in READING_METHODS)
+
+
+def _request_body(posted: _HarBody, headers: dict[str, str], length: int, directory: Path) -> bytes:
+    """Return a request's body, and adjust the headers that describe it. `length` is the recorded `Content-Length`."""
+    if posted.mime_type and (posted.text or posted.params) and not length:  # the headers are incomplete
+        headers.setdefault("content-type", posted.mime_type)
+    if posted.text and not posted.encoding:
+        if len(posted.text) == length:  # mitmproxy and Firefox store binary data with one character for each byte
+            with suppress(UnicodeError):
+                return posted.text.encode("latin-1")
+        headers.pop("content-encoding", None)  # mitmproxy stores the decompressed body
+    if (body := _content(posted, directory)) or not posted.params:
+        return body
+    if "multipart/" not in headers.get("content-type", ""):
+        return "&".join(f"{_form_text(pair.name)}={_form_text(pair.value or '')}" for pair in posted.params).encode()
+    if not boundary_of(headers):
+        headers["content-type"] += "; boundary=RashomonFormBoundary"
+    delimiter = f"--{boundary_of(headers)}"
+    return _as_bytes("".join(f"{delimiter}\r\n{_form_part(pair)}\r\n" for pair in posted.params) + f"{delimiter}--\r\n")
+
+
+def _form_text(text: str) -> str:
+    """Encode a name or a value of `params`, unless it is encoded already, as in Chrome's files."""
+    is_encoded = "%" in text and re.fullmatch(r"(?a)(?:[\w.*+~-]|%[0-9A-F]{2})+", text)
+    return text if is_encoded else quote_plus(_as_bytes(text))
+
+
+def _form_part(pair: _HarPair) -> str:
+    head = f'Content-Disposition: form-data; name="{pair.name}"'
+    if pair.file_name is not None:
+        head += f'; filename="{pair.file_name}"\r\nContent-Type: {pair.content_type or "application/octet-stream"}'
+    return f"{head}\r\n\r\n{pair.value or ''}"
+
+
+def _content(body: _HarBody, directory: Path) -> bytes:
+    if body.attachment:
+        file = (directory / body.attachment).resolve()
+        # Playwright names attachments by their SHA-1. A recording must not make Rashomon send any other file.
+        if file.is_relative_to(directory.resolve()) and re.fullmatch(r"[0-9a-f]{40}", file.stem) and file.is_file():
+            return file.read_bytes()
+    return base64.b64decode(body.text or "") if body.encoding == "base64" else _as_bytes(body.text or "")
+
+
+def _as_bytes(text: str) -> bytes:
+    try:
+        return text.encode(errors="surrogateescape")
+    except UnicodeError:
+        return text.encode(errors="replace")

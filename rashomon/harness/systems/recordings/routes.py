@@ -1,0 +1,81 @@
+"""Names requests by their method and path, and recognizes logins and logouts by these names."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Container, Iterator
+from string import punctuation
+from urllib.parse import quote, unquote
+
+from rashomon.harness.systems.recordings.exchanges import LiteralRequest
+from rashomon.harness.systems.recordings.fields import READING_METHODS, parse_json, request_fields
+from rashomon.harness.systems.recordings.names import looks_random, words_of
+from rashomon.harness.text import shorten
+
+_MAX_LENGTH = 120
+_DISPATCHING_NAME = re.compile(
+    r"_?(action|method)|controller|module|(rest_)?route|task|do|op|cmd|act|wc-ajax|operationName"
+)
+_GRAPHQL_OPERATION = re.compile(r"\s*(?:(?:query|mutation)\s+(\w+)|(?:(?:query|mutation)[^{]*)?\{\s*(\w+))")
+_SESSION_DELETION = re.compile(r"DELETE \S*/(sessions?|login|auth|token)(/current)?/?|POST \S*/session\?_method=delete")
+# These patterns match the words of a route, joined by spaces.
+_LOGOUT = re.compile(r"\b(log ?(out|off)|sign ?out)( (php|json|aspx?|do|all|user|mutation|method delete))?$")
+_LOGIN = re.compile(r"\b((log|sign) ?in|(o?auth|refresh|renew) token|(auth|token|jwt|session|post|api) refresh)$")
+_PASSWORD_LOGIN = re.compile(r"\b((log|sign) ?[io]n|authenticat\w+|auth with|jwt)\b|\b(auth|sessions?|tokens?)$")
+_ACCOUNT_CHANGE = re.compile(r"\b(regist\w+|sign ?up|reset|change|forgot|settings)\b")
+
+
+def route_of(request: LiteralRequest, secrets: Container[str] = (), shows_host: bool = False) -> str:
+    """Return a name such as `POST /orders/{id}/pay`, `POST /index.php?action=save` or `POST /graphql addItem`."""
+    is_form = parse_json(request.body.decode(errors="replace")) is None
+    parameters = {
+        field.name: f"{field.name}={mask_path(field.value, secrets)}"
+        for field in request_fields(request)
+        if _DISPATCHING_NAME.fullmatch(field.name) and re.fullmatch(r"[\w./-]+", field.value)
+        if field.place == "query" or (field.place == "body" and is_form)
+    }
+    target = (request.headers["host"] if shows_host else "") + mask_path(request.path.partition("?")[0], secrets)
+    if parameters:
+        target += "?" + "&".join(sorted(parameters.values()))
+    operations = ",".join(dict.fromkeys(mask_path(name, secrets) for name in _operations(request)))
+    return printable(f"{request.method} {target} {operations}".rstrip())
+
+
+def printable(text: str) -> str:
+    return shorten(quote(text, punctuation + " ", errors="replace"), _MAX_LENGTH)
+
+
+def mask_path(path: str, secrets: Container[str] = ()) -> str:
+    """Replace the IDs and tokens in a path with `{id}`, and drop parameters such as `;jsessionid=`."""
+
+    def mask(segment: str) -> str:
+        value = unquote(segment)
+        return (
+            "{id}"
+            if value in secrets or looks_random(value)
+            else re.sub(r"(?<![^_.,-])\d+(?![^_.,-])", "{id}", segment)
+        )
+
+    return "/".join(mask(segment.partition(";")[0]) for segment in path.split("/"))
+
+
+def _operations(request: LiteralRequest) -> Iterator[str]:
+    """Yield the names of the GraphQL operations or JSON-RPC methods in a request."""
+    document = parse_json(request.body.decode(errors="replace"))
+    for call in document if isinstance(document, list) else [document]:
+        match call:
+            case {"operationName": str(name)} | {"jsonrpc": _, "method": str(name)} if name:
+                yield name
+            case {"query": str(query)} if "{" in query and (operation := _GRAPHQL_OPERATION.match(query)):
+                yield operation[1] or operation[2]
+
+
+def is_logout(route: str) -> bool:
+    return bool(_SESSION_DELETION.fullmatch(route) or _LOGOUT.search(" ".join(words_of(route))))
+
+
+def is_login(route: str, has_password: bool) -> bool:
+    words = " ".join(words_of(route))
+    if (route.startswith(READING_METHODS) and not has_password) or _ACCOUNT_CHANGE.search(words):
+        return False
+    return bool(_LOGIN.search(words) or (has_password and _PASSWORD_LOGIN.search(words)))
