@@ -12,7 +12,6 @@ from rashomon.harness.simulator.programs.clock_choice import why_no_virtual_time
 from rashomon.harness.sources import short_name
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.software import Software, debian_program, require_software
 from rashomon.harness.systems.system import System
 from rashomon.harness.workloads import WORKLOADS
@@ -35,17 +34,10 @@ def check_requirements(cases: Sequence[RunSpec]) -> None:
     require_software(_needs(systems))
     for case in cases:
         check_upgrades(case)
-        _check_recording(case)
+        if WORKLOADS[case.workload.name].runs_flows:
+            make_system(case.system.name).check_recording()
     for system in {case.system.name: system for case, system in systems}.values():
         system.check_access()
-
-
-def _check_recording(case: RunSpec) -> None:
-    """Raise `BadInput` if the case needs a recording that cannot be read."""
-    if WORKLOADS[case.workload.name].runs_flows:
-        system = make_system(case.system.name)
-        if isinstance(system, ExternalSystem) and system.recording_files():
-            system.recording()
 
 
 def check_upgrades(case: RunSpec) -> None:

@@ -213,7 +213,8 @@ def _describe_coverage(search: Search) -> Iterator[str]:
     """Yield a sentence for each system that says which of its fault patterns have not been tried."""
     for number, plan in enumerate(search.plans):
         pending = [trial for trial in search.targeted_trials() if trial.subject == number]
-        if flows := [trial.words for trial in pending if trial.purpose == "flow" and trial.settled is None]:
+        untried_flows = (trial for trial in pending if trial.shape_key not in search.state.flow_runs)
+        if flows := [trial.words for trial in untried_flows if trial.purpose == "flow" and trial.settled is None]:
             yield f"Not tried yet on {plan.subject.name}: {join_names(flows)}."
         if steps := [trial.words for trial in pending if trial.purpose == "step"]:
             yield f"Not tried yet on {plan.subject.name}: the steps of a request ({', '.join(steps)})."

@@ -23,6 +23,9 @@ from rashomon.harness.history.events import HARNESS, Event
 from rashomon.harness.history.request_steps import Exchange, describe_step, name_of
 
 TRIAL = "trial"
+READING_METHODS = ("GET", "HEAD", "OPTIONS")
+PAGE_BODY = "(a page)"
+"""Replaces a long response to a recorded request, because a page is large and has tokens."""
 _BEGINS = "flow begins"
 _ENDS = "flow ends"
 
@@ -139,7 +142,7 @@ class TrialMessage(Struct, frozen=True, omit_defaults=True):
         return bool(self.tables and other.tables) and ("" in tables or not set(self.tables).isdisjoint(other.tables))
 
 
-class ActionResponse(Struct, frozen=True):
+class ActionResponse(Struct, frozen=True, omit_defaults=True):
     """The response to an action. Without a response, `status` is None, and `body` says why."""
 
     status: int | None
@@ -150,6 +153,8 @@ class ActionResponse(Struct, frozen=True):
     """The header `Location`."""
     request: str = ""
     """The method and the path that were sent."""
+    refusal_signs: tuple[str, ...] = ()
+    """The parts of the body that suggest a refusal. Only recorded requests have them."""
 
 
 class ObservedValue(Struct, frozen=True, omit_defaults=True):

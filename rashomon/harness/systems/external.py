@@ -337,6 +337,10 @@ class ExternalSystem(System):
         assert cls.http is not None
         return read_recording(cls.recording_files(), cls.http.port)
 
+    def check_recording(self) -> None:
+        if self.recording_files():
+            self.recording()
+
     @property
     def client_command(self) -> list[str]:
         """The interpreter, the client class and its options as JSON, for starting `executables/clients.py`."""

@@ -51,7 +51,9 @@ def _redact_key(key: str, is_secret: bool) -> str:
 
 
 def _is_harmless(name: str, text: str) -> bool:
-    if len(text) < MIN_SECRET_LENGTH or re.fullmatch(TIME_PATTERN, text):
+    if len(text) < MIN_SECRET_LENGTH:
+        return not (text and name.lower().endswith(("password", "passwd")))
+    if re.fullmatch(TIME_PATTERN, text):
         return True
     if _NUMBER.fullmatch(text):
         return bool(_AMOUNT_NAME.search(name)) or not _SECRET_ITSELF.search(name)

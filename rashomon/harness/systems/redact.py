@@ -97,11 +97,11 @@ def _secrets_in(variables: Sequence[tuple[str, str]]) -> re.Pattern[str]:
 
 
 def _spellings(secrets: Iterable[str]) -> set[str]:
-    """Return the secrets that are long enough, also as a URL, a form and JSON would encode them."""
+    """Return the secrets that are long enough, also as a URL, a form, JSON and a binary column would encode them."""
     return {
         spelling
         for secret in secrets
         if len(secret) >= MIN_SECRET_LENGTH
         for data in [secret.encode("utf-8", "replace")]
-        for spelling in (secret, quote(data, ""), quote_plus(data), json.dumps(secret)[1:-1])
+        for spelling in (secret, quote(data, ""), quote_plus(data), json.dumps(secret)[1:-1], data.hex())
     }

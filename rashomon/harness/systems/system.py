@@ -308,6 +308,9 @@ class System(ABC):
     def check_access(self) -> None:  # noqa: B027
         """Raise `BadInput` or `RunFailed` if an already running system is unreachable, or rejects the login."""
 
+    def check_recording(self) -> None:  # noqa: B027
+        """Raise `BadInput` if the description names a recording that cannot be read."""
+
     def acquire_resources(self) -> None:  # noqa: B027
         """Create what a cluster needs inside an already running system, such as a table. Called before clients start."""
 

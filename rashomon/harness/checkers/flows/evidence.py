@@ -12,10 +12,9 @@ from rashomon.harness.checkers.flows.noise import FieldRule
 from rashomon.harness.checkers.flows.observers import blind_observers, observers_without_data, unobserved_trials
 from rashomon.harness.checkers.flows.refusals import describe_exchange, is_success, refusal_in
 from rashomon.harness.checkers.flows.serial import REPETITIONS, Deviation, SerialModel
-from rashomon.harness.history.flow_trials import ActionResponse, FlowTrial, Overlap, Schedule
+from rashomon.harness.history.flow_trials import READING_METHODS, ActionResponse, FlowTrial, Overlap, Schedule
 from rashomon.harness.text import join_names, shorten
 
-READING_METHODS = ("GET", "HEAD", "OPTIONS")
 REASON_BY_OVERLAP: dict[Overlap | None, str] = {
     "never started": "the second request could not start while the first was held",
     "missed": "the request did not send the message again",

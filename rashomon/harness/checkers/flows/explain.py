@@ -12,7 +12,6 @@ import yaml
 from rashomon.faults.cluster import CLIENT
 from rashomon.harness.checkers.flows.causes import RaceCause, held_message
 from rashomon.harness.checkers.flows.details import ComparedField, RaceDetails
-from rashomon.harness.checkers.flows.evidence import READING_METHODS
 from rashomon.harness.checkers.flows.fields import template_of, varies
 from rashomon.harness.checkers.flows.merging import FlowCause, MergedCause
 from rashomon.harness.checkers.flows.notes import listed
@@ -28,7 +27,14 @@ from rashomon.harness.checkers.flows.serial import (
     orders_of,
 )
 from rashomon.harness.checkers.flows.tables import SERIAL, rows_of_deviation
-from rashomon.harness.history.flow_trials import FlowTrial, RecordedFlow, Schedule, TrialMessage
+from rashomon.harness.history.flow_trials import (
+    PAGE_BODY,
+    READING_METHODS,
+    FlowTrial,
+    RecordedFlow,
+    Schedule,
+    TrialMessage,
+)
 from rashomon.harness.text import counted, join_names
 
 _MAX_ROWS = 6
@@ -51,7 +57,7 @@ def describe_finding(merged: MergedCause, details: RaceDetails) -> str:
         remark = _REMARK_BY_ANOMALY.get(proof.anomaly, "")
         if any(observers_without_data(model)):
             remark = remark.replace("but a correct state", "and an observer without data")
-        lines = [f"Race between {action} and {other}{remark}.", _describe_schedule(cause, trial)]
+        lines = [f"Race between {action} and {other}{remark}.", _describe_schedule(model, cause, trial)]
     lines += _format_table(details.rows)
     if details.tried > REPETITIONS:  # every finding has been repeated, so only other counts are news
         lines.append(f"This schedule showed it in {details.shown} of {counted(details.tried, 'trial')}.")
@@ -137,7 +143,7 @@ def _describe_new_bodies(model: SerialModel, trial: FlowTrial) -> Iterator[str]:
     orders = [model.serial[order] for order in orders_of(trial.schedule.requests)]
     for kind, response in zip(model.kinds.of(trial), trial.result.responses, strict=True):
         usual = {wording for order in orders for wording in wordings(kind.action, order[0])}
-        is_new = template_of(as_text(response.body)) not in usual
+        is_new = template_of(as_text(response.body)) not in usual and response.body != PAGE_BODY
         if kind.status == 200 and kind.is_success and is_new and not varies(orders, partial(wordings, kind.action)):
             body = describe_response(None, response.body)
             yield f"If this response to {kind.action} is a refusal, describe it in `refused`: {body}"
@@ -171,12 +177,16 @@ def _describe_merged(causes: Sequence[FlowCause], trial: FlowTrial) -> Iterator[
         yield f"Other faults left a similar state: {listed(faults)}."
 
 
-def _describe_schedule(cause: RaceCause, trial: FlowTrial) -> str:
+def _describe_schedule(model: SerialModel, cause: RaceCause, trial: FlowTrial) -> str:
     hold = trial.schedule.hold
     if hold is None:
         return "Both requests were sent at once."
     held, *others = trial.schedule.actions
-    if others == [held]:
+    if model.plan.recording and others:  # the headline has the long names
+        holds_first = held == model.plan.pairs[0][0]
+        subject = "The second request" if holds_first else "The first request"
+        owner = "the first one's" if holds_first else "the second one's"
+    elif others == [held]:
         subject = f"The second {held}"
         owner = "the first one's"
     else:

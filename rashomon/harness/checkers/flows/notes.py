@@ -9,13 +9,14 @@ from typing import Any
 from rashomon.harness.checkers.flows.fields import differing_fields, name_of_field, own_data
 from rashomon.harness.checkers.flows.layout import TrialSnapshot
 from rashomon.harness.checkers.flows.noise import Noise
-from rashomon.harness.checkers.flows.refusals import DECLARED, is_success
+from rashomon.harness.checkers.flows.refusals import DECLARED, ResponseKind, is_success
 from rashomon.harness.checkers.flows.serial import SERVER_ERROR, SerialModel, orders_of
 from rashomon.harness.history.flow_trials import AcceptedFinding, FlowTrial, RecordingCoverage
 from rashomon.harness.history.values import single_line
 from rashomon.harness.text import counted, join_names, list_first, shorten
 
 _MAX_LISTED_FIELDS = 12
+_MAX_LISTED_PAIRS = 5
 
 
 def describe_notes(models: Sequence[SerialModel]) -> Iterator[str]:
@@ -25,15 +26,7 @@ def describe_notes(models: Sequence[SerialModel]) -> Iterator[str]:
         finding = f"{subject}: {listed(entry.damage)}"
         yield f"an accepted finding ({finding}) occurred in {counted(count, 'trial')}: {single_line(entry.reason)}"
 
-    counts = Counter[tuple[str, str]]()
-    for model in models:
-        bodies = _ResponseBodies(model)
-        for trial in (trial for trial in model.trials if trial.is_concurrent):
-            actions = join_names(sorted(model.plan.routes_of(trial.schedule.actions)))
-            subject = f"{actions} with a fault" if trial.schedule.fault else actions
-            counts.update((subject, note) for note in dict.fromkeys(_notes_of_trial(model, trial, bodies)))
-    for (subject, note), count in counts.items():
-        yield f"in {counted(count, 'trial')} of {subject}, {note}"
+    yield from _describe_trials(models)
 
     if names := list(dict.fromkeys(name for model in models for name in model.noise.partly_compared)):
         yield f"the exact values of these fields vary, and were ignored: {listed(names, _MAX_LISTED_FIELDS)}"
@@ -58,6 +51,26 @@ def listed(names: Sequence[str], limit: int = 3) -> str:
     return list_first([shorten(single_line(name), 80) for name in names], limit)
 
 
+def _describe_trials(models: Sequence[SerialModel]) -> Iterator[str]:
+    """Count the trials that have each note. The many pairs of a recording share a sentence."""
+    subjects_by_note = defaultdict[tuple[str, str], Counter[str]](Counter)
+    for model in models:
+        bodies = _ResponseBodies(model)
+        for trial in (trial for trial in model.trials if trial.is_concurrent):
+            actions = sorted(model.plan.routes_of(trial.schedule.actions))
+            subject = " with ".join(dict.fromkeys(actions)) if model.plan.recording else join_names(actions)
+            if trial.schedule.fault:
+                subject += " with a fault"
+            for note in dict.fromkeys(_notes_of_trial(model, trial, bodies)):
+                subjects_by_note[model.plan.recording or subject, note][subject] += 1
+    for (_, note), counts in subjects_by_note.items():
+        yield f"in {counted(counts.total(), 'trial')} of {list_first(list(counts), _MAX_LISTED_PAIRS)}, {note}"
+
+
+def _name_of(model: SerialModel, kind: ResponseKind) -> str:
+    return "a request" if model.plan.recording else kind.action
+
+
 def _notes_of_trial(model: SerialModel, trial: FlowTrial, bodies: _ResponseBodies) -> Iterator[str]:
     deviation = model.compare(trial)
     aborted = model.aborted(trial).values()
@@ -65,16 +78,17 @@ def _notes_of_trial(model: SerialModel, trial: FlowTrial, bodies: _ResponseBodie
         yield deviation.note
     for kind in dict.fromkeys([*aborted, *model.kinds.of(trial)]):
         if is_success(kind.status) and kind.refusal != DECLARED and (kind in aborted or kind.refusal):
-            yield f"{kind.action} got {kind}, which was taken for a refusal"
+            yield f"{_name_of(model, kind)} got {kind}, which was taken for a refusal"
     if not trial.schedule.fault and not (deviation and deviation.anomaly == SERVER_ERROR):
         for kind in model.unusual_responses(trial):
             if kind.is_error:
-                got = kind.status or "no response"
-                yield f"{kind.action} got {got}, which no serial order gave (`fail_on_errors: true` makes this a finding)"
+                got = f"{_name_of(model, kind)} got {kind.status or 'no response'}"
+                yield f"{got}, which no serial order gave (`fail_on_errors: true` makes this a finding)"
             elif not is_success(kind.status) and kind.refusal != DECLARED:
-                yield f"{kind.action} was refused with {kind}, which no serial order gave"
+                yield f"{_name_of(model, kind)} was refused with {kind}, which no serial order gave"
         if not deviation and not aborted and (names := bodies.differences(trial)):
-            yield f"the body of a response differed, but the state was that of a serial order ({listed(names)})"
+            fields = "" if model.plan.recording else f" ({listed(names)})"
+            yield f"the body of a response differed, but the state was that of a serial order{fields}"
     for observer in model.incomplete_observers(trial):
         yield f"a request saved no value, so the observer {observer} could not show what that request left behind"
     if logs := model.failure_records(trial):

@@ -273,9 +273,17 @@ class SerialModel:
                 response.status in range(200, 300) for response in (kind, *usual)
             )
             may_be_refusal = not kind.is_success or not (is_replay or self.plan.describes_refusals)
-            if kind.is_error or kind.is_rate_limited or (kind not in usual and may_be_refusal):
+            is_unusual = kind not in usual or self._has_new_refusal_sign(trial, index)
+            if kind.is_error or kind.is_rate_limited or (is_unusual and may_be_refusal):
                 aborted[index] = kind
         return aborted
+
+    def _has_new_refusal_sign(self, trial: FlowTrial, index: int) -> bool:
+        signs = set(trial.result.responses[index].refusal_signs)
+        for serial in self.trials_of(orders_of(trial.schedule.requests)) if signs else ():
+            for response in serial.result.responses:
+                signs.difference_update(response.refusal_signs)
+        return bool(signs)
 
     def _usual_responses(self, trial: FlowTrial) -> set[ResponseKind]:
         return {kind for serial in self.trials_of(orders_of(trial.schedule.requests)) for kind in self.kinds.of(serial)}

@@ -104,10 +104,13 @@ class FlowPhases(Phases):
         plans = [_plan(name, http, options, sender, bool(faults)) for name in names]
         for plan in plans:
             history.append(flow_event(plan))
+        has_recording = names[-1] not in http.flows
+        if has_recording:
+            self._news.set_text("saving the initial data")
         with suppress(TrialsStopped), closing(sender), closing(traffic.watch):
             with suppress(OutOfTime):  # each flow reports it
                 traffic.learn_background()
-            if names[-1] not in http.flows:  # the recording comes first, because it needs the initial data
+            if has_recording:  # the recording comes first, because it needs the initial data
                 now = time.monotonic()
                 share_ends = min(self._share_ends, now + (self._deadline - now) / len(plans))
                 history.append(flow_event(self._search_recording(plans.pop(), context, replicas, share_ends)))

@@ -13,14 +13,13 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
-from rashomon.harness.checkers.flows.evidence import READING_METHODS
 from rashomon.harness.checkers.flows.serial import Order, orders_of
 from rashomon.harness.clusters.executables.statements import TRANSACTION_ENDS
 from rashomon.harness.engine.flows.examiner import FlowExaminer
 from rashomon.harness.engine.flows.finder import FlowFinder
 from rashomon.harness.engine.flows.hold_selection import Chance, holds_against_request, holds_against_workers
 from rashomon.harness.engine.flows.messages import IN_LOOP, common_messages, middle_rounds
-from rashomon.harness.history.flow_trials import Schedule, TrialMessage
+from rashomon.harness.history.flow_trials import READING_METHODS, Schedule, TrialMessage
 from rashomon.harness.text import list_first
 from rashomon.harness.workloads.flows import FlowsOptions
 

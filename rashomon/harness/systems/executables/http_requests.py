@@ -330,9 +330,8 @@ class UserRequests:
 
     def _keep_cookies(self, user: HttpUser, response: ServiceResponse) -> None:
         for header in response.headers.get_all("Set-Cookie", ()):
-            (name, _, value), *others = (part.partition("=") for part in header.split(";"))
-            attributes = {key.strip().lower(): text.strip() for key, _, text in others}
-            user.cookies[name.strip()] = "" if has_expired(attributes) else value.strip()
+            name, value = parse_set_cookie(header)
+            user.cookies[name] = value
             if _SECRET_COOKIE.search(value):
                 self.secrets.update((value.strip('" '), unquote(value.strip('" '))))
 
@@ -417,7 +416,14 @@ def _with_cookies(headers: Mapping[str, bytes], user: HttpUser) -> dict[str, byt
     return {**headers, name: b"; ".join(filter(None, [headers.get(name), *pairs]))} if pairs else dict(headers)
 
 
-def has_expired(attributes: Mapping[str, str]) -> bool:
+def parse_set_cookie(header: str) -> tuple[str, str]:
+    """Return the name and the value of a cookie. A deleted cookie has an empty value."""
+    (name, _, value), *others = (part.partition("=") for part in header.split(";"))
+    attributes = {key.strip().lower(): text.strip() for key, _, text in others}
+    return name.strip(), "" if _has_expired(attributes) else value.strip()
+
+
+def _has_expired(attributes: Mapping[str, str]) -> bool:
     with suppress(KeyError, ValueError):
         return int(attributes["max-age"]) <= 0
     date = parsedate_tz(attributes.get("expires", ""))

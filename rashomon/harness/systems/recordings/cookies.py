@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from urllib.parse import unquote
 
-from rashomon.harness.systems.executables.http_requests import has_expired
+from rashomon.harness.systems.executables.http_requests import parse_set_cookie
 from rashomon.harness.systems.recordings.exchanges import LiteralRequest, LiteralResponse
 
 SESSION_COOKIE = re.compile(r"(?i)sess|sid$|auth|token|jwt")
@@ -24,13 +24,7 @@ def received_cookies(response: LiteralResponse) -> dict[str, str]:
 
 def live_cookies(response: LiteralResponse) -> dict[str, str]:
     """Return the cookies that a response has just set. A deleted cookie has an empty value."""
-    cookies = {}
-    for header, text in response.headers:
-        if header == "set-cookie":
-            (name, _, value), *others = (part.partition("=") for part in text.split(";"))
-            attributes = {key.strip().lower(): setting.strip() for key, _, setting in others}
-            cookies[name.strip()] = "" if has_expired(attributes) else value.strip()
-    return cookies
+    return dict(parse_set_cookie(text) for header, text in response.headers if header == "set-cookie")
 
 
 def decode_cookie(value: str) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from typing import Any
 from urllib.parse import parse_qsl
 
@@ -21,6 +22,12 @@ _CLASSES = re.compile(r"""<\w+\s([^<>]*?\bclass=["']([^"'<>]*)["'][^<>]*)>(?!\s*
 _ERROR_CLASS = re.compile(
     r"(?!btn|button|text-|bg-)([a-z]+[_-]+)*(errors?(list|note|[_-][a-z]+)?|is-invalid|alert-danger)"
 )
+_REFUSAL_WORD = re.compile(
+    r"\b(error|fail(?:ed|ure)|invalid|denied|rejected|refused|declined|conflict|expired|insufficient|incorrect|sorry"
+    r"|already|cannot|could not|unable|unavailable|no longer|try again|too many|sold out|out of stock|some(?:one|body) else"
+    r"|not (?:allowed|available|enough|found|saved|valid))\b"
+)
+_MARKUP = re.compile(r'<[^<>]*>|"\w+"\s*:')
 _CSRF_FAILURE = re.compile(
     r"(?i)(invalid|missing|bad|expired) ?([cx]srf|authenticity)"
     r"|([cx]srf|anti-?forgery)[a-z ]{0,30}(fail|missing|invalid|mismatch|not match|expired|incorrect)"
@@ -55,6 +62,15 @@ def asks_for_login(live: LiteralResponse) -> bool:
     if live.status in (400, 422) and _CSRF_FAILURE.search(live.text or ""):
         return True
     return "UNAUTHENTICATED" in str(_graphql_errors(parse_json(live.text)))
+
+
+def refusal_signs(response: LiteralResponse) -> set[str]:
+    """Return the parts of a body that suggest a refusal. They mean something only if a comparable response lacks them."""
+    text = response.text or ""
+    signs = {f"the text `{word}`" for word in _REFUSAL_WORD.findall(_MARKUP.sub(" ", text).lower())}
+    signs |= {f"an error on the page (class `{name}`)" for name in _error_classes(text)}
+    signs.update(_json_refusals(parse_json(text)))
+    return {printable(redact(sign)) for sign in signs}
 
 
 def _target(response: LiteralResponse) -> str:
@@ -95,32 +111,24 @@ def _graphql_errors(document: Any) -> list[Any]:
 
 def _hidden_refusal(expected: LiteralResponse, live: LiteralResponse, old: Any, new: Any) -> str:
     """Describe the sign of a refusal that only the live body has. `old` and `new` are the parsed bodies."""
-    if old is not None:
-        return "a body that is not JSON" if new is None else _json_refusal(old, new) or _other_shape(old, new)
     if expected.text is None:
-        return _json_refusal({}, new)
-    if added := _error_classes(live.text or "") - _error_classes(expected.text):
-        return f"an error on the page (class `{min(added)}`)"
-    return (
-        "" if expected.text.lstrip().startswith(("{", "[")) else _json_refusal({}, new)
-    )  # truncated JSON says nothing
+        return next(_json_refusals(new), "")
+    if old is None and expected.text.lstrip().startswith(("{", "[")):
+        return ""  # the recorded JSON is truncated
+    if old is not None and new is None:
+        return "a body that is not JSON"
+    return min(refusal_signs(live) - refusal_signs(expected), default="") or _other_shape(old, new)
 
 
-def _json_refusal(old: Any, new: Any) -> str:
-    if not isinstance(old, dict) or not isinstance(new, dict):
-        return ""
-    for key, value in new.items():
-        if _ERROR_KEY.fullmatch(key) and value and not old.get(key):
-            return f"an unexpected `{key}`"
-        if (
-            _SUCCESS_KEY.fullmatch(key)
-            and value != old.get(key)
-            and (value is False or _FAILURE_WORD.fullmatch(str(value)))
-        ):
-            return f"`{key}: {str(value).lower()}`"
-        if refusal := _json_refusal(old.get(key), value):
-            return refusal
-    return ""
+def _json_refusals(document: Any) -> Iterator[str]:
+    if not isinstance(document, dict):
+        return
+    for key, value in document.items():
+        if _ERROR_KEY.fullmatch(key) and value:
+            yield f"an unexpected `{key}`"
+        if _SUCCESS_KEY.fullmatch(key) and (value is False or _FAILURE_WORD.fullmatch(str(value))):
+            yield f"`{key}: {str(value).lower()}`"
+        yield from _json_refusals(value)
 
 
 def _other_shape(old: Any, new: Any) -> str:

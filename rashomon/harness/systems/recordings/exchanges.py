@@ -51,7 +51,9 @@ class RecordedRequest:
     """Whether the user took over the browser of an earlier user, whose logout is not replayed."""
 
 
-class Recording(NamedTuple):
+@dataclass(frozen=True)
+class Recording:
     requests: list[RecordedRequest]
     left_out: dict[str, list[str]]
     """The names of the requests that may write but are not replayed, by a noun phrase such as `logouts`."""
+    secrets: set[str] = field(repr=False)

@@ -12,7 +12,6 @@ from urllib.parse import quote, unquote, unquote_plus
 from rashomon.harness.systems.recordings.exchanges import LiteralRequest, LiteralResponse
 from rashomon.harness.systems.recordings.names import looks_random, noun_of
 
-READING_METHODS = ("GET", "HEAD")
 URL_START = re.compile(r"(?:https?:)?//[^/?#]*|(?=/)")
 _MAX_JSON_DEPTH = 100
 _STANDARD_HEADER = re.compile(

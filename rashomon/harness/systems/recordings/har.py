@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from rashomon.harness.errors import BadInput
+from rashomon.harness.history.flow_trials import READING_METHODS
 from rashomon.harness.systems.recordings.exchanges import RecordedRequest, Recording
-from rashomon.harness.systems.recordings.fields import READING_METHODS
 from rashomon.harness.systems.recordings.har_file import HarEntry, read_entries
 from rashomon.harness.systems.recordings.routes import is_login, is_logout, route_of
 from rashomon.harness.systems.recordings.secrets import has_password, request_secrets, response_secrets
@@ -21,7 +21,7 @@ from rashomon.harness.systems.recordings.users import BrowserUser, UserTracker
 MAX_FILE_BYTES = 500_000_000
 
 
-class _FileVersion(NamedTuple):
+class _HarVersion(NamedTuple):
     path: Path
     inode: int
     modified_ns: int
@@ -44,7 +44,7 @@ def read_recording(paths: Sequence[Path], port: int) -> Recording:
         raise BadInput(f"{error.filename}: cannot read the recording ({error.strerror}): check the path") from None
 
 
-def _version_of(path: Path) -> _FileVersion:
+def _version_of(path: Path) -> _HarVersion:
     status = path.stat()
     if not path.is_file():
         raise BadInput(f"{path}: is not a regular file: name a HAR file")
@@ -53,13 +53,17 @@ def _version_of(path: Path) -> _FileVersion:
             f"{path}: is larger than the limit of {MAX_FILE_BYTES // 1_000_000} MB for a recording: record fewer "
             "requests, or export them without images and scripts"
         )
-    return _FileVersion(path, status.st_ino, status.st_mtime_ns, status.st_size)
+    return _HarVersion(path, status.st_ino, status.st_mtime_ns, status.st_size)
 
 
 @lru_cache(maxsize=4)
-def _read(files: tuple[_FileVersion, ...], port: int) -> Recording:
+def _read(files: tuple[_HarVersion, ...], port: int) -> Recording:
     left_out: defaultdict[str, list[str]] = defaultdict(list)
     entries_by_path = {file.path: read_entries(file.path) for file in files}
+    if all(entry.is_websocket for entries in entries_by_path.values() for entry in entries):
+        raise BadInput(
+            f"{files[0].path}: has no HTTP requests, apart from any for assets: start recording before you use the application"
+        )
     secrets = {
         secret
         for entries in entries_by_path.values()
@@ -67,8 +71,8 @@ def _read(files: tuple[_FileVersion, ...], port: int) -> Recording:
         for secret in request_secrets(entry.request) | response_secrets(entry.response)
     }
     timeline: list[tuple[HarEntry, UserTracker]] = []
-    for path, entries in entries_by_path.items():
-        origin = _application_origin(path, [entry for entry in entries if not entry.is_websocket], port)
+    for entries in entries_by_path.values():
+        origin = _application_origin([entry for entry in entries if not entry.is_websocket], port)
         selected = []
         for entry in entries:
             if entry.is_websocket:
@@ -108,7 +112,7 @@ def _read(files: tuple[_FileVersion, ...], port: int) -> Recording:
                 follows_logout=user.follows_logout,
             )
         )
-    return Recording(requests, {reason: _names(routes) for reason, routes in left_out.items()})
+    return Recording(requests, {reason: _names(routes) for reason, routes in left_out.items()}, secrets)
 
 
 def _numbered(route: str, number: int) -> str:
@@ -119,12 +123,10 @@ def _names(routes: list[str]) -> list[str]:
     return [_numbered(route, index + 1) for route, count in Counter(routes).items() for index in range(count)]
 
 
-def _application_origin(path: Path, entries: list[HarEntry], port: int) -> _WebOrigin:
+def _application_origin(entries: list[HarEntry], port: int) -> _WebOrigin | None:
     """Choose the origin that receives the application's writes, as opposed to a front end's server or an analytics service."""
     if not entries:
-        raise BadInput(
-            f"{path}: has no HTTP requests, apart from any for assets: start recording before you use the application"
-        )
+        return None
     candidates = [entry for entry in entries if _is_local(entry.host)]
     if not candidates:
         pages = [entry for entry in entries if "html" in entry.response.header("content-type")]

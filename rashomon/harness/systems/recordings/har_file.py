@@ -16,20 +16,16 @@ from urllib.parse import SplitResult, quote, quote_plus, urlsplit
 import msgspec
 
 from rashomon.harness.errors import BadInput
+from rashomon.harness.history.flow_trials import READING_METHODS
+from rashomon.harness.systems.recordings.assets import is_asset
 from rashomon.harness.systems.recordings.exchanges import LiteralRequest, LiteralResponse
-from rashomon.harness.systems.recordings.fields import READING_METHODS, boundary_of
+from rashomon.harness.systems.recordings.fields import boundary_of
 
 _HTTP_NAME = re.compile(r"[\w!#$%&'*+.^`|~-]+", re.ASCII)
 _DROPPED_HEADER = re.compile(
     r"connection|keep-alive|proxy-.*|te|trailer|transfer-encoding|upgrade|http2-settings|expect|content-length"
     r"|accept-encoding|range|if-range|if-modified-since"
 )
-_ASSET_PATH = re.compile(
-    r"(?i)\.(s?css|m?js|[jt]sx|ts|vue|svelte|map|wasm|png|jpe?g|gif|svg|ico|webp|avif|woff2?|[ot]tf|eot|mp[34]|webm"
-    r"|webmanifest)$"
-)
-_ASSET_TYPE = re.compile(r"(image|font|audio|video)/|text/(css|event-stream)|\w+/(x-)?(javascript|font|wasm)")
-_ASSET_RESOURCES = ("image", "font", "media", "stylesheet", "script", "manifest", "eventsource")
 _DEVELOPMENT_PATH = re.compile(
     r"/(@vite|@react-refresh|__vite|__webpack|__nextjs|sockjs-node|\.well-known/appspecific)"
 )
@@ -135,15 +131,13 @@ def _convert(exchange: _HarExchange, directory: Path) -> HarEntry | None:
     status = recorded.status if recorded.status and recorded.status > 0 else None
     response = LiteralResponse(status, tuple(_header_lines(recorded.headers)))
     is_websocket = url.scheme in ("ws", "wss") or status == 101 or "sec-websocket-key" in headers or "EIO=" in url.query
-    is_asset = (
-        exchange.resource_type in _ASSET_RESOURCES
-        or _ASSET_TYPE.match(media_type := content.mime_type or response.header("content-type"))
-        or (_ASSET_PATH.search(url.path) and not (status == 200 and "html" in media_type))
-        or headers.get("accept") == "text/event-stream"
-    )
+    media_type = content.mime_type or response.header("content-type")
+    purpose = exchange.resource_type or headers.get("sec-fetch-dest", "")
+    is_stream = purpose == "eventsource" or "text/event-stream" in (media_type.partition(";")[0], headers.get("accept"))
     if (
         method in ("OPTIONS", "CONNECT")
-        or (is_asset and method in READING_METHODS and not is_websocket)
+        or (is_asset(method, url.path, status, media_type, purpose) and not is_websocket)
+        or (is_stream and method in READING_METHODS)
         or _DEVELOPMENT_PATH.match(url.path)
         or response.header("non-authoritative-reason")  # Chrome redirected without sending the request
     ):

@@ -16,6 +16,7 @@ from typing import Any
 from urllib.parse import parse_qsl
 
 from rashomon.harness.errors import BadInput
+from rashomon.harness.history.flow_trials import READING_METHODS
 
 MAX_RESPONSE_BYTES = 8 * 2**20
 """A larger response is recorded without its body."""
@@ -49,7 +50,7 @@ class ProxiedExchange:
 
     @property
     def may_write(self) -> bool:
-        return self.method not in ("GET", "HEAD", "OPTIONS")
+        return self.method not in READING_METHODS
 
 
 class HarWriter:

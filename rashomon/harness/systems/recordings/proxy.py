@@ -17,6 +17,7 @@ from http import HTTPStatus
 from http.client import HTTPException, parse_headers
 from io import BufferedIOBase
 
+from rashomon.harness.systems.recordings.assets import is_asset
 from rashomon.harness.systems.recordings.har_writer import MAX_RESPONSE_BYTES, HeaderList, ProxiedExchange, header_value
 
 _PIECE_BYTES = 2**16
@@ -24,9 +25,6 @@ _POLL_SECONDS = 0.05
 _HOP_BY_HOP = {"connection", "keep-alive", "proxy-connection", "te", "trailer", "transfer-encoding", "upgrade"}
 _REQUEST_LINE = re.compile(r"([A-Z-]+) (/[^ ]*) HTTP/(1\.[01])")
 _STATUS_LINE = re.compile(r"HTTP/1\.[01] (\d{3}) ?(.*)")
-_ASSET_TYPE = re.compile(r"(image|font|audio|video)/|text/css|\w+/(x-)?(javascript|font|wasm)")
-_ASSET_PATH = re.compile(r"\.(ico|(css|js)\.map|woff2?|ttf|otf|eot)$")
-_ASSET_DESTINATIONS = ("image", "font", "style", "script", "manifest", "audio", "video")
 _BROKEN_CONNECTION = (OSError, HTTPException, ValueError)
 
 
@@ -183,10 +181,12 @@ class RecordingProxy:
 
 
 def _is_asset(exchange: ProxiedExchange) -> bool:
-    return not exchange.may_write and bool(
-        _ASSET_TYPE.match(header_value(exchange.response_headers, "content-type"))
-        or _ASSET_PATH.search(exchange.target.partition("?")[0])
-        or header_value(exchange.headers, "sec-fetch-dest") in _ASSET_DESTINATIONS
+    return is_asset(
+        exchange.method,
+        exchange.target.partition("?")[0],
+        exchange.status,
+        media_type=header_value(exchange.response_headers, "content-type"),
+        purpose=header_value(exchange.headers, "sec-fetch-dest"),
     )
 
 

@@ -7,8 +7,9 @@ from collections.abc import Container, Iterator
 from string import punctuation
 from urllib.parse import quote, unquote
 
+from rashomon.harness.history.flow_trials import READING_METHODS
 from rashomon.harness.systems.recordings.exchanges import LiteralRequest
-from rashomon.harness.systems.recordings.fields import READING_METHODS, parse_json, request_fields
+from rashomon.harness.systems.recordings.fields import parse_json, request_fields
 from rashomon.harness.systems.recordings.names import looks_random, words_of
 from rashomon.harness.text import shorten
 
@@ -22,6 +23,8 @@ _SESSION_DELETION = re.compile(r"DELETE \S*/(sessions?|login|auth|token)(/curren
 _LOGOUT = re.compile(r"\b(log ?(out|off)|sign ?out)( (php|json|aspx?|do|all|user|mutation|method delete))?$")
 _LOGIN = re.compile(r"\b((log|sign) ?in|(o?auth|refresh|renew) token|(auth|token|jwt|session|post|api) refresh)$")
 _PASSWORD_LOGIN = re.compile(r"\b((log|sign) ?[io]n|authenticat\w+|auth with|jwt)\b|\b(auth|sessions?|tokens?)$")
+_SIGNS_OBJECT = re.compile(r"\b(?!(user|account|session|auth|tenant|org)s?\b)\w+ id sign ?(in|out)$")
+"""Such as `POST /tools/7/sign-out`, which lends a tool."""
 _ACCOUNT_CHANGE = re.compile(r"\b(regist\w+|sign ?up|reset|change|forgot|settings)\b")
 
 
@@ -71,11 +74,14 @@ def _operations(request: LiteralRequest) -> Iterator[str]:
 
 
 def is_logout(route: str) -> bool:
-    return bool(_SESSION_DELETION.fullmatch(route) or _LOGOUT.search(" ".join(words_of(route))))
+    words = " ".join(words_of(route))
+    return bool(_SESSION_DELETION.fullmatch(route) or _LOGOUT.search(words)) and not _SIGNS_OBJECT.search(words)
 
 
 def is_login(route: str, has_password: bool) -> bool:
     words = " ".join(words_of(route))
-    if (route.startswith(READING_METHODS) and not has_password) or _ACCOUNT_CHANGE.search(words):
+    if not has_password and (route.startswith(READING_METHODS) or _SIGNS_OBJECT.search(words)):
+        return False
+    if _ACCOUNT_CHANGE.search(words):
         return False
     return bool(_LOGIN.search(words) or (has_password and _PASSWORD_LOGIN.search(words)))

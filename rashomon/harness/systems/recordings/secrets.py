@@ -7,11 +7,10 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import lru_cache
-from weakref import WeakKeyDictionary
 
 from rashomon.harness.systems.http.steps import SECRET_PARAMETER
 from rashomon.harness.systems.recordings.cookies import SESSION_COOKIE, decode_cookie, received_cookies, sent_cookies
-from rashomon.harness.systems.recordings.exchanges import LiteralRequest, LiteralResponse, RecordedRequest
+from rashomon.harness.systems.recordings.exchanges import LiteralRequest, LiteralResponse
 from rashomon.harness.systems.recordings.fields import HttpField, request_fields, response_fields, unescape, url_fields
 from rashomon.harness.systems.recordings.names import (
     CSRF_NAME,
@@ -31,14 +30,7 @@ _SECRET_PATH = re.compile(
 _ACCESS_TOKEN_NAME = re.compile(
     r"(access|auth|authentication|bearer|jwt|session|user)token|access|jwt|token|authorization"
 )
-_secrets_by_request: WeakKeyDictionary[RecordedRequest, set[str]] = WeakKeyDictionary()
-"""A cache, because a search translates the same recording many times."""
-
-
-def learn_recorded_secrets(recorded: RecordedRequest) -> None:
-    if recorded not in _secrets_by_request:
-        _secrets_by_request[recorded] = request_secrets(recorded.request) | response_secrets(recorded.response)
-    learn_secrets(_secrets_by_request[recorded])
+_TYPED_SECRET_WORDS = {"secret", "pin", "otp", "totp"}
 
 
 def learn_response_secrets(live: LiteralResponse) -> None:
@@ -63,6 +55,7 @@ def request_secrets(request: LiteralRequest) -> set[str]:
         *_field_secrets(fields),
         *_link_secrets(f"{request.path} {request.headers.get('referer', '')}"),
         *(field.value for field in fields if _is_password(field) or is_credential_header(field)),
+        *(field.value for field in fields if _TYPED_SECRET_WORDS.intersection(words_of(field.name)[-1:])),
     )
 
 

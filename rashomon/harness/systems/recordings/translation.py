@@ -6,6 +6,7 @@ import re
 from collections import defaultdict
 from dataclasses import dataclass, field
 
+from rashomon.harness.history.flow_trials import READING_METHODS
 from rashomon.harness.systems.recordings.cookies import (
     SESSION_COOKIE,
     decode_cookie,
@@ -16,7 +17,6 @@ from rashomon.harness.systems.recordings.cookies import (
 from rashomon.harness.systems.recordings.divergence import asks_for_login, difference
 from rashomon.harness.systems.recordings.exchanges import LiteralRequest, LiteralResponse, RecordedRequest, Recording
 from rashomon.harness.systems.recordings.fields import (
-    READING_METHODS,
     HttpField,
     owner_of,
     request_fields,
@@ -36,11 +36,10 @@ from rashomon.harness.systems.recordings.routes import printable
 from rashomon.harness.systems.recordings.secrets import (
     access_token,
     is_token_name,
-    learn_recorded_secrets,
     learn_response_secrets,
 )
 from rashomon.harness.systems.recordings.values import ResponseMatcher, ValueMap
-from rashomon.harness.systems.redact import redact
+from rashomon.harness.systems.redact import learn_secrets, redact
 
 _MIN_SESSION_LENGTH = 16
 _RECORD_AGAIN = "record again with `rashomon up --record`"
@@ -76,8 +75,7 @@ class Translator:
         self._has_matched = False
         """Whether any request, except for the home page, got its recorded response."""
         self._has_bodies = any(recorded.response.text for recorded in recording.requests)
-        for recorded in recording.requests:
-            learn_recorded_secrets(recorded)
+        learn_secrets(recording.secrets)
 
     def translate(self, recorded: RecordedRequest) -> LiteralRequest:
         user = self._user(recorded)

@@ -12,9 +12,9 @@ from collections.abc import Hashable, Iterable, Mapping, Sequence
 from typing import Any
 from urllib.parse import quote, unquote
 
+from rashomon.harness.history.flow_trials import READING_METHODS
 from rashomon.harness.systems.recordings.exchanges import LiteralResponse, RecordedRequest
 from rashomon.harness.systems.recordings.fields import (
-    READING_METHODS,
     URL_START,
     HttpField,
     header_fields,

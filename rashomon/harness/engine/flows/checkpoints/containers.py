@@ -35,6 +35,7 @@ _PROGRAM = (
 )
 _HELPER = [*PYTHON[:-1], _PROGRAM]
 _WITHOUT_DATA = ("/dev", "/proc", "/sys", "/run", "/var/run", "/etc", "/usr", "/lib", "/lib64", "/nix", "/var/log")
+_SQLITE_PATH = re.compile(r"\.(sqlite|db)3?$")
 _MAX_CONFIG_BYTES = 1_000_000
 
 
@@ -45,6 +46,7 @@ class ContainerStores:
         self._host = host
         self._cleanup = ExitStack()
         self._engine = self._cleanup.enter_context(Engine("start it"))
+        self._applications: list[str] = []
         self.stores: list[HelperStore] = []
         self.unrestored: dict[str, str] = {}
         self.left_out: dict[str, str] = {}
@@ -61,8 +63,8 @@ class ContainerStores:
         tools -= {self._host.instances["n1"].service}
         applications = [instance.name for instance in instances if instance.service not in {*databases, *tools}]
         self._start_files(applications, [instance.name for instance in instances if instance.service in databases])
-        for name in applications:
-            self._find_sqlite(name)
+        self._applications = applications
+        self.find_sqlite()
         for instance in instances:
             if instance.service in databases and instance.service not in sql_databases:
                 database = database_of(services[instance.service])
@@ -125,15 +127,13 @@ class ContainerStores:
         command = ["docker", "start", "--attach", "--interactive", container.id]
         self._add(HelperStore("the files in the volumes", command, ["files", names_by_root, "/rashomon-contents"]))
 
-    def _find_sqlite(self, name: str) -> None:
-        """List the SQLite databases that a container has opened outside its volumes."""
-        container = self._host.container(name)
-        for path in self._engine.written_paths(container):
-            if (
-                re.search(r"\.(sqlite|db)3?$", path)
-                and self._engine.read_file(container, path, len(SQLITE_HEADER)) == SQLITE_HEADER
-            ):
-                self.unrestored[f"{self._host.instances[name].service}:{path}"] = SQLITE
+    def find_sqlite(self) -> None:
+        """List the SQLite databases that the application has opened outside its volumes."""
+        for name in self._applications:
+            container = self._host.container(name)
+            for path in filter(_SQLITE_PATH.search, self._engine.written_paths(container)):
+                if self._engine.read_file(container, path, len(SQLITE_HEADER)) == SQLITE_HEADER:
+                    self.unrestored[f"{self._host.instances[name].service}:{path}"] = SQLITE
 
     def _start_redis(self, name: str, applications: Iterable[str]) -> str | None:
         """Start the helper of a Redis server. Returns why that is impossible, if it is."""

@@ -115,6 +115,15 @@ class ProjectCheckpoints:
             store.restore(checkpoint.number)
         self._list_unrestored()
 
+    def find_new_stores(self) -> None:
+        """Add the stores that the application has created on their first use to `unrestored`."""
+        assert self._containers is not None
+        try:
+            self._containers.find_sqlite()
+        except ClusterError as error:
+            raise RestoreError(f"the project's containers cannot be inspected ({error})") from None
+        self._list_unrestored()
+
     def move_ids(self) -> None:
         """Move each sequence to its own range of large numbers."""
         for store in self._rows:

@@ -11,12 +11,12 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
-from rashomon.harness.checkers.flows.evidence import READING_METHODS
 from rashomon.harness.checkers.flows.harmless import unqualified
 from rashomon.harness.clusters.networks.exchange_watch import SeenExchange
 from rashomon.harness.engine.flows.quiet_period import FIRST_QUIET_SECONDS, FixedQuietPeriod, QuietPeriod
 from rashomon.harness.engine.flows.recordings.effects import Changes, EffectFilter
 from rashomon.harness.engine.traffic import MIN_QUIET_SECONDS, RequestTraffic
+from rashomon.harness.history.flow_trials import READING_METHODS
 from rashomon.harness.systems.recordings.exchanges import RecordedRequest
 
 _LATE_SECONDS = 2.2

@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
 
-from rashomon.harness.checkers.flows.evidence import READING_METHODS
 from rashomon.harness.checkers.flows.harmless import unqualified
 from rashomon.harness.clusters.waiting import WaitNotices
 from rashomon.harness.engine.exchanges import ends_of
@@ -18,6 +17,7 @@ from rashomon.harness.engine.flows.recordings.late_work import LateWork
 from rashomon.harness.engine.flows.recordings.sending import is_error, learn_trial_secrets, send_literal
 from rashomon.harness.engine.flows.steps import StepSender
 from rashomon.harness.engine.traffic import RequestTraffic
+from rashomon.harness.history.flow_trials import READING_METHODS
 from rashomon.harness.systems.http.recording import RecordingSettings
 from rashomon.harness.systems.recordings.divergence import asks_for_login, difference
 from rashomon.harness.systems.recordings.exchanges import LiteralRequest, LiteralResponse, RecordedRequest, Recording

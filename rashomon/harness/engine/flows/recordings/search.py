@@ -73,6 +73,7 @@ class RecordingSearch:
         self._unit = "request" if self._has_faults else "pair"
         self._paused: list[_OpenFlow] = []
         self._problems: list[str] = []
+        self._announced: set[str] = set()
         now = time.monotonic()
         self._optional_until = min(self.share_ends, now + _OPTIONAL_SHARE * (self.deadline - now))
 
@@ -81,9 +82,10 @@ class RecordingSearch:
         with closing(replay.checkpoints):
             try:
                 initial = replay.start()
-                for note in self._unrestored_stores():
-                    NOTICES.warning("%s", note)
+                self._announce_unrestored_stores()
                 replay.run(initial)
+                replay.checkpoints.find_new_stores()
+                self._announce_unrestored_stores()
             except RestoreError as error:
                 return FlowEnd(self.plan.flow, str(error))
             except OutOfTime:
@@ -107,6 +109,12 @@ class RecordingSearch:
     def _unrestored_stores(self) -> Iterator[str]:
         for store, kind in self._replay.checkpoints.unrestored.items():
             yield f"{store} ({kind}) can be neither restored nor observed: {WRITE_FLOWS}"
+
+    def _announce_unrestored_stores(self) -> None:
+        for note in self._unrestored_stores():
+            if note not in self._announced:
+                self._announced.add(note)
+                NOTICES.warning("%s", note)
 
     def _search(self) -> None:
         pairs = self._choose_pairs()

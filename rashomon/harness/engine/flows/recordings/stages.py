@@ -15,6 +15,7 @@ from rashomon.harness.systems.recordings.divergence import asks_for_login, diffe
 from rashomon.harness.systems.recordings.exchanges import LiteralRequest, LiteralResponse, RecordedRequest
 
 _MAX_REPLAYED_FOR_PAIR = 200
+_MAX_FUTILE_RENEWALS = 2
 
 
 class PairPlacement(NamedTuple):
@@ -56,6 +57,7 @@ class StageFinder:
         self.broken: dict[RecordedRequest, str] = {}
         """What happens to each request that does not work at its own checkpoint, even after another replay."""
         self.renewals = 0
+        self._futile_renewals = 0
         self._verified: set[RecordedRequest] = set()
         self._branches: dict[RequestPair, TrialStage] = {}
 
@@ -77,14 +79,18 @@ class StageFinder:
 
     def verify(self, request: RecordedRequest) -> None:
         """Send a request at its own checkpoint. If it is refused, replay the recording again, and then give it up."""
+        has_worked = request in self._verified and request not in self.broken
         self._verified.add(request)
         result = self._probe_in_place(request)
         if self._problem_in_place(request, result):
             is_optional = self.replay.requests[request].is_reading or request.is_login
-            if not is_optional or asks_for_login(result.response):
+            may_help = has_worked or self._futile_renewals < _MAX_FUTILE_RENEWALS
+            renews = may_help and (not is_optional or asks_for_login(result.response))
+            if renews:
                 self._renew()
             if problem := self._problem_in_place(request, self._probe_in_place(request)):
                 self.broken[request] = problem
+                self._futile_renewals += renews
 
     def find_placements(self, pair: RequestPair) -> Iterator[PairPlacement]:
         """Yield the first placement at which both requests work. A request with itself may have two."""

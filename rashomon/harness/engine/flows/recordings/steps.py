@@ -15,11 +15,11 @@ from rashomon.harness.engine.flows.database.value_changes import TrialPeriod
 from rashomon.harness.engine.flows.recordings.sending import is_error, is_page, learn_trial_secrets, send_literal
 from rashomon.harness.engine.flows.recordings.stages import PairPlacement, StageFinder
 from rashomon.harness.engine.flows.steps import DataRenewed, StepFailed, TrialSteps
-from rashomon.harness.history.flow_trials import ActionResponse, ObservedValue, PlannedRequest, Schedule
+from rashomon.harness.history.flow_trials import PAGE_BODY, ActionResponse, ObservedValue, PlannedRequest, Schedule
 from rashomon.harness.systems.client import RequestId
 from rashomon.harness.systems.hashed_secrets import redact_json
 from rashomon.harness.systems.http.steps import redact_url
-from rashomon.harness.systems.recordings.divergence import asks_for_login
+from rashomon.harness.systems.recordings.divergence import asks_for_login, refusal_signs
 from rashomon.harness.systems.recordings.exchanges import LiteralResponse, RecordedRequest
 
 
@@ -55,7 +55,8 @@ class CheckpointSteps(TrialSteps):
         learn_trial_secrets(response)
         self._sent.append(_SentRequest(recorded, response))
         location = redact_url(response.header("location"))
-        return ActionResponse(response.status, self._body_of(response), began, ended, location, recorded.route)
+        signs = tuple(sorted(refusal_signs(response))) if is_success(response.status) else ()
+        return ActionResponse(response.status, self._body_of(response), began, ended, location, recorded.route, signs)
 
     def observe(self) -> dict[str, ObservedValue]:
         try:
@@ -87,11 +88,11 @@ class CheckpointSteps(TrialSteps):
             )
 
     def _body_of(self, response: LiteralResponse) -> Any:
-        """Return the body for the history. A page is large and has tokens, so only the texts of `refused` are kept."""
+        """Return the body for the history. Of a page, only the texts of `refused` are kept."""
         text = response.text or ""
         with suppress(ValueError, RecursionError):
             return redact_json(json.loads(text, parse_constant=str))
         if not is_page(response):
             return redact_json(text)
         refusals = [pattern.text for pattern in self._sender.http.refused if pattern.text and pattern.text in text]
-        return " ".join(["(a page)", *refusals])
+        return " ".join([PAGE_BODY, *refusals])
