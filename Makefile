@@ -58,7 +58,8 @@ test-systems: $(VENV)/.dev  ## all built-in system descriptions, as root on Debi
 	@scripts/install-systems
 	@RASHOMON_ALL_SYSTEMS=1 $(BIN)/pytest -q tests/end_to_end/test_external_systems.py -k "builtin or known"
 	@RASHOMON_ALL_SYSTEMS=1 $(BIN)/pytest -q tests/end_to_end/test_textbook_races.py -k MariaDB
-	@RASHOMON_ALL_SYSTEMS=1 $(BIN)/pytest -q tests/end_to_end/test_database_*.py -k mariadb
+	@RASHOMON_ALL_SYSTEMS=1 $(BIN)/pytest -q tests/end_to_end/test_database_*.py tests/end_to_end/test_row_checkpoints.py \
+		tests/end_to_end/test_recording_search.py -k mariadb
 
 lint: $(VENV)/.dev docs  ## ruff, mypy, the layers of packages, and the build of the manual
 	@$(BIN)/ruff check .

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 import yaml
 
-from rashomon.harness.history.flow_trials import AcceptedFinding, RefusalPattern
+from rashomon.harness.history.flow_trials import AcceptedFinding, ActionResponse, RefusalPattern
 from rashomon.harness.systems.http.flow_verdicts import KnownFinding
 from tests.support.flow_histories import Payments, fields_of, notes_of, response
 
@@ -102,3 +102,11 @@ def test_an_accepted_finding_is_listed_and_hides_no_other_damage():
     assert (result.verdict, "apart from 1 accepted finding" in result.sentence) == ("valid", True)
     assert "occurred in 2 trials: known bug" in notes_of(result)
     assert fields_of(search(known | {"paid": 1}, accept)) == ["shop.paid"]
+
+
+def test_a_recorded_request_was_refused_if_only_its_body_has_a_sign_of_that() -> None:
+    conflict = ActionResponse(200, None, 0, 1, refusal_signs=("the text `try again`",))
+    refused = Payments().search(lambda run: {"paid": 1}, [conflict, response()])
+    assert refused.verdict == "valid"
+    assert "taken for a refusal" in notes_of(refused)
+    assert Payments(responses=[conflict, conflict]).search(lambda run: {"paid": 1}).verdict == "violation"

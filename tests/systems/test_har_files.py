@@ -197,3 +197,15 @@ def test_a_sanitized_file_changes_its_user_at_a_logout_or_another_accounts_login
     )
     buy = entry("POST /buy")
     assert users_of(tmp_path, entry("GET /"), ann, buy, bob, buy, entry("GET /logout"), buy) == "111223"
+
+
+def test_signing_out_a_tool_is_no_logout(tmp_path: Path) -> None:
+    lines = ["POST /tools/7/sign-out", "POST /tools/7/sign-in", "POST /users/7/sign-out"]
+    recording = recording_of(tmp_path, *map(entry, lines))
+    assert [recorded.is_login for recorded in recording.requests] == [False, False]
+    assert recording.left_out == {"logouts": ["POST /users/{id}/sign-out"]}
+
+
+def test_one_of_several_files_may_be_empty(tmp_path: Path) -> None:
+    files = [write_har(tmp_path / "ann.har"), write_har(tmp_path / "bob.har", entry("POST /orders"))]
+    assert len(read_recording(files, 8000).requests) == 1

@@ -13,6 +13,7 @@ from urllib.parse import quote
 import pytest
 
 from rashomon.harness.systems import redact
+from rashomon.harness.systems.hashed_secrets import redact_json
 from rashomon.harness.systems.recordings.divergence import asks_for_login, difference
 from rashomon.harness.systems.recordings.exchanges import LiteralRequest, LiteralResponse
 from rashomon.harness.systems.recordings.secrets import learn_response_secrets
@@ -283,6 +284,7 @@ def test_status_and_location_are_compared(expected: LiteralResponse, live: Liter
         (None, {"status": "failed"}, True),
         ({"error": None}, {"error": "sold out"}, True),
         ({"id": 1}, {"message": "sold out"}, True),
+        ("<p>Thank you</p>", "<p>That seat is already taken</p>", True),
         ({"id": 1}, "<p>Log in</p>", True),
         ("<p>Saved</p>", '<ul class="errorlist"><li>Taken</li></ul>', True),
         ('<p class="error"></p>', '<p class="error">Taken</p>', True),
@@ -304,3 +306,9 @@ def test_requests_for_a_login_are_recognized() -> None:
     assert not any(
         map(asks_for_login, [redirect("/orders"), reply('<input name="csrf"> invalid', 422), reply(status=None)])
     )
+
+
+def test_typed_secrets_and_those_of_dropped_requests_are_redacted(tmp_path: Path) -> None:
+    Translator(recording_of(tmp_path, entry("POST /unlock", "pin=481516"), entry("POST /logout", {"token": OLD})))
+    assert redact.redact(f"481516 {OLD} \\x{OLD.encode().hex()}") == "*** *** \\x***"
+    assert redact_json({"password": "ann"})["password"].startswith("***")
