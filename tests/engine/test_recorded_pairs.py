@@ -48,6 +48,12 @@ def test_a_deletion_is_paired_with_a_new_reference_to_its_row():
     assert replay.pairs() == [("comment with delete", True)]
 
 
+def test_slow_requests_come_last():
+    replay = Replay().add("clone", insert("repositories", 1)).add("star", insert("stars", 1))
+    replay[0].seconds = 2.0
+    assert [pair.first.name for pair in rank_pairs(replay)] == ["star", "clone"]
+
+
 def test_a_refused_user_competes_with_the_earlier_user():
     replay = Replay().add("buy", insert("orders", 1)).add("buy #2", user="bob", status=409)
     assert replay.pairs() == [("buy with buy #2", True)]

@@ -10,7 +10,9 @@ from typing import NamedTuple
 from rashomon.harness.checkers.flows.causes import RaceCause, find_causes, held_message, need_separate_fixes
 from rashomon.harness.checkers.flows.serial import Deviation, SerialModel
 
-_LOG_TABLE = re.compile(r"(?<!cata)(?<!b)logs?$|history|audit|events?$|activit|timeline", re.IGNORECASE)
+_LOG_TABLE = re.compile(
+    r"(?<!cata)(?<!b)logs?$|history|audit|events?$|activit|timeline|comments?$|notification", re.IGNORECASE
+)
 
 
 class FlowCause(NamedTuple):

@@ -47,7 +47,7 @@ def rows_of_deviation(model: SerialModel, deviation: Deviation) -> list[Compared
     actions = trial.schedule.actions
     usual = _statuses(model, deviation.closest, actions)
     seen = _statuses(model, trial, actions)
-    if seen == usual and len(seen) > _MAX_VALUE_LENGTH:  # the targets of the redirects are no news
+    if seen == usual and model.plan.recording:  # the targets of the redirects are no news
         seen = usual = ", ".join(str(response.status or "none") for response in trial.result.responses)
     responses = ComparedField("responses", seen, {SERIAL: usual})
     return [responses, *_rows_of_fields(model, trial, {SERIAL: deviation.closest}, deviation.fields)]

@@ -74,6 +74,8 @@ class FlowPhases(Phases):
 
     def _work(self) -> None:
         show_phase(self._progress, "working")
+        if (http := self._cluster.system.http) and http.recording:
+            self._news.set_text("watching the idle application")
         began = time.monotonic()
         self._deadline = min(self._deadline, began + self._spec.duration_seconds)
         with ThreadPoolExecutor(3, "trials") as pool:
@@ -104,13 +106,10 @@ class FlowPhases(Phases):
         plans = [_plan(name, http, options, sender, bool(faults)) for name in names]
         for plan in plans:
             history.append(flow_event(plan))
-        has_recording = names[-1] not in http.flows
-        if has_recording:
-            self._news.set_text("saving the initial data")
         with suppress(TrialsStopped), closing(sender), closing(traffic.watch):
             with suppress(OutOfTime):  # each flow reports it
                 traffic.learn_background()
-            if has_recording:  # the recording comes first, because it needs the initial data
+            if names[-1] not in http.flows:  # the recording comes first, because it needs the initial data
                 now = time.monotonic()
                 share_ends = min(self._share_ends, now + (self._deadline - now) / len(plans))
                 history.append(flow_event(self._search_recording(plans.pop(), context, replicas, share_ends)))

@@ -23,7 +23,7 @@ from rashomon.harness.engine.assertions import run_command
 from rashomon.harness.engine.flows.action_values import ActionValues
 from rashomon.harness.engine.flows.database.client import SqlError
 from rashomon.harness.engine.flows.database.observers import DatabaseObservers
-from rashomon.harness.history.flow_trials import ActionResponse, ObservedValue, PlannedRequest, Schedule
+from rashomon.harness.history.flow_trials import ActionResponse, FlowTrial, ObservedValue, PlannedRequest
 from rashomon.harness.systems.assertion import place_of
 from rashomon.harness.systems.client import Connections, RequestId
 from rashomon.harness.systems.executables.http_requests import NotDone
@@ -115,8 +115,8 @@ class TrialSteps(ABC):
     @abstractmethod
     def observe(self) -> dict[str, ObservedValue]: ...
 
-    def finish(self, schedule: Schedule) -> None:  # noqa: B027 (it is optional)
-        """Reject a trial that must not count. This follows the last observation."""
+    def finish(self, trial: FlowTrial, is_damaged: Callable[[], object]) -> None:  # noqa: B027 (it is optional)
+        """Complete a trial's responses, or reject the trial if it must not count. This follows the last observation."""
 
 
 class WrittenSteps(TrialSteps):

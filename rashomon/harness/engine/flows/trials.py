@@ -161,7 +161,7 @@ class TrialRunner:
                 self._observe_recovery(trial, steps)
             else:
                 self._observe(trial, steps, patience_seconds)
-            steps.finish(schedule)
+            steps.finish(trial, partial(self._damage, trial))
         except (StepFailed, TrialsStopped, OutOfTime) as error:
             context.history.append({"type": "info", **event, "error": str(error) or "the run ended"})
             context.process += 1

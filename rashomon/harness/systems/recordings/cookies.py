@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from urllib.parse import unquote
 
 from rashomon.harness.systems.executables.http_requests import parse_set_cookie
@@ -25,6 +26,18 @@ def received_cookies(response: LiteralResponse) -> dict[str, str]:
 def live_cookies(response: LiteralResponse) -> dict[str, str]:
     """Return the cookies that a response has just set. A deleted cookie has an empty value."""
     return dict(parse_set_cookie(text) for header, text in response.headers if header == "set-cookie")
+
+
+def with_cookies(request: LiteralRequest, cookies: Mapping[str, str]) -> LiteralRequest:
+    """Replace the cookies of a request. Those with an empty value are left out."""
+    headers = {name: value for name, value in request.headers.items() if name != "cookie"}
+    if text := "; ".join(f"{name}={value}" for name, value in cookies.items() if value):
+        headers["cookie"] = text
+    return request._replace(headers=headers)
+
+
+def with_cookies_of(response: LiteralResponse, request: LiteralRequest) -> LiteralRequest:
+    return with_cookies(request, sent_cookies(request) | live_cookies(response))
 
 
 def decode_cookie(value: str) -> str:

@@ -25,7 +25,7 @@ _ERROR_CLASS = re.compile(
 _REFUSAL_WORD = re.compile(
     r"\b(error|fail(?:ed|ure)|invalid|denied|rejected|refused|declined|conflict|expired|insufficient|incorrect|sorry"
     r"|already|cannot|could not|unable|unavailable|no longer|try again|too many|sold out|out of stock|some(?:one|body) else"
-    r"|not (?:allowed|available|enough|found|saved|valid))\b"
+    r"|stale|retry|another (?:user|process|request)|in the meantime|not (?:allowed|available|enough|found|saved|valid))\b"
 )
 _MARKUP = re.compile(r'<[^<>]*>|"\w+"\s*:')
 _CSRF_FAILURE = re.compile(

@@ -13,6 +13,7 @@ from rashomon.harness.systems.recordings.cookies import (
     live_cookies,
     received_cookies,
     sent_cookies,
+    with_cookies,
 )
 from rashomon.harness.systems.recordings.divergence import asks_for_login, difference
 from rashomon.harness.systems.recordings.exchanges import LiteralRequest, LiteralResponse, RecordedRequest, Recording
@@ -84,9 +85,7 @@ class Translator:
             recorded.request,
             lambda sent: self._guess(sent, recorded) or self._values.translate(sent, recorded.user, object_ids),
         )
-        request.headers.pop("cookie", None)
-        if cookies := "; ".join(f"{name}={value}" for name, value in self._cookies_for(recorded).items() if value):
-            request.headers["cookie"] = cookies
+        request = with_cookies(request, self._cookies_for(recorded))
         if recorded.is_sanitized and user.access_token and not (recorded.is_login and recorded.has_password):
             request.headers.setdefault(
                 "authorization", f"{self._demanded_scheme or self._stated_scheme} {user.access_token}"

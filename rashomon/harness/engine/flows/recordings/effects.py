@@ -52,6 +52,7 @@ class EffectFilter:
         self._prompt: set[ChangeKind] = set()
         self._late_tables: set[str] = set()
         self._late_columns_by_table = defaultdict[str, set[str]](set)
+        """What is only written late, in the other tables. This includes `INSERTED` and `DELETED`."""
 
     def add_sessions(self, changes: Changes, is_session_value: Callable[[str], bool]) -> None:
         """Recognize the tables of login sessions. The name alone would also match the sessions of a conference."""
@@ -73,8 +74,7 @@ class EffectFilter:
         self._late_tables -= {kind.table for kind in self._prompt}
         self._late_columns_by_table.clear()
         for kind in self._late - self._prompt:
-            if kind.column not in (INSERTED, DELETED):
-                self._late_columns_by_table[kind.table].add(kind.column)
+            self._late_columns_by_table[kind.table].add(kind.column)
 
     def hides_late_writes(self, table: str) -> bool:
         """Return whether a table has late changes, and none of them counts."""
@@ -92,7 +92,7 @@ class EffectFilter:
             yield f"the login sessions in {join_names(sorted(self._session_tables))} were restored, but not compared"
         late = set(self._late_tables)
         for table in self._late_columns_by_table.keys() - self._late_tables:
-            late |= {f"{table}.{column}" for column in self._late_columns_by_table[table]}
+            late |= {f"{table}.{column.strip('()')}" for column in self._late_columns_by_table[table]}
         if late:
             yield (
                 f"ignored, because the application writes them long after its responses: {join_names(sorted(late))} "

@@ -43,6 +43,8 @@ class LateWork:
         self._stated_seconds = max(stated_seconds, MIN_QUIET_SECONDS)
         self._work_by_route = defaultdict[str, _RouteWork](_RouteWork)
         self._period_by_route: dict[str, QuietPeriod] = {}
+        self.is_learning = True
+        self._long_waits = 0
         self._watched: set[tuple[str, bool]] = set()
         """The routes that have had a long wait, each with whether the request had sent a write."""
 
@@ -51,20 +53,28 @@ class LateWork:
         traffic = self._traffic
         responded = traffic.now()
         route = recorded.route
-        if writes := [sent.statement for sent in traffic.foreground(traffic.seen()) if sent.statement.writes]:
+        if not self.is_learning:
+            return traffic.wait_for_silence(self.seconds_of(route))
+        is_reading = recorded.request.method in READING_METHODS
+        writes = [sent.statement for sent in traffic.foreground(traffic.seen()) if sent.statement.writes]
+        if writes and not is_reading:  # a page that marks notifications as read is no reason to wait for them
             self._effects.add_prompt(
                 self._changes(), {unqualified(table) for write in writes for table in write.tables}
             )
         seen = traffic.wait_for_silence(self.seconds_of(route))
         has_written = any(sent.statement.writes for sent in traffic.foreground(seen))
-        is_reading = recorded.request.method in READING_METHODS
-        if (route, has_written) in self._watched or (is_reading and not has_written):
+        may_wait_long = not is_reading and self._long_waits < _MAX_LONG_WAITS
+        work = self._work_by_route[route]
+        # A late write must not fall into the next request, where it would pass for a prompt write.
+        may_spill = may_wait_long and work.delay_by_table and not work.has_worker
+        if ((route, has_written) in self._watched and not may_spill) or (is_reading and not has_written):
             return seen
         self._watched.add((route, has_written))
         seen = traffic.wait_for_silence(FIRST_QUIET_SECONDS + traffic.polling_seconds())
-        if not is_reading and len(self._watched) <= _MAX_LONG_WAITS:
+        if may_wait_long:
+            self._long_waits += 1
             seen = self._wait_long(len(seen), replica)
-        self._learn(self._work_by_route[route], seen, responded, replica)
+        self._learn(work, seen, responded, replica)
         return seen
 
     def has_work(self, route: str) -> bool:
@@ -103,4 +113,5 @@ class LateWork:
         work.has_worker |= bool(traffic.links_of_workers(writes, replica))
         for sent in writes:
             if (delay := (traffic.time_of(sent) - responded) / 1e9) > 0:
-                work.delay_by_table |= dict.fromkeys(filter(None, sent.statement.tables), delay)
+                for table in filter(None, sent.statement.tables):
+                    work.delay_by_table[table] = max(delay, work.delay_by_table.get(table, 0.0))

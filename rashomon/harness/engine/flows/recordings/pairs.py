@@ -5,6 +5,7 @@ Tables alone would not select: nearly all requests of a large application have s
 
 from __future__ import annotations
 
+import math
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterator, Sequence
 from enum import IntEnum
@@ -21,6 +22,7 @@ MAX_PARTNERS = 60
 """A request is paired with at most this many earlier requests, which keeps the time linear in the recording's length."""
 _PARTNERS_OF_ONE_ROUTE = 3
 _MIN_UNIQUE_LENGTH = 8
+_QUICK_PAIR_SECONDS = 0.3
 
 
 class PairRelation(IntEnum):
@@ -118,7 +120,7 @@ def rank_pairs(requests: Sequence[ReplayedRequest]) -> list[RequestPair]:
         pair = RequestPair(first.recorded, second.recorded, reaches_limit or (is_close and not repetition))
         rank_by_pair[pair] = _PairRank(
             is_optional=not pair.is_required,
-            level=relation + repetition + (2 if has_read else 0),
+            level=relation + repetition + (2 if has_read else 0) + _slowness(first, second),
             writers=0 if first is second else min((writers[row] for row in first.changed & second.changed), default=2),
             distance=second.recorded.number - first.recorded.number,
         )
@@ -131,6 +133,12 @@ def count_distant_pairs(requests: Sequence[ReplayedRequest]) -> int:
     footprints = list(map(_Footprint, requests))
     possible = sum(accumulate(int(bool(footprint.written)) for footprint in footprints))
     return possible - sum(1 for _ in _candidates(footprints))
+
+
+def _slowness(first: _Footprint, second: _Footprint) -> int:
+    """Return the number of levels by which a pair is postponed. One slow pair can take as long as twenty others."""
+    seconds = first.request.seconds + second.request.seconds
+    return int(math.log2(max(1.0, seconds / _QUICK_PAIR_SECONDS)))
 
 
 def _candidates(footprints: Sequence[_Footprint]) -> Iterator[tuple[_Footprint, _Footprint]]:

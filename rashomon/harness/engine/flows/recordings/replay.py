@@ -34,6 +34,7 @@ class ReplayedRequest:
     sent: LiteralRequest
     response: LiteralResponse
     seconds: float
+    """How long the request takes. Once the replay has ended, this includes the wait for its late work."""
     before: Checkpoint
     after: Checkpoint
     changes: Changes
@@ -105,6 +106,7 @@ class RecordingReplay:
         self._replay_all(initial)
         if any(request.divergence and asks_for_login(request.response) for request in self.requests.values()):
             self.repeat()  # a token may have expired during the long waits of the first replay
+        self.late_work.is_learning = False
 
     def repeat(self) -> None:
         """Replay the recording again from the initial data, which gives all users new logins."""
@@ -145,6 +147,7 @@ class RecordingReplay:
             checkpoint = replayed.after
         for replayed in requests.values():
             replayed.changes = self.effects.apply(replayed.changes)
+            replayed.seconds += self.late_work.seconds_of(replayed.recorded.route)
         self.requests = requests
         if not self._keeps_ids:
             self.checkpoints.move_ids()

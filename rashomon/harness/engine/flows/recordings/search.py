@@ -164,10 +164,7 @@ class RecordingSearch:
 
     def _has_spare_time(self) -> bool:
         replay = self._replay
-        recheck_seconds = sum(
-            replay.requests[request].seconds + replay.late_work.seconds_of(request.route) + _RESTORE_SECONDS
-            for request in self._ledger.tested
-        )
+        recheck_seconds = sum(replay.requests[request].seconds + _RESTORE_SECONDS for request in self._ledger.tested)
         return time.monotonic() < min(self._optional_until, self.deadline - _RECHECK_MARGIN * recheck_seconds)
 
     def _title_of(self, pair: RequestPair) -> str:

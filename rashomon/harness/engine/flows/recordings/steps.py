@@ -5,17 +5,29 @@ from __future__ import annotations
 import json
 import threading
 import time
+from collections import defaultdict
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, NamedTuple
+
+from msgspec.structs import replace
 
 from rashomon.harness.checkers.flows.refusals import is_success
 from rashomon.harness.engine.flows.checkpoints.project import RestoreError
 from rashomon.harness.engine.flows.database.net_change import net_change
 from rashomon.harness.engine.flows.database.value_changes import TrialPeriod
+from rashomon.harness.engine.flows.recordings.flash_messages import flashed_signs
 from rashomon.harness.engine.flows.recordings.sending import is_error, is_page, learn_trial_secrets, send_literal
 from rashomon.harness.engine.flows.recordings.stages import PairPlacement, StageFinder
 from rashomon.harness.engine.flows.steps import DataRenewed, StepFailed, TrialSteps
-from rashomon.harness.history.flow_trials import PAGE_BODY, ActionResponse, ObservedValue, PlannedRequest, Schedule
+from rashomon.harness.history.flow_trials import (
+    PAGE_BODY,
+    ActionResponse,
+    FlowTrial,
+    ObservedValue,
+    PlannedRequest,
+    Schedule,
+)
 from rashomon.harness.systems.client import RequestId
 from rashomon.harness.systems.hashed_secrets import redact_json
 from rashomon.harness.systems.http.steps import redact_url
@@ -46,7 +58,7 @@ class CheckpointSteps(TrialSteps):
         self, request: PlannedRequest, barrier: threading.Barrier | None = None, request_id: RequestId | None = None
     ) -> ActionResponse:
         requests = self._stages.stage_of(self._placement).requests
-        recorded = next(known for known in requests if known.name == request.action)
+        recorded = self._request_named(request.action)
         if barrier is not None:
             barrier.wait()
         began = self._sender.now()
@@ -69,10 +81,37 @@ class CheckpointSteps(TrialSteps):
             for service, rows in changes.items()
         }
 
-    def finish(self, schedule: Schedule) -> None:
+    def finish(self, trial: FlowTrial, is_damaged: Callable[[], object]) -> None:
+        try:
+            has_redirect = any(response.location for response in trial.result.responses)
+            if trial.is_concurrent and has_redirect and is_damaged():
+                self._add_flash_messages(trial)
+            if not trial.schedule.fault:
+                self._check_logins(trial.schedule)
+        except RestoreError as error:
+            raise StepFailed(str(error)) from None
+
+    def _add_flash_messages(self, trial: FlowTrial) -> None:
+        """Add the refusals that the next pages show. One user's requests share them, because a session may hold them."""
+        stage = self._stages.stage_of(self._placement)
+        signs_by_user = defaultdict[str, set[str]](set)
+        for request, response in self._sent:
+            signs_by_user[request.user] |= flashed_signs(self._sender, stage.requests[request], response)
+        for request, sent in stage.requests.items():
+            if signs_by_user[request.user]:  # a success may have such a message too
+                self._replay.checkpoints.restore(stage.checkpoint)
+                signs_by_user[request.user] -= flashed_signs(self._sender, sent, self._replay.send(request, sent))
+        responses = trial.result.responses
+        for index, action in enumerate(trial.schedule.actions):
+            if signs := signs_by_user[self._request_named(action).user]:
+                responses[index] = replace(responses[index], refusal_signs=tuple(sorted(signs)))
+
+    def _request_named(self, action: str) -> RecordedRequest:
+        pair = self._placement.pair
+        return pair.first if pair.first.name == action else pair.second
+
+    def _check_logins(self, schedule: Schedule) -> None:
         """Discard the trial if a request was refused only because its token has expired, or a restart has ended its login."""
-        if schedule.fault:
-            return
         renewals = self._stages.renewals
         for position, (request, response) in enumerate(self._sent):
             ran_alone = position == 0 and schedule.kind in ("warm-up", "serial")

@@ -1,0 +1,47 @@
+"""Finds the refusal of a form that redirects like a success, and shows its message once on the next page."""
+
+from __future__ import annotations
+
+from string import punctuation
+from urllib.parse import quote, urljoin, urlsplit
+
+from rashomon.harness.engine.flows.recordings.sending import learn_trial_secrets, send_literal
+from rashomon.harness.engine.flows.steps import StepSender
+from rashomon.harness.systems.recordings.cookies import with_cookies_of
+from rashomon.harness.systems.recordings.divergence import refusal_signs
+from rashomon.harness.systems.recordings.exchanges import LiteralRequest, LiteralResponse
+from rashomon.harness.systems.recordings.routes import is_logout, route_of
+
+_MAX_REDIRECTS = 3
+
+
+def flashed_signs(sender: StepSender, request: LiteralRequest, response: LiteralResponse) -> set[str]:
+    """Follow a redirect, and return the signs of a refusal that disappear when the page is reloaded. This may change data."""
+    page = None
+    for _ in range(_MAX_REDIRECTS):
+        if target := _redirected(page or request, response):
+            page = target
+            response = _load(sender, page)
+    if page is None or not (signs := refusal_signs(response)):
+        return set()
+    return signs - refusal_signs(_load(sender, with_cookies_of(response, page)))
+
+
+def _load(sender: StepSender, page: LiteralRequest) -> LiteralResponse:
+    response = send_literal(sender, sender.first_replica, page)
+    learn_trial_secrets(response)
+    return response
+
+
+def _redirected(request: LiteralRequest, response: LiteralResponse) -> LiteralRequest | None:
+    """Return the request that a browser would send next. Like all requests, it goes only to the project."""
+    if response.status not in (302, 303):
+        return None
+    try:
+        url = urlsplit(urljoin(request.path, response.header("location")))
+    except ValueError:
+        return None
+    path = "/" + url.path.lstrip("/") + (f"?{url.query}" if url.query else "")
+    headers = {name: value for name, value in request.headers.items() if not name.startswith(("content-", "if-"))}
+    target = with_cookies_of(response, LiteralRequest("GET", quote(path, punctuation), headers, b""))
+    return None if is_logout(route_of(target)) else target
