@@ -45,6 +45,11 @@ def test_init_writes_a_short_description_and_says_how_to_record():
     assert "next:\n  rashomon up store.yaml --record ann.har" in output and "Warning" not in output
 
 
+def test_a_database_in_a_custom_image_is_recognized_by_its_settings():
+    assert "Warning" not in describe("api: {build: .}\ndb: {image: acme-data, environment: [MYSQL_ROOT_PASSWORD=a]}")
+    assert described().stores() == {"db": True}
+
+
 def test_existing_recordings_are_explored_next_and_the_runner_sees_them():
     files = [Path("ann.har").absolute(), Path("../bob.har").absolute()]
     for file in files:

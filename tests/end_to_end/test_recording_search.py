@@ -140,6 +140,13 @@ def test_valid_must_be_earned(trial, modes, entries, reason):
     assert reason in outcome["reason"]
 
 
+@pytest.mark.parametrize(("modes", "verdict"), [("", "valid"), ("careless", "violation")])
+def test_a_refusal_in_a_flash_message_is_no_lost_update(trial, modes, verdict):
+    write_market(trial, modes, [entry("/restock", {}, {}, 302, "", {"Location": "/"})])
+    outcome = run(trial)
+    assert outcome["verdict"] == verdict, outcome["reason"]
+
+
 def test_a_skipped_request_need_not_work(trial):
     write_market(trial, "limited", ANN, skip="POST */checkout")
     assert run(trial)["verdict"] == "valid"

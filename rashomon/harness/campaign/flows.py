@@ -74,11 +74,10 @@ def _problem_of_recording(system: System, http: HttpDescription) -> str | None:
     advice = "write `flows` instead, which work with any store"
     if not isinstance(system, ComposeSystem):
         return f"`recording` needs `compose`, because only the data of a Compose project can be restored: {advice}"
-    if not any((stores := system.stores()).values()):
-        store = join_names(sorted(stores)) or "SQLite or other files"
+    if not system.stores():  # only a running service reveals what a custom image contains
         return (
             f"`recording` needs PostgreSQL, MySQL or MariaDB, and no image in {system.compose_path.name} looks like one. "
-            f"Data in {store} cannot be observed: {advice}"
+            f"Data in SQLite or other files cannot be observed: {advice}"
         )
     return None
 

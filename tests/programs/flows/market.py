@@ -2,6 +2,7 @@
 
 oversell   a checkout does not lock the stock
 split      a checkout commits the stock before the order
+careless   restocking does not check whether the stock has changed
 memory     logins are kept in memory instead of Redis
 expiring   a login lasts for 25 requests
 limited    each user may check out only once in the life of the process
@@ -15,7 +16,7 @@ from pathlib import Path
 import psycopg
 import pymysql
 import redis
-from flask import Flask, abort, g, jsonify, request
+from flask import Flask, abort, flash, g, get_flashed_messages, jsonify, redirect, request
 
 MODES = os.environ["MODES"].split()
 IS_MYSQL = os.environ["DATABASE"] == "mariadb"
@@ -26,6 +27,7 @@ CREATE TABLE IF NOT EXISTS orders (id serial PRIMARY KEY, owner text, product_id
 INSERT INTO products SELECT 1, 1 WHERE NOT EXISTS (SELECT * FROM products)
 """
 app = Flask(__name__)
+app.secret_key = secrets.token_hex(16)
 logins = {} if "memory" in MODES else redis.Redis("cache", decode_responses=True)
 uses = Counter()
 
@@ -94,6 +96,21 @@ def check_out(cart):
     sql("INSERT INTO orders (owner, product_id) VALUES (%s, %s)", name, product)
     g.database.commit()
     return {"ordered": True}, 201
+
+
+@app.post("/restock")
+def restock():
+    (stock,) = sql("SELECT stock FROM products")
+    condition = "" if "careless" in MODES else f"WHERE stock = {stock}"
+    is_saved = sql(f"UPDATE products SET stock = %s {condition} RETURNING id", stock + 1)
+    g.database.commit()
+    flash("Saved. This cannot be undone." if is_saved else "Someone else was faster.")
+    return redirect("/")
+
+
+@app.get("/")
+def home():
+    return f"<p>{get_flashed_messages()}</p><a>Report an error</a>"
 
 
 with connect() as database:

@@ -50,14 +50,12 @@ def warnings_about_stores(replicas: Group, stores: Group) -> Iterator[str]:
     unsupported = []
     for store in stores:
         database = database_of(store)
-        if database is None:
-            unsupported.append(store.name)
-        elif database.client != "redis" and not is_sql_database(store):
+        if database and database.client != "redis" and not is_sql_database(store):
             unsupported.append(f"{store.name} ({database.title})")
     if any("sqlite" in service.settings.lower() for service in replicas):
         unsupported.append("SQLite")
     advice = 'write `flows` (see "Find races between requests" in the manual).'
-    if not any(map(is_sql_database, stores)):
+    if not any(is_sql_database(store) or database_of(store) is None for store in stores):
         found = join_names(unsupported) if unsupported else "none of them"
         yield f"Warning: a recording needs PostgreSQL, MySQL or MariaDB, but the project seems to use {found}. If so, {advice}"
     elif unsupported:

@@ -25,6 +25,7 @@ class Role(Enum):
     INACTIVE = "not started"
 
 
+_SQL_SERVER_SETTING = re.compile(r"POSTGRES_(PASSWORD|HOST_AUTH)|(MYSQL|MARIADB)_\w*(ROOT|EMPTY)_PASSWORD")
 _ROLE_BY_WORDS = ((Role.EXPORTER, images.EXPORTERS), (Role.TOOL, images.TOOLS), (Role.PROXY, images.PROXIES))
 
 
@@ -52,7 +53,10 @@ def database_of(service: ComposeService) -> Database | None:
 def is_sql_database(service: ComposeService) -> bool:
     """Return whether a service has the image of PostgreSQL, MySQL or MariaDB, whose rows a flow can observe."""
     database = database_of(service)
-    return database is not None and database.client in ("postgresql", "mariadb", "galera")
+    if database is None:  # a custom image, which is configured like the official one
+        is_named = service.name in ("db", "database")
+        return is_named and _SQL_SERVER_SETTING.search(service.settings) is not None
+    return database.client in ("postgresql", "mariadb", "galera")
 
 
 def _database_named(name: str) -> Database | None:
@@ -78,7 +82,7 @@ def role_of(service: ComposeService, services: Collection[ComposeService]) -> Ro
         return Role.SENTINEL
     if program in images.PROXIES:
         return Role.PROXY
-    if database:
+    if database or is_sql_database(service):
         return Role.DATABASE
     image = _last_part(without_tag(service.base_image))
     if is_built and name & images.FRONTENDS:
