@@ -298,6 +298,10 @@ def test_a_strict_comparison_finds_hidden_refusals(expected: Any, live: Any, is_
     assert bool(difference(reply(expected), reply(live), is_strict=True)) == is_refused
 
 
+def test_a_recorded_refusal_needs_no_body() -> None:
+    assert difference(reply(None, 409), reply({"error": "sold out"}, 409), is_strict=True) == ""
+
+
 def test_requests_for_a_login_are_recognized() -> None:
     graphql = reply({"errors": [{"extensions": {"code": "UNAUTHENTICATED"}}]})
     assert all(

@@ -50,7 +50,7 @@ def difference(expected: LiteralResponse, live: LiteralResponse, is_strict: bool
     new = parse_json(live.text)
     if _graphql_errors(new) and not _graphql_errors(old):
         return f"got {live.status} with an unexpected list of `errors`"
-    if refusal := _hidden_refusal(expected, live, old, new) if is_strict else "":
+    if is_strict and live.status < 400 and (refusal := _hidden_refusal(expected, live, old, new)):
         return f"got {live.status} with {printable(redact(refusal))}"
     return ""
 

@@ -37,7 +37,9 @@ class CoverageLedger:
         needed = [request for request in self.writing if not self._is_skipped(request)]
         if failed := [request for request in needed if request.divergence]:
             first = next(request for request in self._requests if request.divergence and not self._is_skipped(request))
-            also = "" if first is failed[0] else f"; then {failed[0].recorded.name} {failed[0].divergence}"
+            _, separator, cause = first.divergence.partition(": ")
+            later = failed[0].divergence.removesuffix(separator + cause)
+            also = "" if first is failed[0] else f"; then {failed[0].recorded.name} {later}"
             yield (
                 f"{len(failed):,} of {counted(len(self.writing), 'writing request')} did not replay. The first difference "
                 f"is request {first.recorded.number}, {first.recorded.name}, which {first.divergence}{also}"

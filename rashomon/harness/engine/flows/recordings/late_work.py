@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from rashomon.harness.checkers.flows.harmless import unqualified
+from rashomon.harness.checkers.flows.refusals import is_success
 from rashomon.harness.clusters.networks.exchange_watch import SeenExchange
 from rashomon.harness.engine.flows.quiet_period import FIRST_QUIET_SECONDS, FixedQuietPeriod, QuietPeriod
 from rashomon.harness.engine.flows.recordings.effects import Changes, EffectFilter
@@ -48,7 +49,7 @@ class LateWork:
         self._watched: set[tuple[str, bool]] = set()
         """The routes that have had a long wait, each with whether the request had sent a write."""
 
-    def wait(self, recorded: RecordedRequest, replica: str) -> list[SeenExchange]:
+    def wait(self, recorded: RecordedRequest, status: int | None, replica: str) -> list[SeenExchange]:
         """Wait for the work after a response of the replay, and return all messages of the request."""
         traffic = self._traffic
         responded = traffic.now()
@@ -67,7 +68,9 @@ class LateWork:
         work = self._work_by_route[route]
         # A late write must not fall into the next request, where it would pass for a prompt write.
         may_spill = may_wait_long and work.delay_by_table and not work.has_worker
-        if ((route, has_written) in self._watched and not may_spill) or (is_reading and not has_written):
+        if not has_written and (is_reading or not is_success(status)):
+            return seen
+        if (route, has_written) in self._watched and not may_spill:
             return seen
         self._watched.add((route, has_written))
         seen = traffic.wait_for_silence(FIRST_QUIET_SECONDS + traffic.polling_seconds())

@@ -163,7 +163,7 @@ class RecordingReplay:
             response = self._send_when_ready(recorded, sent)
             translator.learn(recorded, response)
         seconds = time.monotonic() - began
-        seen = traffic.foreground(self.late_work.wait(recorded, self.sender.first_replica))
+        seen = traffic.foreground(self.late_work.wait(recorded, response.status, self.sender.first_replica))
         tables = frozenset(unqualified(table) for message in seen for table in message.statement.tables)
         written = frozenset(ends_of(traffic.services, message.link)[1] for message in seen if message.statement.writes)
         changes = self.checkpoints.changes()
