@@ -79,6 +79,18 @@ def test_only_a_table_with_a_cookies_value_holds_login_sessions():
     assert compared(effects, *changes) == {("sessions", "(inserted)")}
 
 
+def test_the_time_of_the_last_activity_is_listed_and_ignored():
+    changes = [
+        update("users", 1, "last_seen_at"),
+        update("users", 1, "last_used_number"),
+        update("posts", 1, "updated"),
+    ]
+    effects = EffectFilter([])
+    effects.add_activity({"db": changes})
+    assert compared(effects, *changes) == {("users", "last_used_number"), ("posts", "updated")}
+    assert "last_seen_at in users" in next(effects.notes())
+
+
 def test_late_columns_are_listed_and_ignored_unless_a_request_writes_them_promptly():
     changes = [update("posts", 1, "size"), update("posts", 1, "likes"), insert("mails", 1), insert("audit", 1)]
     effects = EffectFilter(["audit"])

@@ -1,7 +1,11 @@
-"""Decides which changed rows count as the effect of a request. Login sessions and unpredictable late writes do not count."""
+"""Decides which changed rows count as the effect of a request.
+
+Login sessions, the times of a user's last activity, and unpredictable late writes do not count.
+"""
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
@@ -16,6 +20,10 @@ Changes = Mapping[str, Sequence[RowChange]]
 
 INSERTED = "(inserted)"
 DELETED = "(deleted)"
+_ACTIVITY_COLUMN = re.compile(
+    r"(?i)last_?(seen|used|active|activity|access(ed)?|request|visit(ed)?|online)(_?(at|on|time|date|unix|ip))?"
+)
+_MODIFICATION_COLUMN = re.compile(r"(?i)updated|modified")
 
 
 class ChangeKind(NamedTuple):
@@ -48,6 +56,7 @@ class EffectFilter:
     def __init__(self, ignore: Sequence[str]) -> None:
         self._ignore = tuple(ignore)
         self._session_tables: set[str] = set()
+        self._activity_columns_by_table = defaultdict[str, set[str]](set)
         self._late: set[ChangeKind] = set()
         self._prompt: set[ChangeKind] = set()
         self._late_tables: set[str] = set()
@@ -59,6 +68,14 @@ class EffectFilter:
         for change in (change for rows in changes.values() for change in rows if "sess" in change.table.name.lower()):
             if any(is_session_value(str(value)) for value in (change.new or {}).values()):
                 self._session_tables.add(change.table.name)
+
+    def add_activity(self, changes: Changes) -> None:
+        """Recognize columns such as `last_seen`. A middleware commits them separately, also if the request then fails."""
+        for change in (change for rows in changes.values() for change in rows):
+            columns = columns_of(change)
+            others = {column for column in columns if not _ACTIVITY_COLUMN.fullmatch(column)}
+            if others != columns and all(map(_MODIFICATION_COLUMN.search, others)):
+                self._activity_columns_by_table[change.table.name] |= columns
 
     def add_late(self, changes: Changes) -> None:
         self._late |= kinds_of(changes)
@@ -90,6 +107,8 @@ class EffectFilter:
     def notes(self) -> Iterator[str]:
         if self._session_tables:
             yield f"the login sessions in {join_names(sorted(self._session_tables))} were restored, but not compared"
+        for table, columns in sorted(self._activity_columns_by_table.items()):
+            yield f"ignored as the time of the last activity: {join_names(sorted(columns))} in {table}"
         late = set(self._late_tables)
         for table in self._late_columns_by_table.keys() - self._late_tables:
             late |= {f"{table}.{column.strip('()')}" for column in self._late_columns_by_table[table]}
@@ -107,6 +126,7 @@ class EffectFilter:
             row = change.new or change.old or {}
             ignored = {column for column in row if self._is_ignored(service, table, "updated", "*", column)}
             hidden = ignored | self._late_columns_by_table.get(table, set())
+            hidden |= self._activity_columns_by_table.get(table, set())
             if columns_of(change) - hidden:
                 hidden -= set(change.table.key)
                 yield change._replace(old=_without(change.old, hidden), new=_without(change.new, hidden))

@@ -168,6 +168,7 @@ class RecordingReplay:
         written = frozenset(ends_of(traffic.services, message.link)[1] for message in seen if message.statement.writes)
         changes = self.checkpoints.changes()
         self.effects.add_sessions(changes, translator.is_session_value)
+        self.effects.add_activity(changes)
         may_have_written = written or any(changes.values()) or response.header("set-cookie")
         after = self.checkpoints.save() if may_have_written or sent.method not in READING_METHODS else before
         return ReplayedRequest(recorded, sent, response, seconds, before, after, changes, tables, written)
