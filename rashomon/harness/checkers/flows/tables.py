@@ -45,10 +45,12 @@ def rows_of_deviation(model: SerialModel, deviation: Deviation) -> list[Compared
     """Return the statuses of the responses, and then the fields that differ from the closest serial trial."""
     trial = deviation.trial
     actions = trial.schedule.actions
+    if model.plan.recording and len(actions) > 1:
+        actions = model.plan.pairs[0]  # "the first request" is that of the headline
     usual = _statuses(model, deviation.closest, actions)
     seen = _statuses(model, trial, actions)
     if seen == usual and model.plan.recording:  # the targets of the redirects are no news
-        seen = usual = ", ".join(str(response.status or "none") for response in trial.result.responses)
+        seen = usual = _statuses(model, trial, actions, shows_targets=False)
     responses = ComparedField("responses", seen, {SERIAL: usual})
     return [responses, *_rows_of_fields(model, trial, {SERIAL: deviation.closest}, deviation.fields)]
 
@@ -92,11 +94,12 @@ def _rows_of_fields(
     return list(row_by_path.values())
 
 
-def _statuses(model: SerialModel, trial: FlowTrial, actions: Sequence[str]) -> str:
+def _statuses(model: SerialModel, trial: FlowTrial, actions: Sequence[str], shows_targets: bool = True) -> str:
     """List the statuses of a trial's responses, in the order of `actions`."""
     statuses_by_action: dict[str, list[str]] = {}
     for kind in model.kinds.of(trial):
-        statuses_by_action.setdefault(kind.action, []).append(str(kind))
+        shown = kind if shows_targets else kind._replace(location="")
+        statuses_by_action.setdefault(kind.action, []).append(str(shown))
     statuses = []
     for action in actions:
         remaining = statuses_by_action.get(action)

@@ -153,7 +153,7 @@ class RecordingSearch:
             for pair in pairs:
                 if not (pair.is_required or self._has_spare_time()):
                     break
-                self.news.set_text(f"{self._unit} {done + 1:,} of {len(pairs):,}: {self._title_of(pair)}")
+                self.news.set_text(f"testing {self._unit} {done + 1:,} of {len(pairs):,}: {self._title_of(pair)}")
                 self._test_pair(pair)
                 done += 1
         if pairs[done:] and not self._has_faults:
