@@ -70,7 +70,7 @@ BOB = visit("bob", 2, 409, {"error": "sold out"})
 
 def write_market(trial, modes="", entries=(*ANN, *BOB), database="postgresql", external="", **settings):
     api = from_this_machine(sys.executable, str(PROGRAMS / "market.py"))
-    api["environment"] = {"MODES": modes, "DATABASE": database, "DB_PASSWORD": PASSWORD}
+    api["environment"] = {"MODES": modes, "DATABASE": database, "DB_PASSWORD": PASSWORD, "FIRST_LOGIN": USER_PASSWORD}
     api["restart"] = "on-failure"  # until the database is ready
     api["volumes"].append("./receipts:/receipts")
     cache = {"image": shop_image("REDIS_IMAGE", "redis:7")}

@@ -313,6 +313,6 @@ def test_requests_for_a_login_are_recognized() -> None:
 
 
 def test_typed_secrets_and_those_of_dropped_requests_are_redacted(tmp_path: Path) -> None:
-    Translator(recording_of(tmp_path, entry("POST /unlock", "pin=481516"), entry("POST /logout", {"token": OLD})))
+    recording_of(tmp_path, entry("POST /unlock", "pin=481516"), entry("POST /logout", {"token": OLD}))
     assert redact.redact(f"481516 {OLD} \\x{OLD.encode().hex()}") == "*** *** \\x***"
     assert redact_json({"password": "ann"})["password"].startswith("***")

@@ -47,6 +47,8 @@ from rashomon.harness.runs.run import run
 
 _MAX_CONSECUTIVE_FAILURES = 3
 _SIGNAL_SECONDS = 0.25  # the maximum delay before Ctrl-C is noticed
+_SHARE_FOR_RECORDED_TRIALS = 0.96
+"""A recording often needs all the time. The rest is for checking its many trials, so that the verdict is not late."""
 
 
 class _WatchedProgress(RunProgress):
@@ -113,7 +115,12 @@ class SearchRunner:
 
     @property
     def _seconds_left(self) -> float:
-        return math.inf if self.budget.minutes is None else self._began + self.budget.minutes * 60 - time.monotonic()
+        if self.budget.minutes is None:
+            return math.inf
+        subjects = (plan.subject for plan in self.search.plans)
+        has_recording = any(subject.is_recording(options) for subject in subjects for options in subject.flow_options)
+        share = _SHARE_FOR_RECORDED_TRIALS if has_recording else 1.0
+        return self._began + share * self.budget.minutes * 60 - time.monotonic()
 
     def _next_trial(self, running: Sequence[Trial]) -> Trial | None:
         if self._failures >= _MAX_CONSECUTIVE_FAILURES or self.interrupt.is_set() or len(running) >= self.jobs:
@@ -176,7 +183,8 @@ class SearchRunner:
         if trial.purpose == "flow":
             observe = None
             flows = sum(other.purpose == "flow" and other.settled is None for other in self.search.targeted_trials())
-            share_seconds = self._seconds_left / max(1, flows)
+            runs_left = (self.budget.runs or math.inf) - self._new_runs
+            share_seconds = self._seconds_left / max(1, min(flows, runs_left))
             overtime = 0.0
             if self.budget.minutes and self.search.plans[trial.subject].subject.is_recording(case.workload.options):
                 overtime = max(0.0, self._seconds_left - share_seconds)

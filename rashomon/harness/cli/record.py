@@ -23,8 +23,10 @@ from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.history.values import visible
 from rashomon.harness.systems.compose.format import as_list
 from rashomon.harness.systems.compose.system import ComposeSystem
+from rashomon.harness.systems.recordings.exchanges import LiteralRequest
 from rashomon.harness.systems.recordings.har_writer import HarWriter, ProxiedExchange
 from rashomon.harness.systems.recordings.proxy import RecordingProxy, accepting
+from rashomon.harness.systems.recordings.routes import route_of
 from rashomon.harness.systems.system import System
 from rashomon.harness.text import counted
 
@@ -108,7 +110,8 @@ def _announce(system: ComposeSystem, port: int, file: Path) -> None:
 
 def _store(writer: HarWriter, exchange: ProxiedExchange) -> None:
     writer.add(exchange)
-    request = f"{exchange.method} {exchange.target.partition('?')[0]}"
+    headers = {name.lower(): value for name, value in exchange.headers}
+    request = route_of(LiteralRequest(exchange.method, exchange.target, headers, exchange.body))
     if exchange.status == HTTPStatus.SWITCHING_PROTOCOLS:
         _say(f"{request}  opens a WebSocket, whose messages are not recorded")
     elif exchange.may_write:

@@ -139,11 +139,12 @@ def monitor_replicas(
     write: Callable[[Sequence[Sample]], object] | None,
     every_seconds: float = SAMPLE_SECONDS,
     leaders: Leaders | None = None,
+    sends_requests: bool = True,
 ) -> Task[None]:
     """Poll the replicas at the start, every `every_seconds`, and once more when the task is stopped.
 
     Unexpected exits are recorded in the history. Status samples are passed to `write` and to `leaders`, unless these
-    are None. `leaders` is still updated after `write` has failed.
+    are None. `leaders` is still updated after `write` has failed. Without `sends_requests`, samples have only the state.
     """
     stopping = False
     sampled_at: int | None = None
@@ -154,7 +155,8 @@ def monitor_replicas(
         if write is not None or leaders is not None:
             try:
                 began = history.now()
-                samples_by_replica = in_parallel(partial(_samples, cluster, history, sampled_at), cluster.replicas)
+                sample_replica = partial(_samples, cluster, history, sampled_at, sends_requests)
+                samples_by_replica = in_parallel(sample_replica, cluster.replicas)
                 samples = [sample for samples in samples_by_replica for sample in samples]
                 if members is not None:
                     members = latest_members(samples, cluster.leader_role) or members
@@ -280,14 +282,16 @@ def append_samples(path: Path, samples: Iterable[Sample]) -> None:
         file.writelines(json.dumps(sample, separators=(",", ":")) + "\n" for sample in samples)
 
 
-def _samples(cluster: Cluster, history: History, before: int | None, replica: str) -> Iterable[Sample]:
+def _samples(
+    cluster: Cluster, history: History, before: int | None, sends_request: bool, replica: str
+) -> Iterable[Sample]:
     """Return a status sample of the replica. If its role has changed since the time `before`, add a sample for the time
     of the change.
     """
     now, state, status = history.now(), None, None
     with suppress(ClusterError):
         state = cluster.state(replica)
-        status = cluster.status(replica) if state == "up" else None
+        status = cluster.status(replica) if state == "up" and sends_request else None
     known = status or {}
     fields = (*_FIELDS, "members") if cluster.changes_members else _FIELDS
     sample = {"time": now, "replica": replica, "state": state, **{name: known.get(name) for name in fields}}

@@ -16,6 +16,7 @@ from rashomon.harness.runs.known_commands import remember_command, remember_data
 from rashomon.harness.sources import files_of_system, source_of
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.external_loader import BadDescription, load_external_system
+from rashomon.harness.systems.redact import redact_file
 
 _REFERENCED_FILE = re.compile(r"\$(?:HERE|\{HERE\})/([\w./-]+)")
 _MAX_COPIED_FILE_BYTES = 1_000_000
@@ -59,6 +60,8 @@ def save_system(spec: RunSpec, directory: Path) -> None:
         path for path in referenced if path.stat().st_size <= _MAX_COPIED_FILE_BYTES
     ]:
         shutil.copy(file, directory)
+        if recordings:  # a Compose file may set the password of a recorded login
+            redact_file(directory / file.name)
 
 
 def make_run_directory(results: Path, spec: RunSpec) -> Path:

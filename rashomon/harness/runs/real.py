@@ -149,7 +149,9 @@ class RealRun:
         follows_leader = _must_follow_leader(spec, system, cluster)
         leaders = Leaders(cluster) if follows_leader or spec.skip_idle_time else None
         write_samples = partial(append_samples, self.directory / "statuses.jsonl")
-        monitoring = monitor_replicas(cluster, history, write_samples, leaders=leaders)
+        # In a flow, the statements of a health check would pass for the application's polls.
+        sends_requests = not workload.runs_flows or bool(cluster.leader_role)
+        monitoring = monitor_replicas(cluster, history, write_samples, leaders=leaders, sends_requests=sends_requests)
         announce = self.progress.violation if isinstance(self.progress, ViolationDisplay) else None
         watch = ViolationWatch(spec, self.directory / "history.jsonl", announce)
         order = step_order(spec, cluster)

@@ -64,6 +64,8 @@ from rashomon.node.machine import Machine
 from rashomon.node.protocol import SPARE, Outcome
 
 _EXECUTABLES = Path(__file__).with_name("executables")
+_FIRST_PAGE_SECONDS = 30.0
+"""An application may migrate its database during its first request, which a second request must not overlap."""
 BUILTIN_SYSTEMS_DIRECTORY = PACKAGE_DIRECTORY / "systems"
 SQL_LEVELS = ("read uncommitted", "read committed", "repeatable read", "serializable")
 """The isolation levels of the SQL standard."""
@@ -420,6 +422,8 @@ class ExternalSystem(System):
             client.close()
 
     def is_ready(self, place: Place) -> bool:
+        if self.http and self.http.recording:
+            return self._request_status(place, _FIRST_PAGE_SECONDS) is not None
         return self.status(place) is not None
 
     def change_members(
@@ -438,13 +442,16 @@ class ExternalSystem(System):
             client.close()
 
     def status(self, place: Place) -> dict[str, Any] | None:
+        return self._request_status(place, PING_SECONDS)
+
+    def _request_status(self, place: Place, timeout_seconds: float) -> dict[str, Any] | None:
         if self.status_socket_path is None:
             return None
         if self._is_idle(place.replica) or not self.serves_clients(place.replica):
             return {"role": None, "leader": None}
         client = ExternalClient(self.status_socket_path, options=self.client_options)
         try:
-            client.open(place.replica, PING_SECONDS)
+            client.open(place.replica, timeout_seconds)
             role = client.role()
             is_leader = role is not None and role == self.leader_role
             members = {"members": client.members()} if self.changes_members else {}

@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Sequence
 from itertools import takewhile
 from typing import NamedTuple
 
 from rashomon.harness.checkers.flows.causes import RaceCause, find_causes, held_message, need_separate_fixes
+from rashomon.harness.checkers.flows.harmless import is_log_table
 from rashomon.harness.checkers.flows.serial import Deviation, SerialModel
-
-_LOG_TABLE = re.compile(
-    r"(?<!cata)(?<!b)logs?$|history|audit|events?$|activit|timeline|comments?$|notification", re.IGNORECASE
-)
 
 
 class FlowCause(NamedTuple):
@@ -27,7 +23,7 @@ class MergedCause(NamedTuple):
     cause: RaceCause
     proof: Deviation
     similar: list[FlowCause]
-    """The causes of other flows that probably are the same bug. They need not be confirmed."""
+    """The other causes that probably are the same bug. They need not be confirmed."""
 
     @property
     def only_repeats_entry(self) -> bool:
@@ -43,7 +39,7 @@ class MergedCause(NamedTuple):
             is_repeated = (
                 part[:1] == ["inserted"] and len(seen.get("inserted", ())) > len(usual.get("inserted", ())) > 0
             )
-            if not (is_repeated and (_LOG_TABLE.search(table) or (is_usual and table not in read))):
+            if not (is_repeated and (is_log_table(table) or (is_usual and table not in read))):
                 return False
         return True
 
@@ -65,10 +61,10 @@ def is_known_cause(known: Sequence[MergedCause], model: SerialModel, cause: Race
 
 
 def _is_same_bug(known: MergedCause, model: SerialModel, cause: RaceCause) -> bool:
-    """Return whether a cause damages no other tables than a known cause, with a hold at the same statement."""
-    if known.model is model or not (known.model.plan.recording and model.plan.recording):
+    """Return whether a cause resembles a known cause. With another pair, it must also damage no other tables."""
+    if not (known.model.plan.recording and model.plan.recording):
         return False
-    if not _damaged_tables(cause) <= _damaged_tables(known.cause):
+    if known.model.plan.pairs != model.plan.pairs and not _damaged_tables(cause) <= _damaged_tables(known.cause):
         return False
     return any(_are_alike(model, first, second) for first in known.cause.deviations for second in cause.deviations)
 

@@ -20,6 +20,7 @@ from rashomon.harness.checkers.flows.fields import (
     FieldPath,
     name_of_field,
 )
+from rashomon.harness.checkers.flows.harmless import is_log_table
 from rashomon.harness.checkers.flows.serial import Deviation, SerialModel
 from rashomon.harness.history.flow_trials import FlowTrial
 from rashomon.harness.history.values import single_line
@@ -36,8 +37,9 @@ def rows_of_proof(model: SerialModel, proof: Deviation) -> list[ComparedField]:
     paths_by_table = defaultdict[FieldPath, list[FieldPath]](list)
     for path in filter(None, model.damage(proof).values()):
         paths_by_table[path[:2]].append(path)
+    tables = sorted(paths_by_table, key=lambda table: table[0] in model.plan.databases and is_log_table(table[-1]))
     # Only the first rows are printed, so the tables take turns.
-    fields = tuple(filter(None, chain(*zip_longest(*paths_by_table.values()))))
+    fields = tuple(filter(None, chain(*zip_longest(*(paths_by_table[table] for table in tables)))))
     return rows_of_deviation(model, proof._replace(fields=fields))
 
 

@@ -17,6 +17,7 @@ from rashomon.harness.systems.recordings.har_file import HarEntry, read_entries
 from rashomon.harness.systems.recordings.routes import is_login, is_logout, route_of
 from rashomon.harness.systems.recordings.secrets import has_password, request_secrets, response_secrets
 from rashomon.harness.systems.recordings.users import BrowserUser, UserTracker
+from rashomon.harness.systems.redact import learn_secrets
 
 MAX_FILE_BYTES = 500_000_000
 
@@ -34,14 +35,16 @@ class _WebOrigin(NamedTuple):
 
 
 def read_recording(paths: Sequence[Path], port: int) -> Recording:
-    """Read HAR files, or return the cached result if they are unchanged. Raises `BadInput`.
+    """Read HAR files unless they are cached, and redact their secrets from now on. Raises `BadInput`.
 
     `port` is the application's port in its container. It is only a hint, because the published port may differ.
     """
     try:
-        return _read(tuple(map(_version_of, dict.fromkeys(paths))), port)
+        recording = _read(tuple(map(_version_of, dict.fromkeys(paths))), port)
     except OSError as error:
         raise BadInput(f"{error.filename}: cannot read the recording ({error.strerror}): check the path") from None
+    learn_secrets(recording.secrets)
+    return recording
 
 
 def _version_of(path: Path) -> _HarVersion:

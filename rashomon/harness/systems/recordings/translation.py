@@ -40,7 +40,7 @@ from rashomon.harness.systems.recordings.secrets import (
     learn_response_secrets,
 )
 from rashomon.harness.systems.recordings.values import ResponseMatcher, ValueMap
-from rashomon.harness.systems.redact import learn_secrets, redact
+from rashomon.harness.systems.redact import redact
 
 _MIN_SESSION_LENGTH = 16
 _RECORD_AGAIN = "record again with `rashomon up --record`"
@@ -76,7 +76,6 @@ class Translator:
         self._has_matched = False
         """Whether any request, except for the home page, got its recorded response."""
         self._has_bodies = any(recorded.response.text for recorded in recording.requests)
-        learn_secrets(recording.secrets)
 
     def translate(self, recorded: RecordedRequest) -> LiteralRequest:
         user = self._user(recorded)

@@ -114,13 +114,14 @@ def rank_pairs(requests: Sequence[ReplayedRequest]) -> list[RequestPair]:
             continue
         behavior = relation, frozenset((first.behavior, second.behavior)), first.recorded.user == second.recorded.user
         has_read = first.request.is_reading or second.request.is_reading
+        has_login = first.recorded.is_login or second.recorded.is_login
         is_close = relation is PairRelation.ITSELF or (relation is PairRelation.SAME_ROW and not has_read)
         reaches_limit = first is second is last_by_behavior[first.behavior] and not has_read  # such as the last seat
         repetition = min(repetitions[behavior], 2) if reaches_limit else repetitions[behavior]
         pair = RequestPair(first.recorded, second.recorded, reaches_limit or (is_close and not repetition))
         rank_by_pair[pair] = _PairRank(
             is_optional=not pair.is_required,
-            level=relation + repetition + (2 if has_read else 0) + _slowness(first, second),
+            level=relation + repetition + (2 if has_read or has_login else 0) + _slowness(first, second),
             writers=0 if first is second else min((writers[row] for row in first.changed & second.changed), default=2),
             distance=second.recorded.number - first.recorded.number,
         )
