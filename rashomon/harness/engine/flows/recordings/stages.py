@@ -124,7 +124,9 @@ class StageFinder:
         if not result.kinds or not is_success(result.response.status):
             return False
         if placement.place == "after":
-            return not result.kinds <= replayed.kinds
+            is_redirected = result.response.status in range(300, 400)
+            is_turned_away = is_redirected and difference(replayed.response, result.response, is_strict=False)
+            return not is_turned_away and not result.kinds <= replayed.kinds
         if not replayed.kinds or not is_success(replayed.response.status):
             return True  # the other request was the reason for its refusal
         rival = placement.pair.first
