@@ -141,8 +141,9 @@ def test_valid_must_be_earned(trial, modes, entries, reason):
 
 
 @pytest.mark.parametrize(("modes", "verdict"), [("", "valid"), ("careless", "violation")])
-def test_a_refusal_in_a_flash_message_is_no_lost_update(trial, modes, verdict):
-    write_market(trial, modes, [entry("/restock", {}, {}, 302, "", {"Location": "/"})])
+@pytest.mark.parametrize(("path", "users"), [("/restock", ["ann"]), ("/reserve", ["ann", "bob"])])
+def test_a_flash_message_tells_a_refusal_from_a_success(trial, path, users, modes, verdict):
+    write_market(trial, modes, [entry(path, {}, {"X-User": user}, 302, "", {"Location": "/"}) for user in users])
     outcome = run(trial)
     assert outcome["verdict"] == verdict, outcome["reason"]
 

@@ -155,6 +155,8 @@ class ActionResponse(Struct, frozen=True, omit_defaults=True):
     """The method and the path that were sent."""
     refusal_signs: tuple[str, ...] = ()
     """The parts of the body that suggest a refusal. Only recorded requests have them."""
+    is_refusal: bool = False
+    """Whether these signs count like a pattern of `refused`."""
 
 
 class ObservedValue(Struct, frozen=True, omit_defaults=True):

@@ -2,7 +2,7 @@
 
 oversell   a checkout does not lock the stock
 split      a checkout commits the stock before the order
-careless   restocking does not check whether the stock has changed
+careless   restocking and reserving overwrite a concurrent change
 memory     logins are kept in memory instead of Redis
 expiring   a login lasts for 25 requests
 limited    each user may check out only once in the life of the process
@@ -21,10 +21,10 @@ from flask import Flask, abort, flash, g, get_flashed_messages, jsonify, redirec
 MODES = os.environ["MODES"].split()
 IS_MYSQL = os.environ["DATABASE"] == "mariadb"
 SCHEMA = """
-CREATE TABLE IF NOT EXISTS products (id int PRIMARY KEY, stock int);
+CREATE TABLE IF NOT EXISTS products (id int PRIMARY KEY, stock int, holder text);
 CREATE TABLE IF NOT EXISTS carts (id serial PRIMARY KEY, owner text, product_id int);
 CREATE TABLE IF NOT EXISTS orders (id serial PRIMARY KEY, owner text, product_id int);
-INSERT INTO products SELECT 1, 1 WHERE NOT EXISTS (SELECT * FROM products)
+INSERT INTO products SELECT 1, 1, '' WHERE NOT EXISTS (SELECT * FROM products)
 """
 app = Flask(__name__)
 app.secret_key = secrets.token_hex(16)
@@ -105,6 +105,17 @@ def restock():
     is_saved = sql(f"UPDATE products SET stock = %s {condition} RETURNING id", stock + 1)
     g.database.commit()
     flash("Saved. This cannot be undone." if is_saved else "Someone else was faster.")
+    return redirect("/")
+
+
+@app.post("/reserve")
+def reserve():
+    lock = "" if "careless" in MODES else "FOR UPDATE"
+    (holder,) = sql(f"SELECT holder FROM products {lock}")
+    if not holder:
+        sql("UPDATE products SET holder = %s", request.headers["X-User"])
+        g.database.commit()
+    flash("Sold out." if holder else "It is yours.")
     return redirect("/")
 
 

@@ -72,6 +72,8 @@ def refusal_in(response: ActionResponse | ObservedValue, plan: FlowPlan) -> str:
     """Return `DECLARED` or GraphQL's error message if a response is a refusal whatever its status, and otherwise nothing."""
     if any(_matches(pattern, response) for pattern in plan.refused):
         return DECLARED
+    if isinstance(response, ActionResponse) and response.is_refusal:
+        return DECLARED
     if is_success(response.status) and (message := graphql_error(response.body)):
         return f"errors: {template_of(message)}"
     return ""

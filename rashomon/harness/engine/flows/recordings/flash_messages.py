@@ -15,15 +15,19 @@ from rashomon.harness.systems.recordings.routes import is_logout, route_of
 _MAX_REDIRECTS = 3
 
 
-def flashed_signs(sender: StepSender, request: LiteralRequest, response: LiteralResponse) -> set[str]:
-    """Follow a redirect, and return the signs of a refusal that disappear when the page is reloaded. This may change data."""
+def signs_with_flash(sender: StepSender, request: LiteralRequest, response: LiteralResponse) -> set[str]:
+    """Return the signs of a refusal in a response, or after a redirect those that a reload removes from the next page.
+
+    Loading a page may change data.
+    """
     page = None
     for _ in range(_MAX_REDIRECTS):
         if target := _redirected(page or request, response):
             page = target
             response = _load(sender, page)
-    if page is None or not (signs := refusal_signs(response)):
-        return set()
+    signs = refusal_signs(response)
+    if page is None or not signs:
+        return signs
     return signs - refusal_signs(_load(sender, with_cookies_of(response, page)))
 
 

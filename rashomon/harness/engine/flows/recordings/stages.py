@@ -8,6 +8,7 @@ from typing import Literal, NamedTuple
 from rashomon.harness.checkers.flows.refusals import is_success
 from rashomon.harness.engine.flows.checkpoints.project import Checkpoint
 from rashomon.harness.engine.flows.recordings.effects import ChangeKind, kinds_of
+from rashomon.harness.engine.flows.recordings.flash_messages import signs_with_flash
 from rashomon.harness.engine.flows.recordings.pairs import RequestPair
 from rashomon.harness.engine.flows.recordings.replay import RecordingReplay, TrialStage
 from rashomon.harness.engine.flows.recordings.sending import is_error
@@ -59,6 +60,7 @@ class StageFinder:
         self.renewals = 0
         self._futile_renewals = 0
         self._verified: set[RecordedRequest] = set()
+        self._signs_of_success: dict[tuple[PairPlacement, RecordedRequest], set[str]] = {}
         self._branches: dict[RequestPair, TrialStage] = {}
 
     def stage_of(self, placement: PairPlacement) -> TrialStage:
@@ -71,6 +73,15 @@ class StageFinder:
         second = self.replay.requests[pair.second]
         checkpoint = {"first": first.before, "second": second.before, "after": first.after}[placement.place]
         return TrialStage(checkpoint, {pair.first: first.sent, pair.second: second.sent})
+
+    def signs_of_success(self, placement: PairPlacement, request: RecordedRequest) -> set[str]:
+        """Return the signs of a refusal that a request has even when it runs alone. This may restore the checkpoint."""
+        if (placement, request) not in self._signs_of_success:
+            stage = self.stage_of(placement)
+            sent = stage.requests[request]
+            response = self._probe(stage.checkpoint, request, sent).response
+            self._signs_of_success[placement, request] = signs_with_flash(self.replay.sender, sent, response)
+        return self._signs_of_success[placement, request]
 
     def is_repeatable(self, request: RecordedRequest) -> bool:
         if request not in self._verified:

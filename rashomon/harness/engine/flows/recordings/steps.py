@@ -16,7 +16,7 @@ from rashomon.harness.checkers.flows.refusals import is_success
 from rashomon.harness.engine.flows.checkpoints.project import RestoreError
 from rashomon.harness.engine.flows.database.net_change import net_change
 from rashomon.harness.engine.flows.database.value_changes import TrialPeriod
-from rashomon.harness.engine.flows.recordings.flash_messages import flashed_signs
+from rashomon.harness.engine.flows.recordings.flash_messages import signs_with_flash
 from rashomon.harness.engine.flows.recordings.sending import is_error, is_page, learn_trial_secrets, send_literal
 from rashomon.harness.engine.flows.recordings.stages import PairPlacement, StageFinder
 from rashomon.harness.engine.flows.steps import DataRenewed, StepFailed, TrialSteps
@@ -84,27 +84,38 @@ class CheckpointSteps(TrialSteps):
     def finish(self, trial: FlowTrial, is_damaged: Callable[[], object]) -> None:
         try:
             has_redirect = any(response.location for response in trial.result.responses)
-            if trial.is_concurrent and has_redirect and is_damaged():
-                self._add_flash_messages(trial)
+            if len(self._sent) > 1 and self._has_disguised_refusal():
+                self._add_refusals(trial, are_certain=True)
+            elif trial.is_concurrent and has_redirect and is_damaged():
+                self._add_refusals(trial, are_certain=False)
             if not trial.schedule.fault:
                 self._check_logins(trial.schedule)
         except RestoreError as error:
             raise StepFailed(str(error)) from None
 
-    def _add_flash_messages(self, trial: FlowTrial) -> None:
-        """Add the refusals that the next pages show. One user's requests share them, because a session may hold them."""
-        stage = self._stages.stage_of(self._placement)
+    def _has_disguised_refusal(self) -> bool:
+        """Return whether the second user came too late in the recording, but got the status of a success.
+
+        If both users are told that they have the last seat, only these messages differ from a serial order.
+        """
+        pair = self._placement.pair
+        second = self._replay.requests[pair.second]
+        return pair.first.user != pair.second.user and is_success(second.response.status) and not second.kinds
+
+    def _add_refusals(self, trial: FlowTrial, are_certain: bool) -> None:
+        """Add the signs that a success lacks. One user's requests share them, because a session may hold flash messages."""
+        requests = self._stages.stage_of(self._placement).requests
         signs_by_user = defaultdict[str, set[str]](set)
         for request, response in self._sent:
-            signs_by_user[request.user] |= flashed_signs(self._sender, stage.requests[request], response)
-        for request, sent in stage.requests.items():
-            if signs_by_user[request.user]:  # a success may have such a message too
-                self._replay.checkpoints.restore(stage.checkpoint)
-                signs_by_user[request.user] -= flashed_signs(self._sender, sent, self._replay.send(request, sent))
+            if is_success(response.status):
+                signs_by_user[request.user] |= signs_with_flash(self._sender, requests[request], response)
+        for request in requests:
+            if signs_by_user[request.user]:
+                signs_by_user[request.user] -= self._stages.signs_of_success(self._placement, request)
         responses = trial.result.responses
         for index, action in enumerate(trial.schedule.actions):
             if signs := signs_by_user[self._request_named(action).user]:
-                responses[index] = replace(responses[index], refusal_signs=tuple(sorted(signs)))
+                responses[index] = replace(responses[index], refusal_signs=tuple(sorted(signs)), is_refusal=are_certain)
 
     def _request_named(self, action: str) -> RecordedRequest:
         pair = self._placement.pair
