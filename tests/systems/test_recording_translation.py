@@ -298,6 +298,14 @@ def test_a_strict_comparison_finds_hidden_refusals(expected: Any, live: Any, is_
     assert bool(difference(reply(expected), reply(live), is_strict=True)) == is_refused
 
 
+def test_the_first_replay_supplies_the_ids_of_a_recording_without_bodies(tmp_path: Path) -> None:
+    recording = recording_of(tmp_path, entry("POST /carts"), entry("POST /carts/2/checkout"))
+    create, check_out = recording.requests
+    translator = Translator(recording)
+    translator.learn_ids(create, reply({"id": 2}), reply({"id": MOVED}))
+    assert translator.translate(check_out).path == f"/carts/{MOVED}/checkout"
+
+
 def test_a_recorded_refusal_needs_no_body() -> None:
     assert difference(reply(None, 409), reply({"error": "sold out"}, 409), is_strict=True) == ""
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from rashomon.harness.history.flow_trials import READING_METHODS
 from rashomon.harness.systems.recordings.cookies import (
@@ -153,6 +153,12 @@ class Translator:
             self._learn_unmatched(recorded, fields, user)
         if recorded.request.path != "/" and live.status < 400 and not difference(recorded.response, live, False):
             self._has_matched = True
+
+    def learn_ids(self, recorded: RecordedRequest, replayed: LiteralResponse, live: LiteralResponse) -> None:
+        """Take the numeric IDs from a response whose recorded body is missing. A complete replay has the recorded IDs."""
+        values = ValueMap()
+        ResponseMatcher(values, replace(recorded, response=replayed)).match(live)
+        self._values.add_ids_of(values)
 
     def _keep_guesses(self, recorded: RecordedRequest) -> None:
         for sent in request_fields(recorded.request):

@@ -106,6 +106,9 @@ class ValueMap:
         if overrides or (old.place == "path") not in ids:
             ids[old.place == "path"] = new
 
+    def add_ids_of(self, other: ValueMap) -> None:
+        self._ids |= other._ids
+
     def add_version(self, old: str, new: str, object_id: str) -> None:
         if version := _bare_version(old):
             self._versions.setdefault(version, {}).update(dict.fromkeys((object_id, ""), _bare_version(new)))

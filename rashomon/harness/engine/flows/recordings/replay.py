@@ -119,7 +119,10 @@ class RecordingReplay:
             translator.learn(recorded, self.requests[recorded].response)
         self.checkpoints.restore(self.requests[start].before)
         for recorded in between:
-            translator.learn(recorded, self.send(recorded, translator.translate(recorded)))
+            response = self.send(recorded, translator.translate(recorded))
+            translator.learn(recorded, response)
+            if recorded.response.text is None:
+                translator.learn_ids(recorded, self.requests[recorded].response, response)
         return TrialStage(self.checkpoints.save(), {start: self.requests[start].sent, last: translator.translate(last)})
 
     def send(self, recorded: RecordedRequest, request: LiteralRequest) -> LiteralResponse:

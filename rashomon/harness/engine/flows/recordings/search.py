@@ -181,7 +181,7 @@ class RecordingSearch:
             self._advance(flow)
             if any(trial.is_concurrent for trial in flow.runner.model.trials):
                 self._ledger.tested |= {pair.first, pair.second}
-        if not is_placed and self._replay.requests[pair.second].kinds:
+        if not is_placed and (pair.is_required or self._replay.requests[pair.second].kinds):
             self._ledger.left_out_pairs["pairs whose requests do not work at a common checkpoint"].append(pair.name)
 
     def _placements(self, pair: RequestPair) -> Iterable[PairPlacement]:
