@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from rashomon.harness.engine.flows.checkpoints.project import Checkpoint
 from rashomon.harness.engine.flows.database.journal import ObservedTable, RowChange
-from rashomon.harness.engine.flows.recordings.effects import EffectFilter, kinds_of
+from rashomon.harness.engine.flows.recordings.effects import EffectFilter, kinds_of, possible_request_logs
 from rashomon.harness.engine.flows.recordings.pairs import MAX_PARTNERS, count_distant_pairs, rank_pairs
 from rashomon.harness.engine.flows.recordings.replay import ReplayedRequest
 from rashomon.harness.systems.recordings.exchanges import LiteralRequest, LiteralResponse, RecordedRequest
@@ -89,6 +89,11 @@ def test_the_time_of_the_last_activity_is_listed_and_ignored():
     effects.add_activity({"db": changes})
     assert compared(effects, *changes) == {("users", "last_used_number"), ("posts", "updated")}
     assert "last_seen_at in users" in next(effects.notes())
+
+
+def test_a_request_log_has_the_path_of_its_request():
+    changes = [insert("calls", 1, line="POST /leave"), update("api_usage", 1), insert("leave_requests", 1, days=2)]
+    assert possible_request_logs("/leave?draft=0", {"db": changes}) == {"calls", "api_usage"}
 
 
 def test_late_columns_are_listed_and_ignored_unless_a_request_writes_them_promptly():

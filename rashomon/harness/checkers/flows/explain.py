@@ -168,10 +168,13 @@ def _schedules_of(causes: Sequence[FlowCause]) -> list[Schedule]:
 def _describe_merged(causes: Sequence[FlowCause], trial: FlowTrial) -> Iterator[str]:
     """Name the other pairs and faults of a finding, because only a fix can show that they have the same cause."""
     plan = causes[0].model.plan
-    pairs = dict.fromkeys(tuple(sorted(plan.routes_of(schedule.actions))) for schedule in _schedules_of(causes))
-    own_pair = tuple(sorted(plan.routes_of(trial.schedule.actions)))
+    name_by_pair: dict[object, str] = {}
+    for schedule in [trial.schedule, *_schedules_of(causes)]:
+        actions = sorted(schedule.actions)
+        is_double_click = len(set(actions)) == 1
+        name_by_pair.setdefault((plan.routes_of(actions), is_double_click), " with ".join(actions))
     schedules = _schedules_of(causes[:1])
-    if others := [" with ".join(pair) for pair in pairs if pair != own_pair]:
+    if others := list(name_by_pair.values())[1:]:
         yield f"The same hold also showed an anomaly for {listed(others)}: search again after the fix."
     if faults := [schedule.fault_name for schedule in schedules if schedule.fault and schedule != trial.schedule]:
         yield f"Other faults left a similar state: {listed(faults)}."

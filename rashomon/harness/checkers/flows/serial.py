@@ -273,12 +273,14 @@ class SerialModel:
                 response.status in range(200, 300) for response in (kind, *usual)
             )
             may_be_refusal = not kind.is_success or not (is_replay or self.plan.describes_refusals)
-            is_unusual = kind not in usual or self._has_new_refusal_sign(trial, index)
-            if kind.is_error or kind.is_rate_limited or (is_unusual and may_be_refusal):
+            is_unusual = (kind not in usual and may_be_refusal) or self._has_new_refusal_sign(trial, index)
+            if kind.is_error or kind.is_rate_limited or is_unusual:
                 aborted[index] = kind
         return aborted
 
     def _has_new_refusal_sign(self, trial: FlowTrial, index: int) -> bool:
+        if trial.result.earlier_attempts:  # the replay of an idempotent request may say "already done"
+            return False
         signs = set(trial.result.responses[index].refusal_signs)
         for serial in self.trials_of(orders_of(trial.schedule.requests)) if signs else ():
             for response in serial.result.responses:

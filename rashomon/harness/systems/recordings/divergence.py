@@ -20,7 +20,7 @@ _SUCCESS_KEY = re.compile(r"(?i)(is_?)?(ok|success(ful)?|succeeded|valid|accepte
 _FAILURE_WORD = re.compile(r"(?i)error|fail(ed|ure)?|invalid|denied|rejected|refused|declined")
 _CLASSES = re.compile(r"""<\w+\s([^<>]*?\bclass=["']([^"'<>]*)["'][^<>]*)>(?!\s*</)""")
 _ERROR_CLASS = re.compile(
-    r"(?!btn|button|text-|bg-)([a-z]+[_-]+)*(errors?(list|note|[_-][a-z]+)?|is-invalid|alert-danger)"
+    r"(?!btn|button|text-|bg-)([a-z]+[_-]+)*(errors?(list|note|[_-][a-z]+)?|is-invalid|alert-(danger|warning))"
 )
 _REFUSAL_WORD = re.compile(
     r"\b(error|fail(?:ed|ure)|invalid|denied|rejected|refused|declined|conflict|expired|insufficient|incorrect|sorry"

@@ -23,6 +23,7 @@ DELETED = "(deleted)"
 _ACTIVITY_COLUMN = re.compile(
     r"(?i)last_?(seen|used|active|activity|access(ed)?|request|visit(ed)?|online)(_?(at|on|time|date|unix|ip))?"
 )
+_USAGE_TABLE = re.compile(r"(?i)usages?$|metrics$|(^|_)hits$|rate_?limit|(access|request)_?(log|count)")
 _MODIFICATION_COLUMN = re.compile(r"(?i)updated|modified")
 
 
@@ -50,11 +51,23 @@ def kinds_of(changes: Changes) -> frozenset[ChangeKind]:
     )
 
 
+def possible_request_logs(target: str, changes: Changes) -> set[str]:
+    """Return the changed tables that are named like usage counters, or whose new row contains the request's path."""
+    path = target.partition("?")[0]
+    tables = set()
+    for change in (change for rows in changes.values() for change in rows):
+        inserted = change.new.values() if change.new and not change.old else ()
+        if _USAGE_TABLE.search(change.table.name) or any(str(value).endswith((path, target)) for value in inserted):
+            tables.add(change.table.name)
+    return tables
+
+
 class EffectFilter:
     """Removes the changes that are not compared. `ignore` has the user's patterns."""
 
     def __init__(self, ignore: Sequence[str]) -> None:
         self._ignore = tuple(ignore)
+        self.request_logs: set[str] = set()
         self._session_tables: set[str] = set()
         self._activity_columns_by_table = defaultdict[str, set[str]](set)
         self._late: set[ChangeKind] = set()
@@ -107,6 +120,8 @@ class EffectFilter:
     def notes(self) -> Iterator[str]:
         if self._session_tables:
             yield f"the login sessions in {join_names(sorted(self._session_tables))} were restored, but not compared"
+        if self.request_logs:
+            yield f"ignored as logs or counters of all requests: {join_names(sorted(self.request_logs))}"
         for table, columns in sorted(self._activity_columns_by_table.items()):
             yield f"ignored as the time of the last activity: {join_names(sorted(columns))} in {table}"
         late = set(self._late_tables)
@@ -119,9 +134,10 @@ class EffectFilter:
             )
 
     def _kept(self, service: str, changes: Sequence[RowChange]) -> Iterator[RowChange]:
+        hidden_tables = self._session_tables | self._late_tables | self.request_logs
         for change in changes:
             table = change.table.name
-            if table in self._session_tables or table in self._late_tables or self._is_ignored(service, table):
+            if table in hidden_tables or self._is_ignored(service, table):
                 continue
             row = change.new or change.old or {}
             ignored = {column for column in row if self._is_ignored(service, table, "updated", "*", column)}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import NamedTuple
 
@@ -12,7 +12,13 @@ from rashomon.harness.checkers.flows.harmless import unqualified
 from rashomon.harness.clusters.waiting import WaitNotices
 from rashomon.harness.engine.exchanges import ends_of
 from rashomon.harness.engine.flows.checkpoints.project import Checkpoint, NoTablesYet, ProjectCheckpoints
-from rashomon.harness.engine.flows.recordings.effects import ChangeKind, Changes, EffectFilter, kinds_of
+from rashomon.harness.engine.flows.recordings.effects import (
+    ChangeKind,
+    Changes,
+    EffectFilter,
+    kinds_of,
+    possible_request_logs,
+)
 from rashomon.harness.engine.flows.recordings.late_work import LateWork
 from rashomon.harness.engine.flows.recordings.sending import is_error, learn_trial_secrets, send_literal
 from rashomon.harness.engine.flows.steps import StepSender
@@ -107,6 +113,15 @@ class RecordingReplay:
         if any(request.divergence and asks_for_login(request.response) for request in self.requests.values()):
             self.repeat()  # a token may have expired during the long waits of the first replay
         self.late_work.is_learning = False
+
+    def hide_request_logs(self) -> None:
+        """Stop comparing the tables in which a middleware logs or counts all requests. A fault may omit such an entry."""
+        requests = [request for request in self.requests.values() if request.kinds and not request.recorded.is_login]
+        if len({request.recorded.route for request in requests}) > 1:
+            logs = (possible_request_logs(request.sent.path, request.changes) for request in requests)
+            self.effects.request_logs = set.intersection(*logs)
+        for recorded, request in self.requests.items():
+            self.requests[recorded] = replace(request, changes=self.effects.apply(request.changes))
 
     def repeat(self) -> None:
         """Replay the recording again from the initial data, which gives all users new logins."""

@@ -84,6 +84,8 @@ class RecordingSearch:
                 initial = replay.start()
                 self._announce_unrestored_stores()
                 replay.run(initial)
+                if self._has_faults:
+                    replay.hide_request_logs()
                 replay.checkpoints.find_new_stores()
                 self._announce_unrestored_stores()
             except RestoreError as error:
@@ -151,7 +153,7 @@ class RecordingSearch:
         done = 0
         with suppress(OutOfTime):
             for pair in pairs:
-                if not (pair.is_required or self._has_spare_time()):
+                if not (pair.is_required or self._spare_seconds()):
                     break
                 self.news.set_text(f"testing {self._unit} {done + 1:,} of {len(pairs):,}: {self._title_of(pair)}")
                 self._test_pair(pair)
@@ -162,10 +164,12 @@ class RecordingSearch:
             untested = counted(required, f"promising {self._unit}")
             self._problems.append(f"the time was up before {untested} had been tested: allow more time")
 
-    def _has_spare_time(self) -> bool:
+    def _spare_seconds(self) -> float:
+        """Return the time that is left for optional trials."""
         replay = self._replay
         recheck_seconds = sum(replay.requests[request].seconds + _RESTORE_SECONDS for request in self._ledger.tested)
-        return time.monotonic() < min(self._optional_until, self.deadline - _RECHECK_MARGIN * recheck_seconds)
+        ends = min(self._optional_until, self.deadline - _RECHECK_MARGIN * recheck_seconds)
+        return max(0.0, ends - time.monotonic())
 
     def _title_of(self, pair: RequestPair) -> str:
         return pair.first.name if self._has_faults else pair.name
@@ -178,7 +182,7 @@ class RecordingSearch:
         for placement in self._placements(pair):
             is_placed = True
             flow = self._open(placement)
-            self._advance(flow)
+            self._advance(flow, self.deadline - time.monotonic())
             if any(trial.is_concurrent for trial in flow.runner.model.trials):
                 self._ledger.tested |= {pair.first, pair.second}
         if not is_placed and (pair.is_required or self._replay.requests[pair.second].kinds):
@@ -196,9 +200,9 @@ class RecordingSearch:
         return self._stages.find_placements(pair)
 
     def _finish_paused_flows(self) -> None:
-        while self._paused and self._has_spare_time():
+        while self._paused and (seconds := self._spare_seconds()):
             self.news.set_text(f"trying less likely schedules, {counted(len(self._paused), self._unit)} left")
-            self._advance(self._paused.pop(0))
+            self._advance(self._paused.pop(0), seconds)
 
     def _open(self, placement: PairPlacement) -> _OpenFlow:
         pair = placement.pair
@@ -228,8 +232,8 @@ class RecordingSearch:
         finder = (CommitFinder if self._has_faults else PairFinder)(examiner, self.options)
         return _OpenFlow(finder, runner, title)
 
-    def _advance(self, flow: _OpenFlow) -> None:
-        if end := flow.finder.advance(self.deadline - time.monotonic(), lambda *_: None):
+    def _advance(self, flow: _OpenFlow, seconds: float) -> None:
+        if end := flow.finder.advance(seconds, lambda *_: None):
             self._end(flow, end)
         else:
             self._paused.append(flow)

@@ -31,5 +31,10 @@ def learn_trial_secrets(response: LiteralResponse) -> None:
     learn_response_secrets(response._replace(text="") if is_page(response) else response)
 
 
+def declared_refusals(sender: StepSender, response: LiteralResponse) -> list[str]:
+    """Return the texts of `refused` that a body contains."""
+    return [pattern.text for pattern in sender.http.refused if pattern.text and pattern.text in (response.text or "")]
+
+
 def is_error(response: LiteralResponse) -> bool:
     return response.status is None or response.status >= 500

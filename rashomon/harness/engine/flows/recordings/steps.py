@@ -17,7 +17,13 @@ from rashomon.harness.engine.flows.checkpoints.project import RestoreError
 from rashomon.harness.engine.flows.database.net_change import net_change
 from rashomon.harness.engine.flows.database.value_changes import TrialPeriod
 from rashomon.harness.engine.flows.recordings.flash_messages import signs_with_flash
-from rashomon.harness.engine.flows.recordings.sending import is_error, is_page, learn_trial_secrets, send_literal
+from rashomon.harness.engine.flows.recordings.sending import (
+    declared_refusals,
+    is_error,
+    is_page,
+    learn_trial_secrets,
+    send_literal,
+)
 from rashomon.harness.engine.flows.recordings.stages import PairPlacement, StageFinder
 from rashomon.harness.engine.flows.steps import DataRenewed, StepFailed, TrialSteps
 from rashomon.harness.history.flow_trials import (
@@ -144,5 +150,4 @@ class CheckpointSteps(TrialSteps):
             return redact_json(json.loads(text, parse_constant=str))
         if not is_page(response):
             return redact_json(text)
-        refusals = [pattern.text for pattern in self._sender.http.refused if pattern.text and pattern.text in text]
-        return " ".join([PAGE_BODY, *refusals])
+        return " ".join([PAGE_BODY, *declared_refusals(self._sender, response)])
