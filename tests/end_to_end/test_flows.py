@@ -158,7 +158,7 @@ def test_without_messages_to_hold_the_requests_are_sent_at_once(trial, fixed, ve
         ({"setup": [{"request": "POST /create/{unique}", "save": {"coupon": "code"}}]}, "cannot save `coupon`"),
         ({"setup": [{"run": "echo none", "save": {"coupon": {"regex": "[0-9]+"}}}]}, "cannot save {coupon}"),
         ({"actions": {"redeem": {"request": "POST /none"}}}, "redeem never succeeded (status 404"),
-        ({"observe": {"coupon": {"run": "date +%N"}}}, "the observers see no effect of redeem"),
+        ({"observe": {"coupon": {"run": "date +1%N"}}}, "the observers see no effect of redeem"),
         ({"observe": {"coupon": {"run": "echo $cuopon"}}}, "the observer coupon failed: its command in n1 exited"),
         ({"replicas": 2}, "no action succeeded on n2"),
     ],
