@@ -63,10 +63,12 @@ class ComposeSystem(ExternalSystem):
     def stores(self) -> dict[str, bool]:
         """Return the services that store data, each with whether it is PostgreSQL, MySQL or MariaDB."""
         services = {name: ComposeService(name, keys) for name, keys in self.preview().services.items()}
-        with suppress(BadInput):  # a project also knows the Dockerfiles
+        with suppress(BadInput):  # a project also knows the Dockerfiles and the variables
             project = Project(self.compose_path, self.description.replicas, self.option_variables)
             services |= {
-                name: known for name, known in project.services.items() if name in services and known.dockerfile
+                name: known
+                for name, known in project.services.items()
+                if name in services and (known.dockerfile or is_sql_database(known))
             }
         stores = (service for service in services.values() if role_of(service, services.values()) is Role.DATABASE)
         return {store.name: is_sql_database(store) for store in stores}
