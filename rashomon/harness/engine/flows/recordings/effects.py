@@ -74,7 +74,7 @@ class EffectFilter:
         self._prompt: set[ChangeKind] = set()
         self._late_tables: set[str] = set()
         self._late_columns_by_table = defaultdict[str, set[str]](set)
-        """What is only written late, in the other tables. This includes `INSERTED` and `DELETED`."""
+        """The columns that are only written late, including `INSERTED` and `DELETED`."""
 
     def add_sessions(self, changes: Changes, is_session_value: Callable[[str], bool]) -> None:
         """Recognize the tables of login sessions. The name alone would also match the sessions of a conference."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from string import punctuation
 from urllib.parse import quote, urljoin, urlsplit
 
-from rashomon.harness.engine.flows.recordings.sending import declared_refusals, learn_trial_secrets, send_literal
+from rashomon.harness.engine.flows.recordings.sending import declared_refusals, send_outside_trial
 from rashomon.harness.engine.flows.steps import StepSender
 from rashomon.harness.systems.recordings.cookies import with_cookies_of
 from rashomon.harness.systems.recordings.divergence import refusal_signs
@@ -24,21 +24,15 @@ def signs_with_flash(sender: StepSender, request: LiteralRequest, response: Lite
     for _ in range(_MAX_REDIRECTS):
         if target := _redirected(page or request, response):
             page = target
-            response = _load(sender, page)
+            response = send_outside_trial(sender, page)
     signs = _signs(sender, response)
     if page is None or not signs:
         return signs
-    return signs - _signs(sender, _load(sender, with_cookies_of(response, page)))
+    return signs - _signs(sender, send_outside_trial(sender, with_cookies_of(response, page)))
 
 
 def _signs(sender: StepSender, response: LiteralResponse) -> set[str]:
     return refusal_signs(response).union(declared_refusals(sender, response))
-
-
-def _load(sender: StepSender, page: LiteralRequest) -> LiteralResponse:
-    response = send_literal(sender, sender.first_replica, page)
-    learn_trial_secrets(response)
-    return response
 
 
 def _redirected(request: LiteralRequest, response: LiteralResponse) -> LiteralRequest | None:

@@ -20,7 +20,7 @@ from rashomon.harness.engine.flows.recordings.effects import (
     possible_request_logs,
 )
 from rashomon.harness.engine.flows.recordings.late_work import LateWork
-from rashomon.harness.engine.flows.recordings.sending import is_error, learn_trial_secrets, send_literal
+from rashomon.harness.engine.flows.recordings.sending import is_error, send_literal, send_outside_trial
 from rashomon.harness.engine.flows.steps import StepSender
 from rashomon.harness.engine.traffic import RequestTraffic
 from rashomon.harness.history.flow_trials import READING_METHODS
@@ -143,8 +143,7 @@ class RecordingReplay:
     def send(self, recorded: RecordedRequest, request: LiteralRequest) -> LiteralResponse:
         """Send a request outside a trial, and wait for the work that follows it."""
         self._traffic.restart()
-        response = send_literal(self.sender, self.sender.first_replica, request)
-        learn_trial_secrets(response)
+        response = send_outside_trial(self.sender, request)
         self._traffic.wait_for_silence(self.late_work.seconds_of(recorded.route))
         return response
 

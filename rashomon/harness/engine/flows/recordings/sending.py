@@ -20,6 +20,13 @@ def send_literal(sender: StepSender, replica: str, request: LiteralRequest) -> L
     return LiteralResponse(result["status"], tuple(map(tuple, result["headers"])), result["text"])
 
 
+def send_outside_trial(sender: StepSender, request: LiteralRequest) -> LiteralResponse:
+    """Send a request to the first replica, and redact the secrets of its response from now on."""
+    response = send_literal(sender, sender.first_replica, request)
+    learn_trial_secrets(response)
+    return response
+
+
 def is_page(response: LiteralResponse) -> bool:
     """Return whether a body is a long text, which is never stored."""
     text = response.text or ""
