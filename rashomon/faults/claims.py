@@ -34,7 +34,16 @@ from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Generic, TypeVar
 
-from rashomon.faults.cluster import CLEAR, ClusterError, Condition, DiskState, Mode, PacketFaults
+from rashomon.faults.cluster import (
+    CLEAR,
+    NO_PACKET_FAULTS,
+    ClusterError,
+    Condition,
+    DiskState,
+    Mode,
+    PacketFaults,
+    Streams,
+)
 
 Target = TypeVar("Target", bound=Hashable)
 State = TypeVar("State")
@@ -198,10 +207,11 @@ def combine_conditions(conditions: Iterable[Condition]) -> Condition:
         elif condition.mode is result.mode:
             result = replace(
                 condition,
-                streams=condition.streams if condition.streams == result.streams else "both",
+                streams=_combine_streams([condition.affected_streams, result.affected_streams]),
                 latency_ms=max(condition.latency_ms, result.latency_ms),
                 rate_bytes_per_second=min(condition.rate_bytes_per_second, result.rate_bytes_per_second),
                 share=max(condition.share, result.share),
+                resets_any_data=condition.resets_any_data or result.resets_any_data,
             )
     return result
 
@@ -210,6 +220,18 @@ def combine_by_maximum(states: Iterable[PacketsOrDisk], normal: PacketsOrDisk) -
     """Combine states by taking the maximum of each field. For example, a disk is full if any claim says that it is full."""
     all_states = [normal, *states]
     return type(normal)(**{field: max(vars(state)[field] for state in all_states) for field in vars(normal)})
+
+
+def combine_packet_faults(claims: Iterable[PacketFaults]) -> PacketFaults:
+    """Combine packet faults by taking the largest fractions, in every stream that one of the claims affects."""
+    all_claims = list(claims)
+    streams = _combine_streams(claim.streams for claim in all_claims)
+    return replace(combine_by_maximum(all_claims, NO_PACKET_FAULTS), streams=streams)
+
+
+def _combine_streams(streams: Iterable[Streams]) -> Streams:
+    distinct = set(streams)
+    return distinct.pop() if len(distinct) == 1 else "both"
 
 
 def combine_replica_claims(claims: Iterable[ReplicaClaim]) -> ReplicaClaim:

@@ -35,6 +35,15 @@ class Link(NamedTuple):
     def __str__(self) -> str:
         return f"{self.source}->{self.target}"
 
+    @property
+    def reverse(self) -> Link:
+        """The link of the connections that the target opens to the source."""
+        return Link(self.target, self.source)
+
+
+Streams = Literal["requests", "responses", "both"]
+"""The directions of a link: `requests` flow from its source to its target, and `responses` flow back."""
+
 
 def all_links(replicas: tuple[str, ...]) -> tuple[Link, ...]:
     """Return every directed link of a cluster: first the links between replicas, then the links from clients."""
@@ -73,9 +82,10 @@ class Condition:
 
     mode: Mode = Mode.CLEAR
     """The link's behavior, such as delaying or dropping data. See `Mode`."""
-    streams: Literal["requests", "responses", "both"] = "both"
+    streams: Streams = "both"
     """The affected direction: `requests` (source to target), `responses` (target to source), or `both`. It applies
-    to the modes `latency`, `slow` and `drop`.
+    to the modes `latency`, `slow` and `drop`, and to `reset` with `resets_any_data`. If data is dropped in only one
+    direction, TCP's acknowledgments still pass, so that data keeps flowing in the other direction.
     """
     latency_ms: int = 0
     """In the mode `latency`, the delay of each chunk of data, in milliseconds."""
@@ -83,6 +93,14 @@ class Condition:
     """In the mode `slow`, the bandwidth limit of the link."""
     share: float = 1.0
     """The fraction of requests that are reset or lose their response, on networks that can affect individual requests."""
+    resets_any_data: bool = False
+    """In the mode `reset`, whether any data in `streams` resets its connection, even if no request precedes it."""
+
+    @property
+    def affected_streams(self) -> Streams:
+        """The directions that the mode affects. Refused and reset connections usually have no direction."""
+        has_direction = self.resets_any_data or self.mode not in (Mode.RESET, Mode.REFUSE)
+        return self.streams if has_direction else "both"
 
     def __str__(self) -> str:
         if self.mode is Mode.LATENCY:
@@ -102,14 +120,15 @@ class PacketFaults:
     `lost`, `duplicated` and `late` range from 0 to 1. A duplicate arrives up to `late_ms` after the original. A late
     message is delayed by up to `late_ms`, so later messages may overtake it.
 
-    These faults apply equally to client requests, responses and messages between replicas. They apply in addition to
-    the link's condition and the cluster's `baseline_packet_faults`.
+    These faults apply to the directions in `streams`, in addition to the link's condition and the cluster's
+    `baseline_packet_faults`.
     """
 
     lost: float = 0.0
     duplicated: float = 0.0
     late: float = 0.0
     late_ms: int = 0
+    streams: Streams = "both"
 
     def __str__(self) -> str:
         shares = {"lost": self.lost, "twice": self.duplicated, f"up to {self.late_ms} ms late": self.late}
@@ -190,6 +209,8 @@ class Ping:
     detail: str = ""
     may_be_refused: bool = False
     """Whether the outcome is `closed` on a network that shows a refused connection in that way too."""
+    request_arrived: bool | None = None
+    """Whether the request reached the target, or None if the network cannot tell."""
 
 
 @dataclass
@@ -343,7 +364,8 @@ class Cluster(Protocol):
     def probe_delivery(self, link: Link, messages: int) -> DeliveryStats:
         """Send test messages over the link, and count how many are lost, duplicated and late.
 
-        The link's condition does not affect the test messages, and they do not affect other messages.
+        The test messages are responses if the link's packet faults affect only responses. The link's condition does not
+        affect them, and they do not affect other messages.
         """
 
     def set_disk(self, replica: str, disk: DiskState) -> None:

@@ -13,6 +13,7 @@ from rashomon.faults.claims import (
     Skew,
     combine_by_maximum,
     combine_conditions,
+    combine_packet_faults,
     combine_replica_claims,
     combine_skews,
 )
@@ -73,10 +74,16 @@ class FaultContext:
     """Functions that `close` calls once links, disks and replicas are healed. They may be called more than once."""
     avoided_states: tuple[str, ...] = STOPPED_STATES
     """The states of the replicas that a random choice of targets passes over. Pass them to `choose_targets`."""
+    follows_data: bool = False
+    """Whether faults between replicas also affect the data in responses. See `rashomon.faults.directions`."""
 
     @classmethod
     def for_cluster(
-        cls, cluster: Cluster, lock_holders: LockHolders | None = None, avoided_states: tuple[str, ...] = STOPPED_STATES
+        cls,
+        cluster: Cluster,
+        lock_holders: LockHolders | None = None,
+        avoided_states: tuple[str, ...] = STOPPED_STATES,
+        follows_data: bool = False,
     ) -> Self:
         """Create a context for the cluster, in which no fault is active yet."""
         clock_setter = ClockSetter(cluster)
@@ -93,10 +100,7 @@ class FaultContext:
         return cls(
             cluster,
             links=Claims(combine_conditions, ChangeFilter(cluster.network.apply, CLEAR).apply),
-            packets=Claims(
-                lambda faults: combine_by_maximum(faults, NO_PACKET_FAULTS),
-                ChangeFilter(cluster.set_packet_faults, NO_PACKET_FAULTS).apply,
-            ),
+            packets=Claims(combine_packet_faults, ChangeFilter(cluster.set_packet_faults, NO_PACKET_FAULTS).apply),
             disks=Claims(
                 lambda disks: combine_by_maximum(disks, HEALTHY_DISK), ChangeFilter(set_disks, HEALTHY_DISK).apply
             ),
@@ -106,6 +110,7 @@ class FaultContext:
             membership=Reservations(),
             lock_holders=lock_holders,
             avoided_states=avoided_states,
+            follows_data=follows_data,
         )
 
     def close(self) -> list[str]:

@@ -2,8 +2,8 @@
 (`reset`).
 
 `latency`, `slow` and `reset` affect the links of a target: its links with other replicas, its links with clients, or
-both. Links are directed, and each message between replicas is a request on one link. So a message to the target is
-delayed once, and the target's reply, which is another message, is also delayed once.
+both. Between replicas, a message to the target is delayed once, and the target's reply is also delayed once, whichever
+side opened the connection (see `rashomon.faults.directions`). On a client's link, only the request is delayed.
 """
 
 from __future__ import annotations
@@ -12,21 +12,22 @@ import random
 from abc import abstractmethod
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Any, Literal
+from typing import Any, ClassVar, Literal
 
 from pydantic import Field, model_validator
 
-from rashomon.faults.cluster import CLIENT, Condition, Link, Mode, Ping
+from rashomon.faults.cluster import CLIENT, Condition, Link, Mode, Ping, Streams
 from rashomon.faults.context import FaultContext
+from rashomon.faults.directions import affected_streams, data_streams, stream_details
 from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
 from rashomon.faults.link_ends import ONLY_CLIENT_LINKS, LinkEnds, ends_problem, links_between_ends
 from rashomon.faults.probing import (
-    PING_BYTES,
     PING_TIMEOUT_SECONDS,
     ExpectedPing,
     expect_failure,
     expect_ok,
     measure_links,
+    ping_bytes,
 )
 from rashomon.faults.services import NO_SERVICES, ServiceMap, every_link, services_of
 from rashomon.faults.targets import (
@@ -66,6 +67,8 @@ class LinkFault(Fault):
 
     Options = LinkFaultOptions
     options: LinkFaultOptions
+    acts_on_data: ClassVar[bool] = True
+    """Whether the fault affects data whichever side connected. Otherwise it affects the connections of its links."""
 
     def unsupported_reason(self, run: RunContext) -> str | None:
         return links_problem(self.name, self.options, run)
@@ -73,10 +76,13 @@ class LinkFault(Fault):
     def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
         chosen, links, where = select_links(self.options, context, random)
         conditions = {link: self._condition(random) for link in links}
+        streams_by_link = data_streams(context, links, self.options.has_ends) if self.acts_on_data else {}
+        for link, streams in streams_by_link.items():
+            conditions[link] = self._in_streams(conditions.get(link) or conditions[link.reverse], streams)
         context.links.claim(number, conditions)
         description = self._severity() + where
-        details = self._details(conditions)
-        return Injection(self.name, number, chosen.replicas, description, links, chosen.roles, details)
+        details = self._details(conditions) | stream_details(streams_by_link)
+        return Injection(self.name, number, chosen.replicas, description, tuple(conditions), chosen.roles, details)
 
     def heal(self, context: FaultContext, injection: Injection) -> None:
         context.links.release(injection.number)
@@ -88,6 +94,10 @@ class LinkFault(Fault):
     @abstractmethod
     def _condition(self, rng: random.Random) -> Condition:
         """Return the condition to claim for one of the affected links."""
+
+    def _in_streams(self, condition: Condition, streams: Streams) -> Condition:
+        """Return a condition that has the same effect on the data in the given streams."""
+        return replace(condition, streams=streams)
 
     @abstractmethod
     def _severity(self) -> str:
@@ -105,7 +115,7 @@ _DEFAULT_JITTER_MS = 50
 class LatencyOptions(LinkFaultOptions):
     target: str = Field(default="all", description=TARGET_DESCRIPTION)
     latency_ms: int = Field(
-        default=100, ge=1, le=60_000, description="the network delay that is added to every request, in milliseconds"
+        default=100, ge=1, le=60_000, description="the delay that is added in each affected direction, in milliseconds"
     )
     jitter_ms: int = Field(
         default=_DEFAULT_JITTER_MS,
@@ -132,7 +142,8 @@ class LatencyOptions(LinkFaultOptions):
 
 
 class Latency(LinkFault):
-    """Adds network latency: every request on the affected links is delayed.
+    """Adds network latency. Between replicas, data is delayed in each direction, so a round trip takes twice the latency.
+    On a client's link, or with `from` and `to`, a round trip is delayed once.
 
     Each injection chooses a fixed delay for each link, using the run's seed. The proxies that carry the traffic add no
     random jitter themselves, because a run could then not be reproduced. The fault is verified by timing pings.
@@ -140,7 +151,7 @@ class Latency(LinkFault):
     """
 
     name = "latency"
-    summary = "delays requests on a target's links, by a different amount on each link"
+    summary = "delays the data on a target's links, by a different amount on each link"
     Options = LatencyOptions
     options: LatencyOptions
     traits = FaultTraits(
@@ -162,10 +173,16 @@ class Latency(LinkFault):
             )
 
         def expect(link: Link) -> ExpectedPing:
-            return _expect_longer(added_ms[str(link)] / 1000)
+            directions = 2 if affected_streams(injection, link, "requests") == "both" else 1
+            return _expect_longer(directions * added_ms[str(link)] / 1000)
 
         measurements = measure_links(context, measurable, injection.number, expect, faulty=True)
-        return measurements.evidence("{} links delay a ping as requested")
+        streams = {affected_streams(injection, link, "requests") for link in measurable}
+        if streams == {"requests"}:
+            return measurements.evidence("{} links delay a ping as requested")
+        if streams == {"both"}:
+            return measurements.evidence("{} links delay a ping and its response as requested")
+        return measurements.evidence("{} links delay a ping or its response as requested")
 
     def verify_healed(self, context: FaultContext, injection: Injection) -> Evidence:
         added_ms = injection.details["latency_ms"]
@@ -220,22 +237,27 @@ class Slow(LinkFault):
 
     def verify(self, context: FaultContext, injection: Injection) -> Evidence:
         rate = self.options.rate_bytes_per_second
-        seconds = PING_BYTES / rate
-        if seconds < MEASURABLE_SECONDS:
-            max_rate = int(PING_BYTES / MEASURABLE_SECONDS)
+        limited_bytes = {link: ping_bytes(affected_streams(injection, link, "both")) for link in injection.links}
+        if min(limited_bytes.values()) / rate < MEASURABLE_SECONDS:
+            max_rate = int(min(limited_bytes.values()) / MEASURABLE_SECONDS)
             return Evidence(
                 None, f"not measured: a ping is too small to measure {rate} bytes/s; the maximum is {max_rate} bytes/s"
             )
         measurements = measure_links(
-            context, injection.links, injection.number, lambda link: _expect_longer(seconds), faulty=True
+            context,
+            injection.links,
+            injection.number,
+            lambda link: _expect_longer(limited_bytes[link] / rate),
+            faulty=True,
         )
         return measurements.evidence("{} links slow a ping down to the bandwidth limit")
 
     def verify_healed(self, context: FaultContext, injection: Injection) -> Evidence:
-        seconds = PING_BYTES / self.options.rate_bytes_per_second
-        measurements = measure_links(
-            context, injection.links, injection.number, lambda link: _expect_shorter(seconds), faulty=False
-        )
+        def expect(link: Link) -> ExpectedPing:
+            limited_bytes = ping_bytes(affected_streams(injection, link, "both"))
+            return _expect_shorter(limited_bytes / self.options.rate_bytes_per_second)
+
+        measurements = measure_links(context, injection.links, injection.number, expect, faulty=False)
         return measurements.evidence("{} links no longer delay a ping")
 
     def _condition(self, rng: random.Random) -> Condition:
@@ -282,6 +304,9 @@ class Reset(LinkFault):
 
     def _condition(self, rng: random.Random) -> Condition:
         return Condition(Mode.RESET, share=self.options.share)
+
+    def _in_streams(self, condition: Condition, streams: Streams) -> Condition:
+        return replace(condition, streams=streams, resets_any_data=True)
 
     def _severity(self) -> str:
         return ""
@@ -361,7 +386,6 @@ def _expect_longer(seconds: float) -> ExpectedPing:
     min_seconds = seconds * 0.95  # another process's timer may fire slightly early by this clock
 
     def late(ping: Ping) -> bool:
-        # Where individual packets are delayed, a ping is delayed twice: when it connects, and when it sends.
         return ping.seconds >= min_seconds if ping.outcome == "ok" else ping.outcome == "timeout" and seconds >= 1
 
     def busy(ping: Ping) -> bool:

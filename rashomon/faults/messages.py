@@ -11,12 +11,14 @@ import math
 import random
 from abc import abstractmethod
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Literal
 
 from pydantic import Field
 
 from rashomon.faults.cluster import DeliveryStats, PacketFaults
 from rashomon.faults.context import FaultContext
+from rashomon.faults.directions import data_streams
 from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
 from rashomon.faults.links import EXPLORED_LINKS, LinkFaultOptions, links_problem, select_links
 from rashomon.faults.probing import Measurements
@@ -82,9 +84,12 @@ class MessageFault(Fault):
 
     def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
         chosen, links, where = select_links(self.options, context, random)
-        context.packets.claim(number, dict.fromkeys(links, self._packet_faults()))
+        faults_by_link = dict.fromkeys(links, self._packet_faults())
+        for link, streams in data_streams(context, links, self.options.has_ends).items():
+            faults_by_link[link] = replace(self._packet_faults(), streams=streams)
+        context.packets.claim(number, faults_by_link)
         description = f"{self.options.share * 100:g}% of {self.noun} {self.effect}{self._severity()} {where}"
-        return Injection(self.name, number, chosen.replicas, description, links, chosen.roles)
+        return Injection(self.name, number, chosen.replicas, description, tuple(faults_by_link), chosen.roles)
 
     def heal(self, context: FaultContext, injection: Injection) -> None:
         context.packets.release(injection.number)

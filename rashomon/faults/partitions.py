@@ -8,12 +8,13 @@ from typing import Any, Literal, NamedTuple
 
 from pydantic import Field
 
-from rashomon.faults.cluster import CLIENT, Condition, Link, Mode
+from rashomon.faults.cluster import CLIENT, Condition, Link, Mode, Streams
 from rashomon.faults.context import FaultContext
+from rashomon.faults.directions import affected_streams, data_streams, stream_details
 from rashomon.faults.fault import Evidence, Fault, FaultOptions, Injection, RunContext
 from rashomon.faults.link_ends import ONLY_CLIENT_LINKS, LinkEnds, ends_problem, links_between_ends
 from rashomon.faults.links import links_of, missing_links, one_replica_advice
-from rashomon.faults.probing import expect_failure, expect_ok, measure_links
+from rashomon.faults.probing import ExpectedPing, expect_failure, expect_lost_response, expect_ok, measure_links
 from rashomon.faults.services import services_of
 from rashomon.faults.targets import TARGET_DESCRIPTION, choose_targets, named_containers, target_problem, with_roles
 from rashomon.faults.traits import FaultTraits, MinorityState, TargetIsolation
@@ -219,8 +220,8 @@ class Partition(Fault):
 
         n2 -- n1 -- n3
 
-    `one-way` is an asymmetric partition. Requests from the target are lost, while requests to the target arrive.
-    `direction: incoming` reverses this:
+    `one-way` is an asymmetric partition. Data from the target is lost, including its responses, while data to the
+    target arrives. `direction: incoming` reverses this:
 
         n3  -x->  the others            the others  --->  n3
 
@@ -237,7 +238,7 @@ class Partition(Fault):
     replica, is put on a random side. `bridge` and `ring` leave non-members connected.
 
     A Compose service as the `target` is isolated from all other containers, unless the shape is `one-way` or `clients`.
-    `from` and `to` cut only the connections that one side opens to the other.
+    `from` and `to` cut only one direction.
 
     The fault is verified with pings, which must fail on the cut links and succeed on the other links.
     """
@@ -294,18 +295,30 @@ class Partition(Fault):
         else:
             cut = self._choose_cut(context, random)
         targets = with_roles(context.cluster, cut.targets)
-        links = tuple(sorted(cut.links))
-        context.links.claim(number, dict.fromkeys(links, Condition(Mode(self.options.block))))
+        conditions = dict.fromkeys(sorted(cut.links), Condition(Mode(self.options.block)))
+        streams_by_link = data_streams(context, conditions, self.options.has_ends)
+        conditions |= {link: self._cut_streams(streams) for link, streams in streams_by_link.items()}
+        context.links.claim(number, conditions)
         note = f" ({cut.note})" if cut.note else ""
         description = f"{label}: {cut.description}, {self.options.block}{note}"
-        return Injection(self.name, number, targets.replicas, description, links, targets.roles)
+        details = stream_details(streams_by_link)
+        return Injection(self.name, number, targets.replicas, description, tuple(conditions), targets.roles, details)
+
+    def _cut_streams(self, streams: Streams) -> Condition:
+        if self.options.block == "refuse" and streams == "responses":  # the other side may still connect and send
+            return Condition(Mode.RESET, streams, resets_any_data=True)
+        return Condition(Mode(self.options.block), streams)
 
     def verify(self, context: FaultContext, injection: Injection) -> Evidence:
         """Check that pings over the cut links fail in the requested way, and that pings over the other links succeed."""
-        outcome = "timeout" if self.options.block == "drop" else "refused"
-        cut = measure_links(
-            context, injection.links, injection.number, lambda link: expect_failure(outcome), faulty=True
-        )
+        drops = self.options.block == "drop"
+
+        def expect(link: Link) -> ExpectedPing:
+            if affected_streams(injection, link, "both") == "responses":
+                return expect_lost_response("timeout" if drops else "closed")
+            return expect_failure("timeout" if drops else "refused")
+
+        cut = measure_links(context, injection.links, injection.number, expect, faulty=True)
         replicas = context.cluster.replicas
         if self.options.shape == "clients":
             other_links = {Link(CLIENT, replica) for replica in replicas} - set(injection.links)

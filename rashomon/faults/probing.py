@@ -14,11 +14,11 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Literal
 
 from rashomon.faults.claims import FaultActivity
-from rashomon.faults.cluster import CLIENT, Condition, Link, Mode, Ping
+from rashomon.faults.cluster import CLIENT, Condition, Link, Mode, Ping, Streams
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence
 from rashomon.faults.parallel import in_parallel
@@ -115,6 +115,21 @@ def expect_failure(outcome: str, timeout_seconds: float | None = None) -> Expect
     )
 
 
+def expect_lost_response(outcome: str) -> ExpectedPing:
+    """Return the expectation that a ping fails with the given outcome, although its request arrives."""
+    failure = expect_failure(outcome)
+    return replace(
+        failure,
+        description=f"{outcome} after the request has arrived",
+        meets=lambda ping: failure.meets(ping) and ping.request_arrived is not False,
+    )
+
+
+def ping_bytes(streams: Streams) -> int:
+    """Return the minimum number of a ping's bytes that flow in the given streams."""
+    return PING_BYTES if streams == "both" else PING_BYTES // 2
+
+
 def predict_ping(link: Link, condition: Condition, timeout_seconds: float, busy: bool) -> Ping:
     """Predict the result of a ping on a link in this condition: the fastest result, or the slowest if `busy` is true.
 
@@ -128,10 +143,10 @@ def predict_ping(link: Link, condition: Condition, timeout_seconds: float, busy:
         Mode.REFUSE: "refused",
     }
     if condition.mode in outcomes:
-        return Ping(link, outcomes[condition.mode], 0.0)
+        return Ping(link, outcomes[condition.mode], 0.0, request_arrived=condition.affected_streams == "responses")
     seconds = condition.latency_ms / 1000 * (2 if condition.streams == "both" else 1)
     if condition.mode is Mode.SLOW:
-        seconds = (MAX_PING_BYTES if busy else PING_BYTES) / condition.rate_bytes_per_second
+        seconds = (MAX_PING_BYTES if busy else ping_bytes(condition.streams)) / condition.rate_bytes_per_second
     if busy and seconds:
         seconds += BUSY_SECONDS
     return Ping(link, "ok" if seconds < timeout_seconds else "timeout", seconds)

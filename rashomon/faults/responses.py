@@ -53,6 +53,7 @@ class LoseResponse(LinkFault):
     summary = "delivers requests but loses their responses, so that callers do not know the outcome"
     Options = LoseResponseOptions
     options: LoseResponseOptions
+    acts_on_data = False
     traits = FaultTraits(
         category="link",
         loses_step="response",

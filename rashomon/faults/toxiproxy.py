@@ -429,7 +429,7 @@ def _proxy_state(condition: Condition) -> _ProxyState:
     if condition.mode is Mode.REFUSE:
         return _ProxyState(enabled=False, toxics=())
     toxics: tuple[_Toxic, ...] = ()
-    streams = _STREAMS[condition.streams]
+    streams = _STREAMS[condition.affected_streams]
     if condition.mode is Mode.DROP:
         toxics = tuple(_Toxic("timeout", stream, {"timeout": 0}) for stream in streams)
     elif condition.mode is Mode.LATENCY:
@@ -439,7 +439,7 @@ def _proxy_state(condition: Condition) -> _ProxyState:
         rate = max(1, round(condition.rate_bytes_per_second / 1000))
         toxics = tuple(_Toxic("bandwidth", stream, {"rate": rate}) for stream in streams)
     elif condition.mode is Mode.RESET:
-        toxics = tuple(_Toxic("reset_peer", stream, {"timeout": 0}) for stream in _STREAMS["both"])
+        toxics = tuple(_Toxic("reset_peer", stream, {"timeout": 0}) for stream in streams)
     elif condition.mode in (Mode.RESET_RESPONSE, Mode.DROP_RESPONSE):
         kind = "reset_peer" if condition.mode is Mode.RESET_RESPONSE else "timeout"
         toxics = (_Toxic(kind, "downstream", {"timeout": 0}),)

@@ -56,6 +56,7 @@ def complete_case(case: RunSpec, system: System) -> RunSpec:
             "patient_final_reads": case.scenario is None,  # a scenario lists all of its reads itself
             "verifies_recovery": case.scenario is None,
             "avoids_stopped_replicas": True,
+            "faults_follow_data": system.sends_data_in_responses,
             "probe_resends": case.clients.resend or not (system.redirects_to_leader and case.clients.mode == "pinned"),
         }
     )

@@ -85,12 +85,13 @@ class Injector:
         listener: InjectionListener | None = None,
         lock_holders: LockHolders | None = None,
         avoids_stopped_replicas: bool = True,
+        follows_data: bool = False,
     ) -> None:
         self._cluster = cluster
         self._history = history
         self._listener = listener or InjectionListener()
         self._faults = FaultContext.for_cluster(
-            cluster, lock_holders, STOPPED_STATES if avoids_stopped_replicas else ()
+            cluster, lock_holders, STOPPED_STATES if avoids_stopped_replicas else (), follows_data
         )
         self._supervisor: Supervisor | None = getattr(cluster, "supervisor", None)
         self._healed: set[int] = set()
@@ -189,7 +190,10 @@ class Injector:
     def reset(self) -> list[str]:
         """Restore the cluster as `close` does, but allow later injections. No other call may be in progress."""
         problems = self.close()
-        self._faults = FaultContext.for_cluster(self._cluster, self._faults.lock_holders, self._faults.avoided_states)
+        closed = self._faults
+        self._faults = FaultContext.for_cluster(
+            self._cluster, closed.lock_holders, closed.avoided_states, closed.follows_data
+        )
         return problems
 
     def now(self) -> float:

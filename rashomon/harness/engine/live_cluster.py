@@ -79,14 +79,21 @@ class LiveCluster:
     Thread-safe. Only one call at a time injects or heals, and other such calls wait for it.
     """
 
-    def __init__(self, cluster: Cluster, context: RunContext, history: History, seed: int | None = None) -> None:
+    def __init__(
+        self,
+        cluster: Cluster,
+        context: RunContext,
+        history: History,
+        seed: int | None = None,
+        follows_data: bool = False,
+    ) -> None:
         """Wrap a cluster that has no active faults. `history` records the faults, and `seed` determines their random
-        choices.
+        choices. See `FaultContext` for `follows_data`.
         """
         self._cluster = cluster
         self._context = context
         self._random = random.Random(seed)
-        self._injector = Injector(cluster, history)
+        self._injector = Injector(cluster, history, follows_data=follows_data)
         self._changing = threading.RLock()
         self._attempts: dict[int, FaultAttempt] = {}
         """Every injection so far, by number."""
@@ -109,7 +116,7 @@ class LiveCluster:
             ),
             can_restore_members=system.can_restore_members,
         )
-        return cls(cluster, context, history, seed)
+        return cls(cluster, context, history, seed, system.sends_data_in_responses)
 
     # Replicas
 

@@ -53,6 +53,7 @@ class Nemesis(InjectionListener):
         order: StepOrder | None = None,
         lock_holders: LockHolders | None = None,
         avoids_stopped_replicas: bool = True,
+        follows_data: bool = False,
     ) -> None:
         """Prepare the nemesis. If `order` is given, injections follow that order of events instead of their scheduled
         times.
@@ -70,7 +71,7 @@ class Nemesis(InjectionListener):
         self._tasks = tasks
         self._order = order
         self._max_active = MAX_ACTIVE_FAULTS if spec.streams else MAX_ACTIVE_IN_SCENARIO
-        self._injector = Injector(cluster, history, self, lock_holders, avoids_stopped_replicas)
+        self._injector = Injector(cluster, history, self, lock_holders, avoids_stopped_replicas, follows_data)
         self._cleared = False
         self._lock = threading.Lock()
         """Guards the fields below."""

@@ -170,6 +170,7 @@ class Phases:
             controls.order,
             self.clients.lock_holders,
             spec.avoids_stopped_replicas,
+            spec.faults_follow_data,
         )
         if problems := self.nemesis.check():
             raise BadInput("; ".join(problems))

@@ -153,7 +153,7 @@ class LinkDirection:
         self.condition = CLEAR
         """The condition of the link if it affects this direction, else CLEAR."""
         self.packet_faults = NO_PACKET_FAULTS
-        """The packet faults that active faults have added. The attributes `self.lost`, `self.duplicated` and
+        """The packet faults that active faults have added to the link. The attributes `self.lost`, `self.duplicated` and
         `self.late` combine them with the run's baseline.
         """
         self.lost = self.duplicated = self.late = 0.0
@@ -246,9 +246,8 @@ class VirtualNetwork:
             self._lost_responses.apply(link, condition)
             self._loses_responses = bool(self._lost_responses.conditions) and not self.carries_packets
             is_clear = link in self._lost_responses.conditions
-            both = condition.streams == "both" or condition.mode in (Mode.RESET, Mode.REFUSE)
             for direction in (self.requests[link], self.responses[link]):
-                is_affected = not is_clear and (both or condition.streams == direction.stream)
+                is_affected = not is_clear and condition.affected_streams in ("both", direction.stream)
                 direction.condition = condition if is_affected else CLEAR
 
     def conditions(self) -> dict[Link, Condition]:
@@ -317,10 +316,11 @@ class VirtualNetwork:
         """Discard the overrides that have not matched a message yet."""
         self._overrides.clear()
 
-    def _set_packet_faults(self, link: Link, packet_faults: PacketFaults) -> None:
+    def _set_packet_faults(self, link: Link, link_faults: PacketFaults) -> None:
         baseline = self.baseline_packet_faults
         for direction in (self.requests[link], self.responses[link]):
-            direction.packet_faults = packet_faults
+            direction.packet_faults = link_faults
+            packet_faults = link_faults if link_faults.streams in ("both", direction.stream) else NO_PACKET_FAULTS
             direction.lost = _probability_of_either(baseline.lost, packet_faults.lost)
             direction.duplicated = _probability_of_either(baseline.duplicated, packet_faults.duplicated)
             direction.late = _probability_of_either(baseline.late, packet_faults.late)
@@ -331,6 +331,8 @@ class VirtualNetwork:
     def probe_delivery(self, link: Link, messages: int) -> DeliveryStats:
         """See `rashomon.faults.cluster.Cluster.probe_delivery`."""
         direction = self.requests[link]
+        if direction.packet_faults.streams == "responses":
+            direction = self.responses[link]
         next_random = (
             direction.message_types.get(_TEST_MESSAGE) or self._add_type(direction, _TEST_MESSAGE)
         ).next_random
@@ -348,12 +350,13 @@ class VirtualNetwork:
             pings.sent += 1
             elapsed_ns += direction.delay_ns + int(direction.jitter_ns * pings.next_random())
             mode = direction.condition.mode
+            arrived = direction.stream == "responses"
             if mode is Mode.REFUSE:
                 return Ping(link, "refused", elapsed_ns / SECOND)
             if mode is Mode.RESET:
-                return Ping(link, "closed", elapsed_ns / SECOND, "Connection reset by peer")
+                return Ping(link, "closed", elapsed_ns / SECOND, "Connection reset by peer", request_arrived=arrived)
             if mode is Mode.DROP:
-                return Ping(link, "timeout", timeout_seconds)
+                return Ping(link, "timeout", timeout_seconds, request_arrived=arrived)
             if target == "down":
                 return Ping(link, "closed", elapsed_ns / SECOND, f"{link.target} is down")
             elapsed_ns += _condition_delay(direction.condition, _PING_BYTES[direction.stream])

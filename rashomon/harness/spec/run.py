@@ -150,6 +150,8 @@ class RunSpec(ExtensibleSpec):
         "patient_final_reads",
         "verifies_recovery",
         "avoids_stopped_replicas",
+        "faults_follow_data",
+        "pinned_replicas",
         "probe_resends",
         "server_emulation",
         "expected_anomalies",
@@ -238,6 +240,17 @@ class RunSpec(ExtensibleSpec):
         default=False,
         description="Whether a fault's random target is chosen among the replicas that the fault can affect. It is true "
         "except in the randomized runs of a simulated search and in older runs.",
+    )
+    faults_follow_data: bool = Field(
+        default=False,
+        description="Whether faults between replicas affect data whichever side opened the connection. It is true except in "
+        "older runs, and for systems that send every message as a request.",
+    )
+    pinned_replicas: int = Field(
+        default=0,
+        ge=0,
+        description="The number of replicas to which clients are pinned, if `shared_keys` has to give each of them a writer "
+        "and a reader. In older runs it is 0, and every second client only reads, whichever replica it uses.",
     )
     probe_resends: bool = Field(
         default=True,

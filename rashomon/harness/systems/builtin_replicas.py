@@ -49,6 +49,7 @@ class BuiltinReplicas(System):
     }
     begin_run_erases: ClassVar[bool] = True
     needs_state_machine = True
+    sends_data_in_responses = False
     network_namespaces = "optional"
     # The journal is regularly compacted into a snapshot, and the action log has a size limit.
     most_stored_bytes = 512 * 1024**2

@@ -166,6 +166,10 @@ class System(ABC):
     """Whether clients can find the leader without help from the harness. If not, each client stays with one replica by
     default, and in `leader` mode the harness tells the clients which replica is the leader.
     """
+    sends_data_in_responses: ClassVar[bool] = True
+    """Whether a replica may send data over a connection that another replica has opened. If not, every message between
+    replicas is a request, and faults leave the empty responses alone.
+    """
     roles_come_from_client: ClassVar[bool] = False
     """Whether the role in a replica's status comes from the `role` method of the system's client. That method may be
     wrong, so the harness checks the reported roles for plausibility.

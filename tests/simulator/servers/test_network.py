@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from rashomon.faults.cluster import CLEAR, Condition, Link, Mode, PacketFaults
+from tests.faults.test_directions import N1_TO_N2, OPENERS, cluster_on, inject
 from tests.simulator.servers.support import Machines
 
 pytestmark = pytest.mark.slow
@@ -133,3 +134,35 @@ def test_the_writes_of_a_burst_can_be_read_separately(machines: Machines) -> Non
     machines.python("n1", source)
     (line,) = machines.run()
     assert line.endswith("True")
+
+
+EXCHANGE = """
+    me = gethostname()
+    peer = connect("n1" if me == "n2" else "n2", 80) if me == "{opener}" else accept(80)
+    time.sleep(1 - (time.monotonic() - start))
+    attempt(peer.sendall, bytes(1000))
+    data = b""
+    while len(data) < 1000 and isinstance(part := attempt(peer.recv, 1000), bytes) and part:
+        data += part
+    show(me, len(data))
+    time.sleep(1000)
+"""
+
+
+@OPENERS
+@pytest.mark.parametrize(
+    ("name", "options", "arrivals"),
+    [
+        ("latency", {"latency_ms": 300, "jitter_ms": 0}, ["1.3 s: n1 1000", "1.3 s: n2 1000"]),
+        ("latency", {**N1_TO_N2, "latency_ms": 300, "jitter_ms": 0}, ["1.0 s: n1 1000", "1.3 s: n2 1000"]),
+        ("slow", {**N1_TO_N2, "rate_bytes_per_second": 2000}, ["1.0 s: n1 1000", "1.6 s: n2 1000"]),
+        ("partition", {"shape": "one-way", "target": "n1"}, ["1.0 s: n1 1000"]),
+        ("packet-loss", {**N1_TO_N2, "share": 1}, ["1.0 s: n1 1000"]),
+    ],
+)
+def test_a_fault_affects_data_whichever_side_connected(machines, name, options, arrivals, opener):
+    for machine in ("n1", "n2") if opener == "n2" else ("n2", "n1"):
+        machines.python(machine, EXCHANGE.format(opener=opener))
+    assert machines.run(0.5) == []
+    inject(cluster_on(machines.world.network), name, options)
+    assert sorted(machines.run(5)) == arrivals

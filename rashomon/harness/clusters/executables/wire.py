@@ -22,9 +22,10 @@ When the network is up, the process prints `{"namespaces": {"n1": 7}}`, which me
 namespace of n1. Each input line is then a request, and gets a response line with the same `id`:
 
     {"id": 1, "rules": {"n1->n2": {"mode": "drop", ...}}}     replace all rules; a rule has all fields of `Condition` and
-                                                              `PacketFaults` in `rashomon.faults.cluster`
+                                                              `PacketFaults` in `rashomon.faults.cluster`, whose
+                                                              `streams` is called `packet_streams`
     {"id": 2, "ping": ["n1", "n2", 0.5]}                      connect from n1 to n2, and wait up to 0.5 s for an echo
-    {"id": 3, "probe": ["n1", "n2", 100, 0.2]}                send 100 probe messages, which may be delayed by 0.2 s
+    {"id": 3, "probe": ["n1", "n2", 100, 0.2, false]}         send 100 probe messages, which may be delayed by 0.2 s
     {"id": 4, "counts": true}                                 count the affected packets by link and effect, and the
                                                               client's data packets by destination
     {"id": 5, "socket": "client"}                             open a TCP socket in the namespace of `client`; instead of a
@@ -73,7 +74,8 @@ _CLIENT = "client"
 _PING = b"p" * 60
 _PROBE_SECONDS = 0.2  # extra time for a probe message on a busy machine
 
-_TCP, _UDP, _SYN, _RST, _ACK = 6, 17, 0x02, 0x04, 0x10
+_TCP, _UDP = 6, 17
+_FIN, _SYN, _RST, _ACK = 0x01, 0x02, 0x04, 0x10
 _TUNSETIFF, _IFF_TUN, _IFF_NO_PI = 0x400454CA, 0x0001, 0x1000
 _SIOCSIFFLAGS, _SIOCSIFADDR, _SIOCSIFNETMASK, _SIOCSIFMTU = 0x8914, 0x8916, 0x891C, 0x8922
 _IFF_UP = 0x1
@@ -120,6 +122,9 @@ class PacketForwarder:
         self.is_measurement = False
         """Whether the packet being forwarded belongs to a ping or a probe."""
         self.probe_ports: set[bytes] = set()
+        self.pings: dict[tuple[str, int], bool] = {}
+        """For the source address of each ping in progress, whether its request has arrived."""
+        self.reset_requests: Counter[tuple[Address, Address]] = Counter()
         self.timers: list[tuple[float, int, Callable[[], None]]] = []
         self.numbers = itertools.count()
         self.tracker = exchanges.ExchangeTracker(self.deliver, self.reset_both_ends, self.call_at, self.counts)
@@ -184,7 +189,7 @@ class PacketForwarder:
         """
         port = packet[start + 2 : start + 4]
         if packet[9] == _TCP:
-            return port != _ECHO and len(packet) > start + (packet[start + 12] >> 4) * 4
+            return port != _ECHO and _has_data(packet, start)
         return packet[9] == _UDP and port not in self.probe_ports
 
     def open_connection(self, addresses: bytes, ports: bytes) -> None:
@@ -221,24 +226,31 @@ class PacketForwarder:
             _write(target, packet)
             return
         due: float | None = 0.0
-        if not is_probe and rule["streams"] != ("requests" if is_response else "responses"):
+        other_stream = "requests" if is_response else "responses"
+        if not is_probe and rule["streams"] != other_stream:
             due = self.apply_mode(packet, start, target, link, is_response, rule)
-        if due is None:
-            return
+        if due is not None and rule["packet_streams"] != other_stream:
+            due = self.apply_packet_faults(packet, target, link, due, rule)
+        if due:
+            self.count(link, "delayed")
+            self.call_at(due, lambda: _write(target, packet))
+        elif due is not None:
+            _write(target, packet)
+
+    def apply_packet_faults(
+        self, packet: bytes, target: int, link: tuple[Address, Address], due: float, rule: Rule
+    ) -> float | None:
+        """Lose, duplicate or delay a packet at random. `due` and the result are as the result of `apply_mode`."""
         if random.random() < rule["lost"]:
             self.count(link, "lost")
-            return
+            return None
         late_seconds = rule["late_ms"] / 1000
         if random.random() < rule["duplicated"]:
             self.count(link, "duplicated")
             self.call_at(time.monotonic() + random.random() * late_seconds, lambda: _write(target, packet))
         if random.random() < rule["late"]:
-            due = max(due, time.monotonic()) + random.random() * late_seconds
-        if due:
-            self.count(link, "delayed")
-            self.call_at(due, lambda: _write(target, packet))
-        else:
-            _write(target, packet)
+            return max(due, time.monotonic()) + random.random() * float(late_seconds)
+        return due
 
     def apply_mode(
         self, packet: bytes, start: int, target: int, link: tuple[Address, Address], is_response: bool, rule: Rule
@@ -251,6 +263,8 @@ class PacketForwarder:
         mode = rule["mode"]
         if mode == "clear" or mode in _LOSES_RESPONSES:
             return 0.0
+        if mode == "drop" and rule["streams"] != "both" and _is_acknowledgment(packet, start):
+            return 0.0
         if mode == "drop" or (mode in ("refuse", "reset") and packet[9] != _TCP):
             self.count(link, "lost")
             return None
@@ -260,17 +274,15 @@ class PacketForwarder:
                 _write(self.devices[packet[12:16]], _reset(packet, start))
             return None
         if mode == "reset":
-            has_data = len(packet) > start + (packet[start + 12] >> 4) * 4
-            if not has_data or is_response or random.random() >= rule["share"]:
+            is_trigger = _has_data(packet, start) and (rule["resets_any_data"] or not is_response)
+            if not is_trigger or random.random() >= rule["share"]:
                 return 0.0
-            # Deliver every second request despite the reset, so that half of the affected operations take effect.
-            self.count(link, "reset")
-            _write(self.devices[link[0]], _reset(packet, start))
-            arrives = self.counts[f"{self.link_name(link)} reset"] % 2
-            _write(target, packet if arrives else _reset(packet, start, forward=True))
+            self.reset_connection(packet, start, link, is_response)
             return None
         now = time.monotonic()
         if mode == "latency":
+            if self.is_measurement and packet[9] == _TCP and not _has_data(packet, start):
+                return 0.0  # a ping measures one round trip, without the handshake
             return float(now + rule["latency_ms"] / 1000)
         free_at = max(self.free_at.get((*link, is_response), 0.0), now)
         if free_at > now + _MAX_BACKLOG_SECONDS:
@@ -278,6 +290,19 @@ class PacketForwarder:
             return None
         self.free_at[(*link, is_response)] = free_at + len(packet) / rule["rate_bytes_per_second"]
         return self.free_at[(*link, is_response)]
+
+    def reset_connection(self, packet: bytes, start: int, link: tuple[Address, Address], is_response: bool) -> None:
+        """Reset the connection of a packet. Every second request still arrives, so that half of the affected operations
+        take effect.
+        """
+        self.count(link, "reset")
+        if not is_response and not self.is_measurement:
+            self.reset_requests[link] += 1
+            if self.reset_requests[link] % 2:
+                _write(self.devices[link[0]], _reset(packet, start))
+                self.deliver(packet)
+                return
+        self.reset_both_ends(packet)
 
     def deliver(self, packet: bytes) -> None:
         _write(self.devices[packet[16:20]], packet)
@@ -307,7 +332,7 @@ class PacketForwarder:
     def echo(self, listener: socket.socket) -> None:
         """Accept a connection, echo the first data that arrives on it, and close it."""
         try:
-            connection, _ = listener.accept()
+            connection, source = listener.accept()
         except OSError:
             return
         connection.setblocking(False)
@@ -315,15 +340,16 @@ class PacketForwarder:
         def respond() -> None:
             self.unwatch(connection.fileno())
             with suppress(OSError):
-                connection.send(connection.recv(4096))
+                request = connection.recv(4096)
+                if request and source in self.pings:
+                    self.pings[source] = True
+                connection.send(request)
             connection.close()
 
         self.watch(connection.fileno(), respond)
 
-    def ping(self, source: str, target: str, timeout_seconds: float, done: Callable[[str, float], None]) -> None:
-        """Connect from `source` to `target` and wait for an echo. Calls `done` with `ok`, `timeout`, `refused` or
-        `closed`, and the duration.
-        """
+    def ping(self, source: str, target: str, timeout_seconds: float, done: Callable[..., None]) -> None:
+        """Connect from `source` to `target` and wait for an echo. Calls `done` with the fields of a `Ping`."""
         began = time.monotonic()
         connection = self.open_socket(source)
         connection.setblocking(False)
@@ -335,7 +361,7 @@ class PacketForwarder:
                 is_over = True
                 self.unwatch(connection.fileno())
                 connection.close()
-                done(outcome, time.monotonic() - began)
+                done(outcome=outcome, seconds=time.monotonic() - began, request_arrived=self.pings.pop(address, False))
 
         def proceed() -> None:
             code = connection.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
@@ -357,16 +383,25 @@ class PacketForwarder:
                 finish("closed")
 
         connection.connect_ex((socket.inet_ntoa(self.addresses[target]), ECHO_PORT))
+        address = connection.getsockname()
+        self.pings[address] = False
         self.watch(connection.fileno(), proceed, select.EPOLLOUT)
         self.call_at(began + timeout_seconds, lambda: finish("timeout"))
 
     def probe(
-        self, source: str, target: str, messages: int, late_seconds: float, done: Callable[[dict[str, int]], None]
+        self,
+        source: str,
+        target: str,
+        messages: int,
+        late_seconds: float,
+        as_responses: bool,
+        done: Callable[[dict[str, int]], None],
     ) -> None:
         """Send one UDP probe message per millisecond from `source` to `target`, and count the lost, duplicated and late
         messages.
 
-        The link's mode does not affect probe messages. A message is late if a later message has overtaken it.
+        The link's mode does not affect probe messages. A message is late if a later message has overtaken it. With
+        `as_responses`, the messages count as responses on the link from `target` to `source`.
         """
         receiver = self.open_socket(target, socket.SOCK_DGRAM)
         receiver.setblocking(False)
@@ -376,6 +411,10 @@ class PacketForwarder:
         sender.connect((socket.inet_ntoa(self.addresses[target]), port))
         arrived: list[int] = []
         self.probe_ports.add(struct.pack("!H", port))
+        sender_host, sender_port = sender.getsockname()
+        reverse = self.addresses[target] + socket.inet_aton(sender_host) + struct.pack("!HH", port, sender_port)
+        if as_responses:
+            self.opened[reverse] = None
 
         def receive() -> None:
             with suppress(BlockingIOError):
@@ -394,6 +433,7 @@ class PacketForwarder:
             receive()
             self.unwatch(receiver.fileno())
             self.probe_ports.discard(struct.pack("!H", port))
+            self.opened.pop(reverse, None)
             receiver.close()
             sender.close()
             first = list(dict.fromkeys(arrived))
@@ -454,10 +494,10 @@ class PacketForwarder:
             reply()
         elif "ping" in request:
             source, target, seconds = request["ping"]
-            self.ping(source, target, seconds, lambda outcome, took: reply(outcome=outcome, seconds=took))
+            self.ping(source, target, seconds, reply)
         elif "probe" in request:
-            source, target, messages, late_seconds = request["probe"]
-            self.probe(source, target, messages, late_seconds, lambda counts: reply(counts=counts))
+            source, target, messages, late_seconds, as_responses = request["probe"]
+            self.probe(source, target, messages, late_seconds, as_responses, lambda counts: reply(counts=counts))
         elif request.keys() & {"follow", "watch", "exchanges", "details", "release"}:
             reply(**self.tracker.respond(request))
         elif "refusals" in request:
@@ -474,6 +514,19 @@ class PacketForwarder:
 
 def _reversed(addresses: bytes, ports: bytes) -> bytes:
     return addresses[4:] + addresses[:4] + ports[2:] + ports[:2]
+
+
+def _has_data(packet: bytes, start: int) -> bool:
+    """Return whether a TCP packet carries data. Its TCP header begins at `start`."""
+    return len(packet) > start + (packet[start + 12] >> 4) * 4
+
+
+def _is_acknowledgment(packet: bytes, start: int) -> bool:
+    """Return whether a TCP packet only acknowledges or rejects what the other side has sent."""
+    if packet[9] != _TCP or _has_data(packet, start):
+        return False
+    flags = packet[start + 13]
+    return bool(flags & (_ACK | _RST)) and not flags & _FIN
 
 
 def _write(device: int, packet: bytes) -> None:

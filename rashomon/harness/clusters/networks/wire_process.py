@@ -25,7 +25,6 @@ from rashomon.faults.cluster import (
     Condition,
     DeliveryStats,
     Link,
-    Mode,
     NetworkError,
     PacketFaults,
     PacketsHit,
@@ -139,11 +138,12 @@ class WireNetwork:
         self.apply(dict.fromkeys(self._wanted, CLEAR))
 
     def probe_delivery(self, link: Link, messages: int) -> DeliveryStats:
-        late_seconds = self._packet_faults[link].late_ms / 1000
-        seconds = messages / 1000 + late_seconds
-        return DeliveryStats(
-            **self._request(seconds, probe=[link.source, link.target, messages, late_seconds])["counts"]
-        )
+        faults = self._packet_faults[link]
+        late_seconds = faults.late_ms / 1000
+        as_responses = faults.streams == "responses"
+        ends = link.reverse if as_responses else link
+        response = self._request(messages / 1000 + late_seconds, probe=[*ends, messages, late_seconds, as_responses])
+        return DeliveryStats(**response["counts"])
 
     def conditions(self) -> dict[Link, Condition]:
         with self._changing:
@@ -187,7 +187,7 @@ class WireNetwork:
             response = self._request(timeout_seconds, ping=[link.source, link.target, timeout_seconds])
         except NetworkError as error:
             return Ping(link, "unprobed", time.monotonic() - began, str(error))
-        return Ping(link, response["outcome"], response["seconds"])
+        return Ping(link, response["outcome"], response["seconds"], request_arrived=response["request_arrived"])
 
     def connect(self, source: str, address: tuple[str, int], timeout_seconds: float) -> socket.socket:
         """Open a TCP connection from the network namespace of `source` to `address`, such as `("n1", 8000)`. Raises
@@ -247,7 +247,6 @@ class WireNetwork:
 
 
 def _rule(condition: Condition, packets: PacketFaults) -> dict[str, Any]:
-    """Convert a link's state to a rule for `wire.py`. Refusing or resetting connections always affects both directions."""
-    has_no_direction = condition.mode in (Mode.RESET, Mode.REFUSE)
-    streams = "both" if has_no_direction else condition.streams
-    return {**asdict(packets), **asdict(condition), "mode": condition.mode.value, "streams": streams}
+    """Convert a link's state to a rule for `wire.py`."""
+    streams = {"streams": condition.affected_streams, "packet_streams": packets.streams}
+    return {**asdict(packets), **asdict(condition), "mode": condition.mode.value, **streams}

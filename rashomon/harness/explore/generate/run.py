@@ -85,7 +85,7 @@ from rashomon.harness.workloads.workload import WorkloadTraits
 from rashomon.node.protocols import PROTOCOLS, protocol_traits
 from rashomon.node.registry import declared_traits
 
-GENERATOR_VERSION = 3
+GENERATOR_VERSION = 4
 """Raise this number when seeds generate other runs, so that a saved seed is not mistaken for the run that failed."""
 
 MIN_SECONDS = 5.0

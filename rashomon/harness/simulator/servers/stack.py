@@ -32,6 +32,8 @@ SOL_SOCKET = 1
 _REUSE_ADDRESS, _REUSE_PORT, _ONLY_IPV6 = (SOL_SOCKET, 2), (SOL_SOCKET, 15), (41, 26)
 _EPHEMERAL_PORTS = range(32_768, 61_000)
 _DIRECT_DELAY_NS = 20_000
+_ACKNOWLEDGMENTS = ("accepted", "refused", "reset")
+"""The kinds of packets that only acknowledge or reject what the other side has sent."""
 
 _Socket = TypeVar("_Socket", bound=NetworkSocket)
 
@@ -78,7 +80,8 @@ class Route:
 
     @property
     def is_cut(self) -> bool:
-        return self.condition.mode in (Mode.DROP, Mode.REFUSE)
+        """Whether not even an acknowledgment passes."""
+        return self.condition.mode in (Mode.DROP, Mode.REFUSE) and self.condition.affected_streams == "both"
 
     @property
     def delay_ns(self) -> int:
@@ -91,7 +94,8 @@ class Route:
 
     def send(self, kind: str, size: int, deliver: Callable[[], object]) -> None:
         """Send a packet with `size` bytes of data. The mode `reset` lets it pass, since it affects only some TCP packets."""
-        if self.direction is None or self.condition.mode is Mode.RESET:
+        passes_cut = self.condition.mode is Mode.DROP and not self.is_cut and kind in _ACKNOWLEDGMENTS
+        if self.direction is None or self.condition.mode is Mode.RESET or passes_cut:
             self._world.loop.call_later(self.delay_ns, deliver)
             return
         text = b'{"type":"%b","port":%d,"bytes":%d}' % (kind.encode(), self._port, size)

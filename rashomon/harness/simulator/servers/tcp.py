@@ -2,8 +2,8 @@
 
 A sender reads its far end, and sends the bytes in segments that carry their position in the stream. The end of the stream takes
 one more position. Lost segments are sent again with Linux's backoff, so a connection stays silent for a while after a long
-partition, as a real one does. Acknowledgments take no time, and are lost only on a link that is cut. There is no congestion
-control, and no limit on the number of connections that wait to be accepted.
+partition, as a real one does. Acknowledgments take no time, and are lost only on a link that is cut in both directions.
+There is no congestion control, and no limit on the number of connections that wait to be accepted.
 
 No fault affects a loopback connection within a process, such as that of a gRPC gateway. In a Go server with one CPU, such a
 connection is direct: the process gets both ends of one socket pair, so that its data costs no stops and no events.
@@ -325,14 +325,19 @@ class TcpSocket(StreamSocket):
             route.send("reset", 0, self._peer._on_reset)
         elif route.condition.mode is Mode.REFUSE:
             self._loop.call_later(route.delay_ns, self._on_reset)
-        elif (
-            route.condition.mode is Mode.RESET and data and self.target and self._roll("reset") < route.condition.share
-        ):
+        elif data and self._triggers_reset():
             self._loop.call_later(route.delay_ns, self._on_reset)
             # As in a real cluster, half of the requests take effect although their connection is reset.
-            route.send("data", len(data), arrive if self._roll("arrives") < 0.5 else self._peer._on_reset)
+            arrives = bool(self.target) and self._roll("arrives") < 0.5
+            route.send("data", len(data), arrive if arrives else self._peer._on_reset)
         else:
             route.send("data" if data else "close", len(data), arrive)
+
+    def _triggers_reset(self) -> bool:
+        """Return whether the segment that is being sent resets the connection."""
+        condition = self._route.condition
+        is_trigger = condition.mode is Mode.RESET and (bool(self.target) or condition.resets_any_data)
+        return is_trigger and self._roll("reset") < condition.share
 
     def _roll(self, purpose: str) -> float:
         return random_share_for(self._stack.world.seed, purpose, self._stack.name, self.local.port, self._sent)

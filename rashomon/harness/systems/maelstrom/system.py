@@ -76,6 +76,7 @@ class Maelstrom(System):
     clusters: ClassVar[tuple[str, ...]] = ("simulated",)
     accepts_seeded_bugs = False
     redirects_to_leader = False
+    sends_data_in_responses = False
     can_be_watched = False
     needs_client_check = False
     has_clocks = True  # in virtual time; see `problem_of_fault`
