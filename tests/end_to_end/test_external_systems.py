@@ -806,6 +806,23 @@ def test_known_bugs_are_found(trial: Trial, system: str) -> None:
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("replicas", [2, 3])
+def test_latency_delays_the_stream_that_a_redis_replica_has_opened(trial: Trial, replicas: int) -> None:
+    skip_client_check(trial, str(BUILTIN_SYSTEMS_DIRECTORY / "redis.yaml"))
+    campaign = f"""
+        systems: {{redis: {{sentinel: false}}}}
+        replicas: {replicas}
+        duration_seconds: 5
+        clients: {{rate_per_second: 50}}
+        faults: {{latency: {{latency_ms: 1200, jitter_ms: 0, at_seconds: [0.5], for_seconds: 4}}}}
+        checks: {{checkers: [staleness], staleness_limit_ms: 500}}
+        expect: violation
+    """
+    run_builtin_system(trial, campaign)
+    assert trial.outcome()["faults"]["verified"] == 1
+
+
+@pytest.mark.long
 @pytest.mark.parametrize(("system", "fate"), [("redlock", "accepted"), ("etcd", "rejected")])
 def test_only_fencing_tokens_stop_a_paused_holder(trial: Trial, system: str, fate: str) -> None:
     skip_client_check(trial, str(BUILTIN_SYSTEMS_DIRECTORY / f"{system}.yaml"))

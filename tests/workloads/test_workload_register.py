@@ -12,7 +12,7 @@ import pytest
 from inline_snapshot import snapshot
 from pydantic import ValidationError
 
-from rashomon.harness.campaign.load import parse_campaign
+from rashomon.harness.campaign.load import load_campaign, parse_campaign
 from rashomon.harness.checkers.check import check
 from rashomon.harness.checkers.text.client_advice import question_of_client
 from rashomon.harness.workloads import WORKLOADS, make_workload
@@ -134,6 +134,49 @@ def test_on_shared_keys_every_replica_has_readers_and_every_group_a_writer() -> 
         assert all(len(keys) == 1 for keys in busy.values())
         assert {next(iter(busy[client])) for client in plans.keys() - readers} == {"k0.0", "k1.0", "k2.0"}
         assert workload.plan(10 * 7 + 2, 900)["key"].startswith("k0.")
+
+
+def roles_by_replica(case, replicas):
+    """Return, for each replica, whether each of its clients only reads."""
+    workload, dedicated = make_workload(case), case.clients.readers(replicas)
+    roles = {replica: [] for replica in range(replicas)}
+    for client in range(case.clients.concurrency):
+        only_reads = all(workload.plan(client, number)["f"] == "read" for number in range(40))
+        roles[client % replicas].append(only_reads or client in dedicated)
+    return roles
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("clients", ["{}", "{dedicated_readers: true}"])
+def test_with_default_clients_every_replica_has_a_writer_and_a_reader(tmp_path: Path, clients: str) -> None:
+    for replicas in range(2, 26):
+        (tmp_path / "trial.yaml").write_text(
+            f"{{systems: redis, replicas: {replicas}, seeds: [1, 2], clients: {clients}}}"
+        )
+        for case in load_campaign(tmp_path / "trial.yaml"):
+            assert all(set(roles) == {False, True} for roles in roles_by_replica(case, replicas).values()), replicas
+
+
+def test_the_only_client_of_a_replica_writes(tmp_path: Path) -> None:
+    (tmp_path / "trial.yaml").write_text("{systems: redis, replicas: 3, seeds: [1, 2], clients: {concurrency: 4}}")
+    for case in load_campaign(tmp_path / "trial.yaml"):
+        assert all(False in roles for roles in roles_by_replica(case, 3).values())
+
+
+def test_replicas_without_clients_do_not_shift_the_readers(tmp_path: Path) -> None:
+    (tmp_path / "store.yaml").write_text(
+        """
+        kinds: {data: {run: sleep 9, replicas: 2}, arbiter: {run: sleep 9, clients: false}}
+        http:
+          port: 80
+          operations: {read: {request: "GET /{key}", result: ""}, write: {request: "PUT /{key}", body: "{value}"}}
+        """
+    )
+    (tmp_path / "trial.yaml").write_text("systems: store.yaml")
+    (case,) = load_campaign(tmp_path / "trial.yaml")
+    assert all(set(roles) == {False, True} for roles in roles_by_replica(case, 2).values())
+    older = case.model_copy(update={"pinned_replicas": 0})
+    assert roles_by_replica(older, 2) == {0: [True] * 5, 1: [False] * 5}
 
 
 def test_a_cas_compares_with_what_its_process_saw_last_on_the_key() -> None:

@@ -18,6 +18,7 @@ from rashomon.harness.campaign.axes import (
     parse_workload,
 )
 from rashomon.harness.campaign.check_point import check_point
+from rashomon.harness.campaign.client_placement import with_clients_for_all_replicas
 from rashomon.harness.campaign.defaults import complete_case, complete_scenario, default_workload
 from rashomon.harness.campaign.expectation import Expectation, check_anomaly_names, parse_expectation
 from rashomon.harness.campaign.fault_syntax import parse_nemesis
@@ -182,6 +183,8 @@ def make_cases(
             check_scenario(case, system)
             check_point(case, case.scenario)
             case = complete_scenario(case, own_keys)
+        else:
+            case = with_clients_for_all_replicas(case, system)
         for seed in entry.seeds:
             yield case.model_copy(update={"seed": seed, "case": f"{name}, seed {seed}"})
 

@@ -21,7 +21,8 @@ class ClientsSpec(ExtensibleSpec):
         default=10,
         ge=1,
         le=200,
-        description="The number of concurrent clients, at most 200. Each client has one pending operation at a time.",
+        description="The number of concurrent clients, at most 200. Each client has one pending operation at a time. The "
+        "default is raised if a replica would otherwise lack a writer or a reader.",
     )
     rate_per_second: float = Field(
         default=0.0,

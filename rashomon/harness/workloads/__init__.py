@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import cache
 
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.workloads.workload import Workload
+from rashomon.harness.workloads.workload import ClientPlacement, Workload
 from rashomon.node.registry import Registry
 
 WORKLOADS = Registry(
@@ -66,4 +66,7 @@ def make_workload(spec: RunSpec) -> Workload:
     """
     workload_class: type[Workload] = WORKLOADS[spec.workload.name]
     options = {**getattr(workload_class.Options, "values_in_older_runs", {}), **spec.workload.options}
-    return workload_class(workload_class.Options.model_validate(options), spec.clients.concurrency, spec.seed)
+    workload = workload_class(workload_class.Options.model_validate(options), spec.clients.concurrency, spec.seed)
+    if replicas := min(spec.pinned_replicas, spec.replicas):
+        workload.placement = ClientPlacement(replicas, spec.clients.concurrency - len(spec.clients.readers(replicas)))
+    return workload

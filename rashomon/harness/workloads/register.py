@@ -16,8 +16,9 @@ clients are blocked on writes that get no response. At least one client in each 
 
 **Shared keys.** Many systems serve reads from a replica's local copy, which can be stale. Such reads are much faster
 than writes, so readers would soon move on to keys that no client writes yet. With the option `shared_keys`, each group
-of clients keeps the same busy key for the whole run. Unless `readers` is set, every second client then only reads.
-Neighboring clients use different replicas, so a reader can detect that its replica has missed a neighbor's write.
+of clients keeps the same busy key for the whole run. Unless `readers` is set, every second client of each replica then
+only reads. Neighboring clients use different replicas, so a reader can detect that its replica has missed a neighbor's
+write.
 
 **Mixed keys.** On a shared key, another client's write soon hides a lost write. With the option `mixed_keys`, half of the
 operations on busy keys therefore go to keys that only one client writes. The others go to the group's shared key.
@@ -154,10 +155,20 @@ class Register(KeyedWorkload):
 
     def _only_reads(self, client: int) -> bool:
         members = self.members(self.group(client))
-        if not self.options.readers:
+        if not self.options.readers and self.placement is None:
             return (client + self.seed) % 2 == 1 and len(members) > 1
+        if not self.options.readers:
+            return self._is_second_on_replica(client) and not all(map(self._is_second_on_replica, members))
         writer = members[int(random_share_for(self.seed, "writer", members.start) * len(members))]
         return client != writer and random_share_for(self.seed, "reader", client) < self.options.readers
+
+    def _is_second_on_replica(self, client: int) -> bool:
+        """Return true for every second client of each replica, unless that would leave the replica without a writer."""
+        assert self.placement is not None
+        replicas, clients = self.placement
+        turn, replica = divmod(client, replicas)
+        is_alone = replica + replicas >= clients
+        return (turn + replica + self.seed) % 2 == 1 and not is_alone
 
     def key(self, process: int, number: int) -> str:
         key = super().key(process, number)

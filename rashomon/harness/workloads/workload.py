@@ -119,6 +119,13 @@ def _read_test(machine_name: str, model_name: str) -> Callable[[Operation], bool
     return is_pure_whatever_its_result
 
 
+class ClientPlacement(NamedTuple):
+    """Says that the clients below the number `clients` are dealt to the replicas in turn. Any others only read."""
+
+    replicas: int
+    clients: int
+
+
 class Workload(ABC):
     """Generates the operations that clients send, and names the checkers that verify the history.
 
@@ -182,6 +189,8 @@ class Workload(ABC):
     """A headline for each anomaly of a single record. The system's `record_name` takes the place of `{}`."""
     traits: ClassVar[WorkloadTraits] = WorkloadTraits()
     """The option values that `rashomon explore` randomizes. Subclasses do not inherit traits."""
+    placement: ClientPlacement | None = None
+    """How the clients are pinned to replicas, if the run records that. The harness sets it before the first `plan`."""
 
     def __init__(self, options: WorkloadOptions, clients: int, seed: int) -> None:
         """Create the workload for one run. `clients` is the number of concurrent clients, and `seed` is the run's
