@@ -104,6 +104,29 @@ def test_a_repetition_that_fails_to_start_does_not_clear_a_stall(tmp_path):
     assert search.outcome().verdict == "unknown"
 
 
+OVERLOADED = RunOutcome("unknown", "overloaded", "folder", has_overloaded_clients=True)
+
+
+@pytest.mark.parametrize(("last", "verdict"), [(VALID, "valid"), (OVERLOADED, "unknown")])
+def test_a_run_whose_clients_were_overloaded_is_repeated_with_fewer(tmp_path, last, verdict):
+    search = search_of(describe(tmp_path), replicas=3)
+    counts = []
+    for outcome in (OVERLOADED, OVERLOADED, last):
+        trial = search.next_trial()
+        counts.append(trial.entry["clients"]["concurrency"])
+        search.record(trial, outcome)
+    assert counts == [30, 10, 6]
+    assert not search.confirmations
+    search.record(search.next_trial(), VALID)
+    assert search.outcome().verdict == verdict
+
+
+def test_a_stated_number_of_clients_is_kept(tmp_path):
+    search = search_of(describe(tmp_path), clients={"concurrency": 30})
+    search.record(search.next_trial(), OVERLOADED)
+    assert not search.confirmations
+
+
 def test_a_workload_keeps_its_own_readers_if_too_few_clients_are_stated(tmp_path):
     def mixes_keys(concurrency):
         search = search_of(describe(tmp_path), clients={"concurrency": concurrency})

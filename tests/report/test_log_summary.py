@@ -96,9 +96,27 @@ def test_the_line_of_a_standstill_is_new_and_common_to_all(tmp_path: Path) -> No
     ]
     write_logs(tmp_path, n1=[*common[:4], (5.2, "ERROR only here"), *common[4:]], n2=common)
     assert describe_stall_from_logs(tmp_path, ["n1", "n2"], 4 * SECOND) == (
-        snapshot('the last success was at 4.0 s, and from 6.0 s on all replicas logged "WARN stuck at 7"')
+        snapshot('the last success was at 4.0 s, and at 6.0 s all replicas logged "WARN stuck at 7"')
     )
     assert describe_stall_from_logs(tmp_path, ["n1", "n2"], 8 * SECOND) is None
+
+
+@pytest.mark.parametrize(
+    ("later", "ending"),
+    [
+        ("7:M * Cluster state changed: ok", None),
+        (
+            "7:S # Cluster state changed: fail",
+            'between 6.0 s and 9.0 s all replicas logged "7:S # Cluster state changed: fail"',
+        ),
+        ("7:S * Background saving started", 'at 6.0 s all replicas logged "7:S # Cluster state changed: fail"'),
+    ],
+)
+def test_a_state_is_not_quoted_if_a_later_line_replaces_it(tmp_path: Path, later: str, ending: str | None) -> None:
+    lines = [(0, "7:M * Cluster state changed: ok"), (6, "7:S # Cluster state changed: fail")]
+    write_logs(tmp_path, n1=lines, n2=[*lines, (9, later)])
+    expected = ending and f"the last success was at 4.0 s, and {ending}"
+    assert describe_stall_from_logs(tmp_path, ["n1", "n2"], 4 * SECOND) == expected
 
 
 def test_lines_of_a_late_start_do_not_displace_warnings(tmp_path: Path) -> None:

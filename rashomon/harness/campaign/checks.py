@@ -10,8 +10,8 @@ from rashomon.harness.checkers.checker import Checker, CheckOptions, ExpectedOpe
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.run.assertions import Assertions
-from rashomon.harness.checkers.run.client_errors import ClientErrors
-from rashomon.harness.checkers.run.conditions import Conditions
+from rashomon.harness.checkers.run.client_errors import OVERLOAD, ClientErrors
+from rashomon.harness.checkers.run.conditions import UNREADABLE_KEY, Conditions
 from rashomon.harness.checkers.run.fault_evidence import FaultsChecker
 from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
 from rashomon.harness.checkers.run.liveness import NO_PROGRESS, Liveness
@@ -146,14 +146,22 @@ def _without_client_errors(result: CheckResult, checker: Checker, client: CheckR
 
 def _client_bug_suspicion(finding: Finding, checker: Checker, client: CheckResult) -> str | None:
     """Return why a finding may be due to an error in the client's own code, or None."""
+    rests_on_silence = finding.anomaly in (NO_PROGRESS, UNREADABLE_KEY) or checker.traits.measures_performance
+    if OVERLOAD in client.statistics and rests_on_silence:
+        return str(client.statistics[OVERLOAD])
     if finding.anomaly == NO_PROGRESS and "stall_doubt" in client.statistics:
         return str(client.statistics["stall_doubt"])
     if is_builtin(type(checker)):
         return None
     errors = (str(operation.get("error") or "") for operation in finding.operations)
-    if bug := next((error for error in errors if OperationError.parse(error).may_be_client_bug), None):
+    if bug := next(filter(_comes_from_client, errors), None):
         return f"`{finding.anomaly}` depends on an operation that ended with an error in the client's own code: {bug}"
     return None
+
+
+def _comes_from_client(text: str) -> bool:
+    error = OperationError.parse(text)
+    return error.may_be_client_bug or error.is_client_overload
 
 
 def is_builtin(checker: type[Checker]) -> bool:

@@ -28,6 +28,8 @@ ENDED = "the process of the clients has ended"
 """The error message of every operation after the client process has exited, for example because a library crashed."""
 OVERRUN = "the client went on long after its `timeout`"
 """The message of an operation that the harness abandoned because the client's method did not return."""
+BACKLOG_FULL = "the process of the clients is overloaded"
+"""The message of an operation that was never sent, because the client process did not accept it."""
 NO_ROLLBACK = "`transaction` has kept what it wrote before an error: let it send ROLLBACK, never COMMIT"
 """The error message of every transaction from a client that does not roll back after an error."""
 REFUSED = "connection refused"
@@ -72,6 +74,7 @@ _PROGRAMMING_ERRORS = frozenset(
 # These match whole errors, whose messages come from the system under test and from the libraries of clients.
 _TIMEOUT = re.compile(r"time(d )?out|no answer", re.IGNORECASE)
 _UNREACHABLE = re.compile(r"time(d )?out|no answer|refused|reset|disconnected", re.IGNORECASE)
+_OUT_OF_RESOURCES = re.compile(r"Too many open files|Can(no|')t assign requested address")
 _NEEDS_OTHER_REPLICAS = re.compile(r"status 5\d\d|unavailable|quorum|majority|leader|replica", re.IGNORECASE)
 
 
@@ -120,6 +123,12 @@ class OperationError(NamedTuple):
     def was_abandoned(self) -> bool:
         """Whether the harness stopped waiting for a method of the client that ignored its timeout."""
         return self._contains(OVERRUN)
+
+    @property
+    def is_client_overload(self) -> bool:
+        """Whether the operation was never sent, because the clients had too many calls, files or ports in use."""
+        lacks_resources = self.name == "BlockingIOError" or _OUT_OF_RESOURCES.search(str(self)) is not None
+        return self.while_connecting and lacks_resources
 
     @property
     def timed_out_early(self) -> bool:

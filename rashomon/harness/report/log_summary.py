@@ -46,6 +46,7 @@ _LEVEL = re.compile(
     r"|^[\w.]*(?:Error|Exception)\b"
 )
 """Matches the first severity level in a log line, so that `INFO retrying after ERROR` does not count as a warning."""
+_WORD = re.compile(r"[A-Za-z]{2,}")
 _BANNER = re.compile(
     r"\.\d{3} # (?:oO0Oo|\w+ version=|Configuration loaded|Server initialized"
     r"|Warning: no config file|Sentinel ID is|\+monitor )"
@@ -115,13 +116,15 @@ def warning_sentences(warnings: Iterable[LogWarning]) -> list[str]:
 def describe_stall_from_logs(run: Path, replicas: Collection[str], last_success: int) -> str | None:
     """Return a sentence that quotes a line that every replica began to log when operations stopped succeeding.
 
-    If there are several such lines, the first warning is preferred. Returns None if there is no such line.
+    If there are several such lines, the first warning is preferred. A line does not count if a later one replaces it, as
+    `state: ok` replaces `state: fail`. Returns None if there is no such line.
     """
     logs = logs_with_times(run)
     lines = sorted((line for log in logs for line in timed_lines(*log)), key=lambda line: line.time)
     usual = {line_pattern(readable(line)) for line in _lines_before(logs)}
     usual |= {line_pattern(line.text) for line in lines if line.time < last_success - _BEFORE_STALL_NS}
-    writers = Counter(kind for kind, _ in {(line_pattern(line.text), line.replica) for line in lines})
+    latest_by_subject = {(line.replica, _subject(line.text)): line_pattern(line.text) for line in lines}
+    writers = Counter(kind for _, kind in {(replica, kind) for (replica, _), kind in latest_by_subject.items()})
     common = [
         line for line in lines if (kind := line_pattern(line.text)) not in usual and writers[kind] >= len(replicas)
     ]
@@ -130,10 +133,20 @@ def describe_stall_from_logs(run: Path, replicas: Collection[str], last_success:
     warnings = {line.text for log in logs for line in timed_lines(*log, is_warning)}
     line = next((line for line in common if line.text in warnings), common[0])
     who = "all replicas" if len(replicas) > 1 else line.replica
+    last = max(other.time for other in common if line_pattern(other.text) == line_pattern(line.text))
+    began, ended = f"{line.time / 1e9:.1f} s", f"{last / 1e9:.1f} s"
+    when = f"at {began}" if began == ended else f"between {began} and {ended}"
     return (
-        f"the last success was at {last_success / 1e9:.1f} s, and from {line.time / 1e9:.1f} s on {who} logged "
+        f"the last success was at {last_success / 1e9:.1f} s, and {when} {who} logged "
         f'"{plain_text(line.text, _MAX_LINE_LENGTH)}"'
     )
+
+
+def _subject(text: str) -> str:
+    """Return what a log line is about: its words without the level and the last word, which often names a state."""
+    pattern = line_pattern(text)
+    words = _WORD.findall(line_pattern(_LEVEL.sub(" ", text)))
+    return " ".join(words[:-1]) or pattern
 
 
 def _lines_before(logs: Sequence[tuple[Path, Sequence[tuple[int, int]]]]) -> Iterator[str]:

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any, Literal
 
 from rashomon.harness.files import short_socket_path
-from rashomon.harness.history.operation_errors import ENDED, OVERRUN
+from rashomon.harness.history.operation_errors import BACKLOG_FULL, ENDED, OVERRUN
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.systems.client import Client, RequestId
 from rashomon.harness.systems.executables.http_operations import STEP
@@ -103,8 +103,10 @@ class ExternalClient(Client):
         try:
             with short_socket_path(self._path) as path:
                 self._socket.connect(path)
-        except ConnectionRefusedError as error:
+        except (ConnectionRefusedError, FileNotFoundError) as error:
             raise ConnectionError(ENDED) from error
+        except (BlockingIOError, TimeoutError) as error:
+            raise BlockingIOError(BACKLOG_FULL) from error
         self._stream = self._socket.makefile("rwb")
 
     def invoke(self, operation: Operation, request: RequestId) -> Outcome:
@@ -140,12 +142,14 @@ class ExternalClient(Client):
         self._socket.close()
 
     def _request(self, request: Mapping[str, Any]) -> dict[str, Any]:
-        self._stream.write(json.dumps(request).encode() + b"\n")
-        self._stream.flush()
         try:
+            self._stream.write(json.dumps(request).encode() + b"\n")
+            self._stream.flush()
             line = self._stream.readline()
         except TimeoutError as error:
             raise TimeoutError(OVERRUN) from error
+        except ConnectionError as error:  # it would look like a replica's reset
+            raise ConnectionError(ENDED) from error
         if not line:
             raise ConnectionError(ENDED)
         return parse_response(line)

@@ -20,6 +20,9 @@ operation can fail in the client's own code although the system responded correc
 the run waited for recovery, the system may not be at fault. The checker then sets the statistic `stall_doubt`, and the
 `no progress` finding is withdrawn.
 
+If the clients were overloaded, some operations were never sent, and the others may have been slow. The checker then sets
+the statistic `overload`, and the findings that rest on missing or late responses are withdrawn.
+
 The following observations do not affect the verdict. They are reported in the statistic `note`, sometimes with a hint
 in the statistic `question`:
 
@@ -34,7 +37,7 @@ in the statistic `question`:
 # Related modules:
 # - `harness.systems.executables.clients` decides which exceptions indicate a bug.
 # - `harness.systems.executables.shared_state` and `harness.runs.client_probes` make the observations.
-# - `harness.campaign.checks.run_checkers` applies `doubt` and `stall_doubt` to the results of the other checkers.
+# - `harness.campaign.checks.run_checkers` applies `doubt`, `stall_doubt` and `overload` to the other checkers' results.
 # - `error_counts` groups the errors, and `client_advice` has hints for reviewing a client after a violation.
 
 from __future__ import annotations
@@ -64,7 +67,10 @@ from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import HARNESS, NEMESIS, RESOURCE, WORK_OVER, Event
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operation_errors import DESCRIPTION, OperationError, is_connect_failure
+from rashomon.harness.text import counted
 
+OVERLOAD = "overload"
+"""The statistic that says how the clients were overloaded."""
 _MAX_OVERRUNS = 4
 """The number of operations that may overrun their timeout without a warning, since a busy machine can cause a few."""
 _MAX_OPERATIONS_PER_REQUEST = 2
@@ -84,6 +90,7 @@ class ClientErrors(Checker):
     - The client returns results while no replica is reachable.
     - The client leaves a response unread.
     - The run stalls after the faults are healed, and errors in the client's own code could be the cause.
+    - The clients were too overloaded to send some operations.
     """
 
     name = "client"
@@ -91,6 +98,15 @@ class ClientErrors(Checker):
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         errors, found_nothing = scan_errors(history)
+        result = self._check_for_bugs(history, options, errors, found_nothing)
+        if (overload := _describe_overload(errors)) is None:
+            return result
+        statistics = {**result.statistics, OVERLOAD: overload}
+        return CheckResult(self.name, "unknown", overload, statistics=statistics, unmet=OPERATIONS_WORKED)
+
+    def _check_for_bugs(
+        self, history: Sequence[Event], options: CheckOptions, errors: Sequence[ErrorCount], found_nothing: set[str]
+    ) -> CheckResult:
         if errors and options.requests_may_be_wrong and (unusable := find_unusable_operation(history)):
             statistics = {"unusable": unusable.f, "doubt": unusable.sentence, "stall_doubt": unusable.sentence}
             return CheckResult(self.name, "unknown", unusable.sentence, statistics=statistics, unmet=OPERATIONS_WORKED)
@@ -182,6 +198,22 @@ class ClientErrors(Checker):
         if notes:
             valid.statistics["note"] = notes
         return valid
+
+
+def _describe_overload(errors: Sequence[ErrorCount]) -> str | None:
+    """Return a message if operations were never sent because the clients were overloaded, and None otherwise."""
+    unsent = sum(
+        count
+        for error in errors
+        for message, count in error.messages.items()
+        if error.typical._replace(message=message).is_client_overload
+    )
+    if not unsent:
+        return None
+    return (
+        f"the client process was overloaded and could not send {counted(unsent, 'operation')}, which says nothing about "
+        "the system: lower `clients.concurrency`, make `connect` faster, or use a less busy machine"
+    )
 
 
 def _doubt_about_stall(history: Sequence[Event], recovery_seconds: float | None) -> str | None:

@@ -137,7 +137,7 @@ def describe_trial(trial: Trial) -> str:
     length = counted(len(case.nemesis.streams), "step") if case.has_request_steps else seconds
     size = f"({size}, {length})"
     if trial.confirms is not None:
-        return f"{case.case}, again without other clusters {size}"
+        return f"{case.case}, again with less load {size}"
     if trial.purpose == "regression":
         return f"{case.case}, which showed {trial.words} before {size}"
     if trial.purpose in ("control", "isolation"):

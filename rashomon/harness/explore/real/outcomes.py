@@ -10,6 +10,7 @@ from rashomon.harness.campaign.expectation import anomalies_of
 from rashomon.harness.checkers.flows.finding_keys import FindingKey
 from rashomon.harness.checkers.isolation.of_runs import Isolation
 from rashomon.harness.checkers.linearizable.checker import Linearizable
+from rashomon.harness.checkers.run.client_errors import OVERLOAD
 from rashomon.harness.explore.real.estimate import expected_seconds
 from rashomon.harness.explore.real.races import flow_findings, unfinished_flow
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
@@ -37,6 +38,7 @@ def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence
         result.anomalies,
         operations=result.operations.total,
         has_doubts=any(check.verdict == "unknown" for check in result.checks),
+        has_overloaded_clients=any(OVERLOAD in check.statistics for check in result.checks),
         set_aside=run_set_aside(result),
         missed_chance=next((caveat for caveat in caveats if caveat.startswith(MISSED_CHANCE)), ""),
         order_anomalies=_order_anomalies(result),

@@ -37,9 +37,16 @@ def smaller_versions(entry: Entry) -> Iterator[tuple[str, Entry]]:
         yield "each fault once", {**with_faults(entry, name, first), "duration_seconds": seconds}
     if entry["duration_seconds"] >= 2 * _MIN_SECONDS:
         yield "half as long", {**entry, **_halved({key: entry[key] for key in ("duration_seconds", "faults")})}
-    if (clients := entry["clients"]["concurrency"]) > _MIN_CLIENTS:
-        fewer = max(_MIN_CLIENTS, clients // 3)
-        yield f"{fewer} clients", {**entry, "clients": {**entry["clients"], "concurrency": fewer}}
+    if smaller := with_fewer_clients(entry):
+        yield f"{smaller['clients']['concurrency']} clients", smaller
+
+
+def with_fewer_clients(entry: Entry, minimum: int = _MIN_CLIENTS) -> Entry | None:
+    """Return the run with a third of its clients, but at least `minimum`. Returns None if it has no more than that."""
+    clients = entry.get("clients", {}).get("concurrency", 0)
+    if clients <= minimum:
+        return None
+    return {**entry, "clients": {**entry["clients"], "concurrency": max(minimum, clients // 3)}}
 
 
 def _options(item: FaultItem) -> dict[str, Any]:

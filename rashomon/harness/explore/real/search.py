@@ -3,7 +3,8 @@
 
 Each run has one of these purposes, in order of priority:
 
-- the second attempt at a run whose outcome may be due to the load of other clusters. It runs alone.
+- the second attempt at a run whose outcome may be due to the load of other clusters, or of too many clients. It runs
+  alone.
 - `regression`: repeats a run that failed in an earlier invocation, with the same seed.
 - the purposes of a `TargetedSearch`, such as `step`, which tries the steps of a request (`step_search.py`).
 - `first try`: runs a workload that the campaign does not name, without faults, to see whether the client supports it.
@@ -31,7 +32,7 @@ from rashomon.harness.explore.real.findings import add_finding, count_attempt, u
 from rashomon.harness.explore.real.plan import Plan, faults_of
 from rashomon.harness.explore.real.playbook import REACTIONS
 from rashomon.harness.explore.real.races import RaceSearch
-from rashomon.harness.explore.real.reduce import smaller_versions
+from rashomon.harness.explore.real.reduce import smaller_versions, with_fewer_clients
 from rashomon.harness.explore.real.state import (
     REPETITIONS,
     RealFinding,
@@ -41,7 +42,7 @@ from rashomon.harness.explore.real.state import (
     Version,
 )
 from rashomon.harness.explore.real.step_search import StepSearch
-from rashomon.harness.explore.real.subject import Subject, load_entry, why_impossible
+from rashomon.harness.explore.real.subject import Entry, Subject, load_entry, why_impossible
 from rashomon.harness.explore.real.trials import RunOutcome, TargetedSearch, Trial
 from rashomon.harness.explore.real.trigger_events import MAX_TRIGGER_EVENTS, is_from_harness
 from rashomon.harness.outcome import CommandOutcome, conclude, settings_of
@@ -130,13 +131,14 @@ class Search:
         state.runs.append(
             Run(subject=trial.subject, purpose=trial.purpose, case=case.case, settings=settings, **outcome_fields)
         )
+        repeated = self._entry_with_less_load(trial, outcome, case.replicas)
         if trial.confirms is not None:
             del self.confirmations[0]
-            if outcome.verdict in ("valid", "violation"):
+            if outcome.verdict in ("valid", "violation") or repeated is not None:
                 state.runs[trial.confirms].set_aside = "load"
-        if outcome.set_aside == "load":
+        if repeated is not None:
             state.runs[-1].set_aside = None  # the doubt stands until the run has been repeated
-            self.confirmations.append(replace(trial, confirms=len(state.runs) - 1))
+            self.confirmations.append(replace(trial, entry=repeated, confirms=len(state.runs) - 1))
             return add_finding(state, trial, outcome) if outcome.verdict == "violation" else None
         if trial.purpose == "regression":
             return self._count_regression(trial, outcome)
@@ -158,6 +160,15 @@ class Search:
             state.moments[trial.number].next_reaction = trial.reaction + 1
             self._skip_events_that_need_peers(trial, outcome)
         return add_finding(state, trial, outcome) if outcome.verdict == "violation" else None
+
+    def _entry_with_less_load(self, trial: Trial, outcome: RunOutcome, replicas: int) -> Entry | None:
+        """Return the run to execute alone if our own load may have decided the outcome, and otherwise None."""
+        stated = self.plans[trial.subject].subject.fixed_keys.get("clients", {})
+        may_change = trial.purpose in ("shape", "moment") and "concurrency" not in stated
+        is_overloaded = outcome.has_overloaded_clients and outcome.verdict == "unknown"
+        if is_overloaded and may_change and (smaller := with_fewer_clients(trial.entry, 2 * replicas)):
+            return smaller
+        return trial.entry if outcome.set_aside == "load" else None
 
     def give_back(self, trials: Sequence[Trial]) -> None:
         """Make the next invocation repeat runs that were interrupted, even if later runs of the plan are complete."""

@@ -37,7 +37,7 @@ class Trial:
     settled: frozenset[Schedule] | None = None
     """If the run continues a flow whose time was up, the schedules that need no further trial."""
     confirms: int | None = None
-    """The index of a run that shared the machine with other clusters, if this run repeats it alone."""
+    """The index of a run that may have suffered from our own load, if this run repeats it alone or with fewer clients."""
 
     @property
     def may_share_machine(self) -> bool:
@@ -91,6 +91,7 @@ class RunOutcome:
     operations: int = 0
     has_doubts: bool = False
     """Whether a checker's verdict was `unknown`, so that an anomaly may have gone unnoticed."""
+    has_overloaded_clients: bool = False
     set_aside: SetAside | None = None
     missed_chance: str = ""
     """The warning that the run could not have seen a stale read, if it is valid and has that warning."""
