@@ -18,15 +18,14 @@ from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 
 _CLIENT = {
-    "options": {"version": "1"},
     "http": {
         "port": 80,
         "operations": {"read": {"request": "GET /{key}", "result": ""}, "write": {"request": "PUT /{key}/{value}"}},
     },
 }
 _FILES = {
-    "run.yaml": {"run": "server", **_CLIENT},
-    "compose.yaml": {"compose": "services.yml", "replicas": ["api"], **_CLIENT},
+    "run.yaml": {"run": "server", "options": {"version": "1"}, **_CLIENT},
+    "compose.yaml": {"compose": "services.yml", "replicas": ["api"], "options": {"version": "1"}, **_CLIENT},
     "services.yml": {"services": {"api": {"image": "api", "scale": 3}}},
     "addresses.yaml": {"addresses": ["a", "b", "c"], **_CLIENT},
 }

@@ -98,6 +98,11 @@ class Clock(Fault):
             return f"{self.name}: the clocks of {run.system} can't be set, because {reason}"
         return target_problem(self.options.target, run)
 
+    def ignored_options(self, run: RunContext) -> dict[str, str]:
+        if not run.has_program_clocks:
+            return {"monotonic": f"on {run.system}, whose timers always follow this fault: remove it"}
+        return {}
+
     def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
         chosen = choose_targets(self.options.target, context.cluster, random, context.avoided_states)
         skew = Skew(self.options.offset_seconds, self.options.rate)

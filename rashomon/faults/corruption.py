@@ -99,6 +99,9 @@ class Corrupt(Fault):
             )
         return target_problem(self.options.target, run)
 
+    def ignored_options(self, run: RunContext) -> dict[str, str]:
+        return {"bits": "with `damage: truncate`: use `bytes`"} if self.options.damage == "truncate" else {}
+
     def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
         options, disks, chosen = self.options, _disks(context), self._choose(context, random)
         context.replicas.claim(number, dict.fromkeys(chosen.replicas, ReplicaClaim.DOWN))

@@ -169,6 +169,25 @@ class Fault(ABC):
     def __init__(self, options: FaultOptions) -> None:
         self.options = options
 
+    @classmethod
+    def implied_options(cls, stated: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the further options that the options stated by a user need in order to take effect.
+
+        They are added when a campaign or a request is read, and never to the options of a stored run.
+        """
+        isolation = cls.traits.isolation
+        if isolation is None or "target" not in stated or isolation.uses_target(stated):
+            return {}
+        return isolation.isolate(stated["target"])
+
+    def ignored_options(self, run: RunContext) -> dict[str, str]:
+        """Return the options that have no effect in this run, given the other options. The user is warned of those that
+        are stated.
+
+        Each value continues the sentence "`option` has no effect", as in "without `rolling`: add `rolling: true`".
+        """
+        return {}
+
     @property
     def changed_system_options(self) -> Mapping[str, Any]:
         """The options of the system that this fault changes. The software that they need is checked before the run."""

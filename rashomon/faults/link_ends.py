@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, ClassVar
 
 from pydantic import Field, SerializerFunctionWrapHandler, create_model, model_serializer
 
@@ -16,9 +16,10 @@ from rashomon.faults.targets import choose_targets, named_containers, target_pro
 ONLY_CLIENT_LINKS = (
     "the replicas of {} were not started by Rashomon, so faults can only affect their links with clients"
 )
+NO_CONNECTIONS = "between simulated replicas, which exchange messages without connections: remove it"
 _FROM = (
     "selects links by the side that connects: `client`, a Compose service (all its instances), or a target such as "
-    "`n1` or `leader`; with `from` or `to`, the other options that select links are ignored"
+    "`n1` or `leader`; `from` and `to` take the place of the other options that select links"
 )
 _TO = "selects links by the side that accepts connections: a Compose service (all its instances), or a target"
 
@@ -38,6 +39,9 @@ else:  # `from` is a keyword, so a class body cannot declare it
 class LinkEnds(_EndFields):
     """The options `from` and `to`. An end that is left out matches every link."""
 
+    omitted_if_empty: ClassVar[tuple[str, ...]] = ("from", "to")
+    """The options that `run.yaml` has only if they are set."""
+
     @property
     def source(self) -> str:
         """The value of the option `from`."""
@@ -52,9 +56,19 @@ class LinkEnds(_EndFields):
         """The given ends as a phrase, such as `from api to db`."""
         return " ".join(f"{word} {end}" for word, end in (("from", self.source), ("to", self.to)) if end)
 
+    @property
+    def has_client_end(self) -> bool:
+        """Whether `from` and `to` select links from clients."""
+        return self.source in ("", CLIENT)
+
+    def replaced_by_ends(self, *options: str) -> dict[str, str]:
+        """Return the result of `Fault.ignored_options` for the options that `from` and `to` take the place of."""
+        reason = "next to `from` or `to`, which select the links by themselves: remove it"
+        return dict.fromkeys(options, reason)
+
     @model_serializer(mode="wrap")
-    def _without_missing_ends(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
-        return {name: value for name, value in serialize(self).items() if value or name not in ("from", "to")}
+    def _without_empty_options(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
+        return {name: value for name, value in serialize(self).items() if value or name not in self.omitted_if_empty}
 
 
 def ends_problem(fault: str, options: LinkEnds, run: RunContext) -> str | None:

@@ -70,6 +70,9 @@ class LinkFault(Fault):
     def unsupported_reason(self, run: RunContext) -> str | None:
         return links_problem(self.name, self.options, run)
 
+    def ignored_options(self, run: RunContext) -> dict[str, str]:
+        return ignored_link_options(self.options, run)
+
     def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
         chosen, links, where = select_links(self.options, context, random)
         conditions = {link: self._condition(random) for link in links}
@@ -301,6 +304,16 @@ def links_problem(fault: str, options: LinkFaultOptions, run: RunContext) -> str
             return target_problem(options.target, run) or f"{fault}: {one_replica_advice(run)}, or use `links: clients`"
         return f"{fault} on links between replicas needs 2 replicas or more: use `links: clients`"
     return target_problem(options.target, run)
+
+
+def ignored_link_options(options: LinkFaultOptions, run: RunContext) -> dict[str, str]:
+    """Return the options that have no effect on the selection of links. See `Fault.ignored_options`."""
+    if options.has_ends:
+        return options.replaced_by_ends("target", "links")
+    containers = named_containers(options.target, run.services)
+    if options.links == "both" and containers and containers[0] not in run.replicas:
+        return {"links": f"on clients, because they do not connect to {options.target}: write `links: replicas`"}
+    return {}
 
 
 def missing_links(target: str, are_client_links: bool) -> str:

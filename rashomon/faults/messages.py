@@ -18,7 +18,7 @@ from pydantic import Field
 from rashomon.faults.cluster import DeliveryStats, PacketFaults
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
-from rashomon.faults.links import EXPLORED_LINKS, LinkFaultOptions, links_problem, select_links
+from rashomon.faults.links import EXPLORED_LINKS, LinkFaultOptions, ignored_link_options, links_problem, select_links
 from rashomon.faults.probing import Measurements
 from rashomon.faults.targets import TARGET_DESCRIPTION
 from rashomon.faults.traits import EXPLORED_TARGETS, FaultTraits
@@ -79,6 +79,9 @@ class MessageFault(Fault):
                 f"use {'`cluster: simulated`, or ' * run.can_be_simulated}the fault {packet_fault}partition, latency or reset"
             )
         return links_problem(self.name, self.options, run)
+
+    def ignored_options(self, run: RunContext) -> dict[str, str]:
+        return ignored_link_options(self.options, run)
 
     def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
         chosen, links, where = select_links(self.options, context, random)

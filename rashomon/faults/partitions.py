@@ -4,29 +4,27 @@ from __future__ import annotations
 
 import random
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import Any, Literal, NamedTuple
+from typing import Any, NamedTuple
 
-from pydantic import Field
-
-from rashomon.faults.cluster import CLIENT, Condition, Link, Mode
+from rashomon.faults.cluster import CLIENT, ClusterError, Condition, Link, Mode
 from rashomon.faults.context import FaultContext
-from rashomon.faults.fault import Evidence, Fault, FaultOptions, Injection, RunContext
-from rashomon.faults.link_ends import ONLY_CLIENT_LINKS, LinkEnds, ends_problem, links_between_ends
+from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
+from rashomon.faults.link_ends import NO_CONNECTIONS, ONLY_CLIENT_LINKS, ends_problem, links_between_ends
 from rashomon.faults.links import links_of, missing_links, one_replica_advice
+from rashomon.faults.partition_options import PartitionOptions
 from rashomon.faults.probing import expect_failure, expect_ok, measure_links
-from rashomon.faults.services import services_of
-from rashomon.faults.targets import TARGET_DESCRIPTION, choose_targets, named_containers, target_problem, with_roles
+from rashomon.faults.services import every_link, services_of
+from rashomon.faults.sides import choose_sides, sides_problem
+from rashomon.faults.targets import choose_targets, named_containers, target_problem, with_roles
 from rashomon.faults.traits import FaultTraits, MinorityState, TargetIsolation
 
-Shape = Literal[
-    "halves", "random-halves", "minority-third", "isolate", "bridge", "ring", "one-way", "partial", "clients"
-]
 Groups = Sequence[Sequence[str]]
 
 _MIN_REPLICAS = {"bridge": 3, "ring": 3, "clients": 1}
 SHAPES_WITH_TARGET = ("isolate", "one-way", "partial", "clients")
 _DIRECTIONS = ("outgoing", "incoming")
-_SHAPES_WITH_SIDES = ("halves", "random-halves", "minority-third", "isolate")
+_SHAPES_WITH_SIDES = ("halves", "random-halves", "minority-third", "isolate", "sides")
+_SHAPES_FOR_SERVICES = ("isolate", "one-way", "clients")
 
 
 def links_between(groups: Groups) -> set[Link]:
@@ -87,37 +85,6 @@ def _pairs_across(count: int) -> set[tuple[int, int]]:
     # pairs with its predecessor.
     visited = [step * (count // 2) % count for step in range(count)]
     return {(visited[i], visited[i + 1]) for i in range(0, count - 1, 2)} | {(visited[-2], visited[-1])}
-
-
-class _ShapeOptions(FaultOptions):
-    shape: Shape = Field(
-        default="random-halves",
-        description="the shape of the network partition: `halves` or `random-halves` (two sides whose sizes differ "
-        "by at most one, for split brain), `minority-third` (less than a third is cut off), `isolate` (the target "
-        "is cut off), `bridge` (two halves joined by one replica), `ring` (overlapping majorities), `one-way` "
-        "(asymmetric), `partial` (random links around the target), or `clients` (clients cannot reach the target)",
-    )
-    target: str = Field(
-        default="one", description=f"for the shapes `isolate`, `one-way`, `partial` and `clients`, {TARGET_DESCRIPTION}"
-    )
-    direction: Literal["outgoing", "incoming"] = Field(
-        default="outgoing",
-        description="for the shape `one-way`, whether the target's `outgoing` or `incoming` links are cut",
-    )
-    block: Literal["drop", "refuse"] = Field(
-        default="drop",
-        description="how links are cut: `drop` silently discards data, so senders time out; `refuse` makes "
-        "connections fail immediately",
-    )
-    clients: bool = Field(
-        default=False,
-        description="for the shapes `halves`, `random-halves`, `minority-third` and `isolate`, whether clients are also "
-        "cut off from the smaller side (the first half if they are equal) or from the isolated replicas",
-    )
-
-
-class PartitionOptions(LinkEnds, _ShapeOptions):
-    """The options that select the cut links: a shape, or the two ends of the links."""
 
 
 class Cut(NamedTuple):
@@ -233,7 +200,15 @@ class Partition(Fault):
 
         clients  -x->  n3               clients  --->  n1  n2  n4  n5
 
-    The shapes that split the cluster into two sides divide its current members. Each non-member, such as a spare
+    `sides` names the sides, for example to imitate data centers. Everything that it leaves out forms the last side.
+    With `sides: [[leader, n2]]`, if n4 is the leader:
+
+        n2  n4  |  n1  n3  n5
+
+    A service, or a group in the campaign's `replicas`, stands for all its members. Names are placed first, and roles such as
+    `follower` then choose among the rest. If n2 is the leader above, it is alone on its side.
+
+    The other shapes that split the cluster into two sides divide its current members. Each non-member, such as a spare
     replica, is put on a random side. `bridge` and `ring` leave non-members connected.
 
     A Compose service as the `target` is isolated from all other containers, unless the shape is `one-way` or `clients`.
@@ -261,9 +236,53 @@ class Partition(Fault):
         shrink_rank=3,
     )
 
+    @classmethod
+    def implied_options(cls, stated: Mapping[str, Any]) -> dict[str, Any]:
+        if stated.keys() & {"shape", "from", "to"}:
+            return {}
+        if "sides" in stated:
+            return {"shape": "sides"}
+        if "direction" in stated and not stated.get("clients"):
+            return {"shape": "one-way"}
+        return {"shape": "isolate"} if "target" in stated else {}
+
+    def ignored_options(self, run: RunContext) -> dict[str, str]:
+        options = self.options
+        if options.has_ends:
+            ignored = options.replaced_by_ends("shape", "target", "direction", "clients")
+            hits_clients = options.has_client_end
+        else:
+            ignored = self._ignored_by_shape(run)
+            hits_clients = options.clients or options.shape == "clients"
+        if options.block == "refuse" and run.cluster_kind.controls_messages and not hits_clients:
+            ignored["block"] = NO_CONNECTIONS
+        return ignored
+
+    def _ignored_by_shape(self, run: RunContext) -> dict[str, str]:
+        shape, target = self.options.shape, self.options.target
+        containers = () if self.options.sides else named_containers(target, run.services)
+        ignored = {}
+        if shape != "one-way":
+            ignored["direction"] = f"with the shape `{shape}`: use `shape: one-way`, or remove it"
+        elif target == "all":
+            reason = "with `target: all`, which cuts every link in both directions: choose another target"
+            ignored |= dict.fromkeys(("shape", "direction"), reason)
+        if containers and shape not in _SHAPES_FOR_SERVICES:
+            ignored["shape"] = f"with a service as the target, so {target} is isolated: remove it, or use `sides`"
+        if not containers and shape not in SHAPES_WITH_TARGET:
+            ignored["target"] = f"with the shape `{shape}`: remove one of the two, or name the sides with `sides`"
+        if containers and self.options.clients and shape in ("one-way", "clients"):
+            ignored["clients"] = f"with the shape `{shape}`: use `shape: isolate`, or remove it"
+        elif containers and self.options.clients and containers[0] not in run.replicas:
+            ignored["clients"] = f"on {target}, because clients do not connect to it: remove it"
+        return ignored
+
     def unsupported_reason(self, run: RunContext) -> str | None:
         if self.options.has_ends:
             return ends_problem(self.name, self.options, run)
+        if self.options.sides and not run.is_attached:
+            problem = sides_problem(self.options.sides, run)
+            return problem and f"partition: `sides`: {problem}"
         shape, count, target = self.options.shape, len(run.members), self.options.target
         if containers := named_containers(target, run.services):
             if not links_of(containers, run.replicas, "clients" if shape == "clients" else "replicas", run.services):
@@ -289,6 +308,8 @@ class Partition(Fault):
         if self.options.has_ends:
             between = links_between_ends(self.options, context.cluster, random)
             label, cut = "links", Cut(set(between), [link.target for link in between], self.options.ends)
+        elif self.options.sides:
+            cut = self._cut_between_sides(context, random)
         elif label != "clients" and named_containers(self.options.target, services_of(context.cluster)):
             label, cut = label if label == "one-way" else "isolate", self._cut_off_service(context, random)
         else:
@@ -328,6 +349,19 @@ class Partition(Fault):
     def verify_healed(self, context: FaultContext, injection: Injection) -> Evidence:
         measurements = measure_links(context, injection.links, injection.number, lambda link: expect_ok(), faulty=False)
         return measurements.evidence("{} links that were cut let pings through again")
+
+    def _cut_between_sides(self, context: FaultContext, rng: random.Random) -> Cut:
+        cluster = context.cluster
+        groups, note = choose_sides(self.options.sides, cluster, rng)
+        description = " | ".join(" ".join(group) for group in groups)
+        targets = [member for group in groups[:-1] for member in group]
+        if self.options.clients:
+            groups[-1].append(CLIENT)
+            description += ", clients on the last side"
+        links = links_between(groups).intersection(every_link(cluster.replicas, services_of(cluster)))
+        if not links:
+            raise ClusterError(f"the sides {description} share no network, so there is no link to cut")
+        return Cut(links, targets, description, note)
 
     def _cut_off_service(self, context: FaultContext, rng: random.Random) -> Cut:
         cluster, is_one_way = context.cluster, self.options.shape == "one-way"

@@ -132,6 +132,11 @@ class Kill(ProcessFault):
             )
         return super().unsupported_reason(run)
 
+    def ignored_options(self, run: RunContext) -> dict[str, str]:
+        if not self.options.power and run.cluster_kind.simulates_protocol:
+            return {"power": "on a simulated protocol, where every kill loses the unsynced writes: remove it"}
+        return {}
+
     def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
         injection = super().inject(context, number, random)
         if not self.options.power:
@@ -233,6 +238,11 @@ class Wipe(ProcessFault):
             other = ", or use `cluster: simulated`" if run.can_be_simulated else ""
             return f"{self.name}: only a simulated cluster supports `unnoticed`: leave out `unnoticed`{other}"
         return super().unsupported_reason(run)
+
+    def ignored_options(self, run: RunContext) -> dict[str, str]:
+        if not run.changes_members:
+            return {"unnoticed": f"on {run.system}, whose replicas always return as the same member: remove it"}
+        return {}
 
     def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
         chosen = choose_targets(self.options.target, context.cluster, random)

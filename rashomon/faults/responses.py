@@ -12,6 +12,7 @@ from pydantic import Field
 from rashomon.faults.cluster import Condition, Mode
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence, Injection, RunContext
+from rashomon.faults.link_ends import NO_CONNECTIONS
 from rashomon.faults.links import EXPLORED_LINKS, LinkFault, LinkFaultOptions
 from rashomon.faults.probing import BLOCKED_SECONDS, ExpectedPing, expect_failure, measure_links
 from rashomon.faults.targets import TARGET_DESCRIPTION
@@ -63,6 +64,15 @@ class LoseResponse(LinkFault):
         if self.options.share not in (None, 1) and not (run.hits_packets or run.cluster_kind.controls_messages):
             return f"{self.name}: the links of this cluster are proxies, which lose every response: leave out `share`"
         return super().unsupported_reason(run)
+
+    def ignored_options(self, run: RunContext) -> dict[str, str]:
+        ignored = super().ignored_options(run)
+        hits_clients = self.options.has_client_end if self.options.has_ends else self.options.links != "replicas"
+        if self.options.connection == "reset" and run.cluster_kind.runs_programs:
+            ignored["connection"] = "in Maelstrom's protocol, where a caller can only time out: remove it"
+        elif self.options.connection == "reset" and run.cluster_kind.controls_messages and not hits_clients:
+            ignored["connection"] = NO_CONNECTIONS
+        return ignored
 
     def verify(self, context: FaultContext, injection: Injection) -> Evidence:
         # The chance that all these pings pass is below one in a million.

@@ -22,7 +22,7 @@ from rashomon.faults.processes import ProcessFault
 from rashomon.faults.real_disks import is_left_out
 from rashomon.faults.scripts import wait_until_whole
 from rashomon.faults.services import services_of
-from rashomon.faults.targets import TARGET_DESCRIPTION, TargetOptions, candidates_of, choose_targets
+from rashomon.faults.targets import TARGET_DESCRIPTION, TargetOptions, candidates_of, choose_targets, is_single_target
 from rashomon.faults.traits import FaultTraits
 
 _POLL_SECONDS = 0.1
@@ -122,6 +122,13 @@ class Restart(ProcessFault):
         advice = "" if run.cluster_kind.runs_programs or run.is_running else ", or `cluster: local`"
         replicas = "simulated replicas" if run.cluster_kind.is_simulated else "containers"
         return f"{self.name}: {replicas} can't be stopped with a signal: use `kill`{advice}"
+
+    def ignored_options(self, run: RunContext) -> dict[str, str]:
+        if not self.options.rolling:
+            return {"between_seconds": "without `rolling`: add `rolling: true`, or remove it"}
+        if is_single_target(self.options.target) or len(run.replicas) + len(run.services.others) == 1:
+            return {"between_seconds": "if only one replica is restarted: remove it"}
+        return {}
 
     def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
         chosen = choose_targets(self.options.target, context.cluster, random, context.avoided_states)

@@ -19,13 +19,13 @@ import copy
 import difflib
 import random
 import re
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
 from pydantic import Field
 
-from rashomon.faults.cluster import SPARE, Cluster, term_sort_key
+from rashomon.faults.cluster import CLIENT, SPARE, Cluster, term_sort_key
 from rashomon.faults.fault import FaultOptions, RunContext
 from rashomon.faults.parallel import in_parallel
 from rashomon.faults.services import NO_SERVICES, SERVICE_PREFIX, ServiceMap, services_of, targets_of
@@ -51,6 +51,7 @@ TARGET_DESCRIPTION = (
 
 _KEYWORDS_WITHOUT_ROLE = ("one", "minority", "majority", "all")
 _INSTEAD = "instead of"
+_OPTIONS_WITH_TARGETS = ("target", "from", "to", "sides")
 
 Status = dict[str, Any]
 
@@ -99,26 +100,62 @@ def part_problem(part: object) -> str | None:
     return None
 
 
+def replace_targets(options: Mapping[str, Any], replacement: Callable[[str], str]) -> dict[str, Any]:
+    """Return a copy of a fault's options in which every target is replaced, including those in `from`, `to` and `sides`."""
+
+    def replaced(value: Any) -> Any:
+        if isinstance(value, list):
+            return [replaced(item) for item in value]
+        return replacement(value) if isinstance(value, str) and value not in ("", CLIENT) else value
+
+    return {name: replaced(value) if name in _OPTIONS_WITH_TARGETS else value for name, value in options.items()}
+
+
+def targets_in(options: Mapping[str, Any]) -> list[str]:
+    """Return every target that a fault's options name."""
+    targets = []
+
+    def collect(target: str) -> str:
+        targets.append(target)
+        return target
+
+    replace_targets(options, collect)
+    return targets
+
+
+def _is_name(target: str, run: RunContext) -> bool:
+    return target in run.replicas or target in run.parts.values() or bool(run.services.resolve(target))
+
+
+def unknown_target_problem(target: str, run: RunContext) -> str | None:
+    """Return an error message if the target names nothing in this run, and None otherwise."""
+    replicas, parts, services = run.replicas, set(run.parts.values()), run.services
+    word, part = _split(target)
+    words = known_keywords(run.leader_role, *(run.roles or ()))  # a user's protocol may have set the roles to None
+    if _is_name(target, run) or (word in words and (not part or part in parts or services.resolve(part))):
+        return None
+    if reason := services.unavailable.get((part or target).removeprefix(SERVICE_PREFIX)):
+        return f"target {target!r}: {reason}"
+    names = replicas[0] if len(replicas) == 1 else f"{replicas[0]} to {replicas[-1]}"
+    known = f"use one of {', '.join([*words, *sorted(parts)])} or the name of a replica"
+    hint = did_you_mean(target, [*words, *parts, *replicas, *services.targets]) or known
+    if services.instances:
+        names += f"; the services are {', '.join(services.targets)}"
+    return f"unknown target {target!r} (the replicas are {names}): {hint}"
+
+
 def target_problem(target: str, run: RunContext) -> str | None:
     """Return None if the target is valid in this run. Otherwise return a sentence that says why not, and what to use
     instead.
     """
-    replicas, parts, services = run.replicas, set(run.parts.values()), run.services
-    if target in replicas or target in parts or services.resolve(target):
+    if _is_name(target, run):
         return None
+    if problem := unknown_target_problem(target, run):
+        return problem
+    replicas, services = run.replicas, run.services
     word, part = _split(target)
-    roles = run.roles or ()  # a user's protocol may have set them to None
-    words = known_keywords(run.leader_role, *roles)
+    roles = run.roles or ()
     instances = services.resolve(part or "")
-    if word not in words or (part and part not in parts and not instances):
-        if reason := services.unavailable.get((part or target).removeprefix(SERVICE_PREFIX)):
-            return f"target {target!r}: {reason}"
-        names = replicas[0] if len(replicas) == 1 else f"{replicas[0]} to {replicas[-1]}"
-        known = f"use one of {', '.join([*words, *sorted(parts)])} or the name of a replica"
-        hint = did_you_mean(target, [*words, *parts, *replicas, *services.targets]) or known
-        if services.instances:
-            names += f"; the services are {', '.join(services.targets)}"
-        return f"unknown target {target!r} (the replicas are {names}): {hint}"
     members = instances or [replica for replica in run.members if part in (None, run.parts.get(replica))]
     if word == "minority" and all(len(group) < 3 for group in _by_part(members, run.parts).values()):
         return (
@@ -142,6 +179,11 @@ def target_problem(target: str, run: RunContext) -> str | None:
 def named_containers(target: str, services: ServiceMap) -> tuple[str, ...]:
     """Return the containers of the service that a target such as `db` or `all of api` names. Empty for other targets."""
     return services.resolve(target) or services.resolve(_split(target)[1] or "")
+
+
+def is_single_target(target: str) -> bool:
+    """Return whether a target always selects one replica, as opposed to a group such as `majority`."""
+    return _split(target)[0] not in ("minority", "majority", "all")
 
 
 def known_keywords(*roles: str | None) -> tuple[str, ...]:
@@ -174,11 +216,14 @@ def _by_part(replicas: Iterable[str], parts: Mapping[str, str]) -> dict[str, lis
     return groups
 
 
-def choose_targets(target: str, cluster: Cluster, rng: random.Random, avoided: Collection[str] = ()) -> ChosenTargets:
+def choose_targets(
+    target: str, cluster: Cluster, rng: random.Random, avoided: Collection[str] = (), taken: Collection[str] = ()
+) -> ChosenTargets:
     """Resolve a target to the replicas that it currently refers to.
 
     If no replica has the requested role, a random replica is chosen instead, and the result's `note` says so. A random
-    choice passes over replicas whose state is in `avoided`, such as `down`, unless too few others are left.
+    choice passes over replicas whose state is in `avoided`, such as `down`, unless too few others are left. A keyword or
+    a role passes over the replicas in `taken` in the same way.
     """
     if target in cluster.replicas:
         return with_roles(cluster, [target])
@@ -198,26 +243,31 @@ def choose_targets(target: str, cluster: Cluster, rng: random.Random, avoided: C
         of_part = [replica for replica in cluster.replicas if parts[replica] == part]
         members = tuple(replica for replica in of_part if replica in members) or tuple(of_part)
     if word not in _KEYWORDS_WITHOUT_ROLE:
-        return _choose_by_role(word, cluster, members, rng, avoided)
+        return _choose_by_role(word, cluster, members, rng, avoided, taken)
     if word in ("one", "all"):
-        return _sample(cluster, [(members, 1 if word == "one" else len(members))], rng, avoided)
+        return _sample(cluster, [(members, 1 if word == "one" else len(members))], rng, avoided, taken)
     groups = [
         (group, (len(group) - 1) // 2 if word == "minority" else len(group) // 2 + 1)
         for group in _by_part(members, parts).values()
     ]
-    chosen = _sample(cluster, groups, rng, avoided)
+    chosen = _sample(cluster, groups, rng, avoided, taken)
     if not chosen.replicas:
         return replace(chosen, note=f"the members {' '.join(members)} are too few to have a minority")
     return chosen
 
 
 def _sample(
-    cluster: Cluster, groups: Iterable[tuple[Sequence[str], int]], rng: random.Random, avoided: Collection[str]
+    cluster: Cluster,
+    groups: Iterable[tuple[Sequence[str], int]],
+    rng: random.Random,
+    avoided: Collection[str],
+    taken: Collection[str] = (),
 ) -> ChosenTargets:
     """Choose the given number of replicas from each group, and replace those whose state is in `avoided`."""
     chosen, replaced = [], []
     for group, count in groups:
-        sample = rng.sample(group, count)
+        free = [replica for replica in group if replica not in taken]
+        sample = rng.sample(free if len(free) >= count else group, count)
         others = [replica for replica in group if replica not in sample]
         for replica in sample:
             if avoided and others and (state := cluster.state(replica)) in avoided:
@@ -294,7 +344,12 @@ def _statuses(cluster: Cluster, replicas: Sequence[str]) -> dict[str, Status]:
 
 
 def _choose_by_role(
-    target: str, cluster: Cluster, members: Sequence[str], rng: random.Random, avoided: Collection[str]
+    target: str,
+    cluster: Cluster,
+    members: Sequence[str],
+    rng: random.Random,
+    avoided: Collection[str],
+    taken: Collection[str],
 ) -> ChosenTargets:
     statuses = _statuses(cluster, cluster.replicas)
     roles = _roles(statuses)
@@ -303,6 +358,7 @@ def _choose_by_role(
     order = [replica for replica in order if AUXILIARY not in statuses.get(replica, ())] or order
     if avoided:
         order.sort(key=lambda replica: replica not in statuses and cluster.state(replica) in avoided)
+    order.sort(key=lambda replica: replica in taken)
     others = [replica for replica in order if roles.get(replica) != cluster.leader_role]
     candidates = [replica for replica in order if _has_role(roles.get(replica), target, cluster)]
     if not candidates and target == "follower" and others:

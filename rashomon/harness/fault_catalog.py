@@ -8,6 +8,7 @@ from typing import Any
 from pydantic import ValidationError
 
 from rashomon.faults.fault import Fault, RunContext
+from rashomon.faults.targets import unknown_target_problem
 from rashomon.faults.traits import Category, FaultTraits
 from rashomon.node.registry import Registry, UnknownName, declared_traits, unknown_name
 
@@ -96,6 +97,23 @@ def make_fault(name: str, options: Mapping[str, Any]) -> Fault:
         return fault(fault.Options.model_validate(dict(options)))
     except ValidationError as error:
         raise UnknownName(f"fault {name!r}: {_first_problem(error, fault)}") from error
+
+
+def with_implied_options(name: str, stated: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the options that a user has stated, with those that they imply. Raises `UnknownName`."""
+    return {**fault_class(name).implied_options(stated), **stated}
+
+
+def ignored_options(name: str, stated: Mapping[str, Any], run: RunContext) -> dict[str, str]:
+    """Return the stated options that have no effect, as in `Fault.ignored_options`.
+
+    Raises `UnknownName` if the options are invalid, or if a `target` without effect names nothing.
+    """
+    reasons = make_fault(name, with_implied_options(name, stated)).ignored_options(run)
+    ignored = {option: reasons[option] for option in sorted(stated) if option in reasons}
+    if "target" in ignored and (problem := unknown_target_problem(stated["target"], run)):
+        raise UnknownName(problem)
+    return ignored
 
 
 def fault_problem(name: str, options: Mapping[str, Any], run: RunContext) -> str | None:

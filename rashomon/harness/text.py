@@ -15,6 +15,11 @@ def capitalize(text: str) -> str:
     return text[:1].upper() + text[1:]
 
 
+def no_effect(key: str, reason: str) -> str:
+    """Say that a setting is ignored. `reason` continues the sentence, and says what to do."""
+    return f"`{key}` has no effect {reason}"
+
+
 def join_names(names: Sequence[str]) -> str:
     """Join all names for a sentence: `n1`, `n1 and n2`, `n1, n2 and n3`."""
     return " and ".join(filter(None, [", ".join(names[:-1]), *names[-1:]]))

@@ -768,8 +768,7 @@ def test_names_and_summaries() -> None:
             "partition",
             {"shape": "star"},
             snapshot(
-                "fault 'partition': option 'shape': Input should be 'halves', 'random-halves', 'minority-third', "
-                "'isolate', 'bridge', 'ring', 'one-way', 'partial' or 'clients', and not 'star'"
+                "fault 'partition': option 'shape': Input should be 'halves', 'random-halves', 'minority-third', 'isolate', 'bridge', 'ring', 'one-way', 'partial', 'clients' or 'sides', and not 'star'"
             ),
         ),
         (

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Annotated, Any, Literal
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, PlainValidator
@@ -20,8 +20,9 @@ from rashomon.harness.campaign.axes import (
 from rashomon.harness.campaign.check_point import check_point
 from rashomon.harness.campaign.defaults import complete_case, complete_scenario, default_workload
 from rashomon.harness.campaign.expectation import Expectation, check_anomaly_names, parse_expectation
-from rashomon.harness.campaign.fault_syntax import parse_nemesis
+from rashomon.harness.campaign.fault_syntax import name_without, parse_nemesis
 from rashomon.harness.campaign.flows import complete_flows
+from rashomon.harness.campaign.ignored_settings import IgnoredSetting, ignored_in_faults, ignored_in_system
 from rashomon.harness.campaign.stale_reads import without_useless_readers
 from rashomon.harness.campaign.validate import (
     check_checker_options,
@@ -145,12 +146,18 @@ def split_parts(entry: dict[str, Any]) -> tuple[dict[str, Any], dict[str, int]]:
 
 
 def make_cases(
-    campaign: str, entry: CampaignEntry, own_keys: Mapping[str, Any], parts: Mapping[str, int], max_cases: int
+    campaign: str,
+    entry: CampaignEntry,
+    own_keys: Mapping[str, Any],
+    parts: Mapping[str, int],
+    max_cases: int,
+    on_ignored: Callable[[IgnoredSetting], None],
 ) -> Iterator[RunSpec]:
     """Yield a case for each combination of the entry's systems, workloads, faults and seeds.
 
     `own_keys` holds the entry's keys without the keys inherited from the top level. `parts` is the number of replicas
     of each kind, such as `server` or `spare`. Raises a validation error if there are more than `max_cases` cases.
+    Each setting that has no effect in a case is passed to `on_ignored`, and is left out of the case's name.
     """
     _check_entry(entry, own_keys)
     nemeses = entry.faults if entry.scenario is None else [NemesisSpec(name=entry.scenario.name)]
@@ -168,8 +175,7 @@ def make_cases(
         if machine:
             find_class(MACHINES, Machine, machine, "machine")
         check_client(system, workload, stated_workload is not None, "systems", system_number)
-        name = ", ".join([str(named), workload.name, nemesis.name])
-        given = dict(shared, campaign=campaign, case=name, seed=entry.seeds[0], replicas=replicas, machine=machine)
+        given = dict(shared, campaign=campaign, case="", seed=entry.seeds[0], replicas=replicas, machine=machine)
         given["cluster"] = _cluster_of(entry, named)
         stated = RunSpec.model_validate(dict(given, system=named, workload=workload, nemesis=nemesis))
         case = complete_case(stated, system)
@@ -181,9 +187,22 @@ def make_cases(
         if case.scenario is not None:
             check_scenario(case, system)
             check_point(case, case.scenario)
+        in_system = ignored_in_system(case, system, "systems", system_number)
+        in_faults = ignored_in_faults(case, system, "faults", nemesis_number)
+        for setting in (*in_system, *in_faults):
+            on_ignored(setting)
+        if case.scenario is not None:
             case = complete_scenario(case, own_keys)
+        faults = case.nemesis.model_copy(update={"name": name_without(nemesis, [setting.key for setting in in_faults])})
+        name = ", ".join([_system_name(named, in_system), workload.name, faults.name])
         for seed in entry.seeds:
-            yield case.model_copy(update={"seed": seed, "case": f"{name}, seed {seed}"})
+            yield case.model_copy(update={"seed": seed, "case": f"{name}, seed {seed}", "nemesis": faults})
+
+
+def _system_name(named: SystemSpec, ignored: Sequence[IgnoredSetting]) -> str:
+    left_out = {setting.key for setting in ignored}
+    options = {key: value for key, value in named.options.items() if key not in left_out}
+    return str(named.model_copy(update={"options": options}))
 
 
 def _check_entry(entry: CampaignEntry, own_keys: Mapping[str, Any]) -> None:

@@ -15,10 +15,10 @@ from pydantic import BaseModel, ValidationError
 from rashomon.harness.campaign.checks import checker_names, default_checkers
 from rashomon.harness.campaign.promises import with_system_promises
 from rashomon.harness.checkers import CHECKERS
-from rashomon.harness.fault_catalog import FAULTS
+from rashomon.harness.fault_catalog import FAULTS, with_implied_options
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.simulator.programs.clock_choice import resolve_clock
-from rashomon.harness.spec.run import ChecksSpec, ClientsSpec, FaultChoice, Named, RunSpec
+from rashomon.harness.spec.run import ChecksSpec, ClientsSpec, FaultChoice, FaultStream, Named, RunSpec
 from rashomon.harness.spec.simulation import SERVER_EMULATION
 from rashomon.harness.systems.system import System
 from rashomon.harness.workloads import WORKLOADS, default_candidates
@@ -40,12 +40,7 @@ def complete_case(case: RunSpec, system: System) -> RunSpec:
     case = resolve_clock(case)
     if case.cluster_kind.runs_servers:
         case = case.model_copy(update={"server_emulation": SERVER_EMULATION})
-    streams = [
-        stream.model_copy(
-            update={"choices": [_complete(choice, FAULTS[choice.fault].Options) for choice in stream.choices]}
-        )
-        for stream in case.nemesis.streams
-    ]
+    streams = [_complete_stream(stream) for stream in case.nemesis.streams]
     options = workload_options(system, with_system_promises(case, system))
     return case.model_copy(
         update={
@@ -61,6 +56,23 @@ def complete_case(case: RunSpec, system: System) -> RunSpec:
     )
 
 
+def _complete_stream(stream: FaultStream) -> FaultStream:
+    """Fill in the options of a stream's faults. An option that a stated option implies counts as stated too.
+
+    If every fault states its `target`, a simulated trigger hits that target by default, as a real trigger does.
+    """
+    choices = []
+    for choice in stream.choices:
+        implied = choice.model_copy(update={"options": with_implied_options(choice.fault, choice.options)})
+        choices.append(_complete(implied, FAULTS[choice.fault].Options))
+    changes: dict[str, Any] = {"choices": choices}
+    trigger = stream.trigger
+    has_default_hits = trigger and not trigger.watches_real_replicas and "hits" not in trigger.model_fields_set
+    if trigger and has_default_hits and all("target" in choice.stated for choice in choices):
+        changes["trigger"] = trigger.model_copy(update={"hits": "target"})
+    return stream.model_copy(update=changes)
+
+
 def complete_scenario(case: RunSpec, stated: Mapping[str, Any]) -> RunSpec:
     """Fill in the defaults for a case that has a scenario.
 
@@ -69,10 +81,10 @@ def complete_scenario(case: RunSpec, stated: Mapping[str, Any]) -> RunSpec:
     the campaign lists no checkers, the `scenario` checker is added to the default checkers.
     """
     assert case.scenario is not None
-    faults = [
-        fault.model_copy(update={"options": _with_defaults(FAULTS[fault.fault].Options, fault.options)})
-        for fault in case.scenario.faults
-    ]
+    faults = []
+    for fault in case.scenario.faults:
+        options = _with_defaults(FAULTS[fault.fault].Options, with_implied_options(fault.fault, fault.options))
+        faults.append(fault.model_copy(update={"options": options}))
     changes: dict[str, Any] = {"scenario": case.scenario.model_copy(update={"faults": faults})}
     if "minimum_operations" not in stated:
         changes["minimum_operations"] = 0

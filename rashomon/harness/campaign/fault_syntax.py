@@ -7,7 +7,7 @@ Inside a `mix`, a fault can have a `weight`. A `for_seconds` next to `mix` appli
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
 from pydantic import ValidationError
@@ -57,9 +57,20 @@ def parse_nemesis(item: Any) -> NemesisSpec:
         return NemesisSpec(name=name, streams=[_parse_mix(content)])
     if content is not None and not isinstance(content, dict):
         raise validation_error(f"{name!r} needs a list of faults, or the options of a fault, as a mapping", name)
-    stream, unnamed = _parse_stream(item), {*_TIMING, *recorded_fault_traits(name).script_options}
-    options = {key: value for key, value in (content or {}).items() if key not in unnamed}
-    return NemesisSpec(name=str(Named(name=name, options=options)), streams=[stream])
+    stream = _parse_stream(item)
+    return NemesisSpec(name=_name_of(stream.choices[0]), streams=[stream])
+
+
+def name_without(nemesis: NemesisSpec, options: Collection[str]) -> str:
+    """Return the name of a parsed nemesis without these options. A name that the campaign has chosen stays as it is."""
+    first = nemesis.streams[0].choices[0] if nemesis.streams else None
+    return _name_of(first, options) if first and nemesis.name == _name_of(first) else nemesis.name
+
+
+def _name_of(choice: FaultChoice, left_out: Collection[str] = ()) -> str:
+    unnamed = {*left_out, *recorded_fault_traits(choice.fault).script_options}
+    options = {key: value for key, value in choice.options.items() if key not in unnamed}
+    return str(Named(name=choice.fault, options=options))
 
 
 def _parse_stream(item: Any, delay: float = 0.0) -> FaultStream:
@@ -81,9 +92,11 @@ def _parse_stream(item: Any, delay: float = 0.0) -> FaultStream:
     if "trigger" in schedule and not {"log", "file", "step"} & trigger.keys():
         return _make_triggered_stream(choice, schedule)
     every = schedule.get("every_seconds", 6.0)
-    if not {"first_seconds", "trigger"} & schedule.keys() and isinstance(every, int | float):
-        schedule["first_seconds"] = round(2.0 + every * delay, 3)
-    return _make_stream([choice], schedule)
+    if {"first_seconds", "trigger"} & schedule.keys() or not isinstance(every, int | float):
+        return _make_stream([choice], schedule)
+    stream = _make_stream([choice], {**schedule, "first_seconds": round(2.0 + every * delay, 3)})
+    stream.model_fields_set.remove("first_seconds")  # only a stated time can be reported as ignored
+    return stream
 
 
 def _make_triggered_stream(choice: FaultChoice, schedule: Mapping[str, Any]) -> FaultStream:

@@ -48,7 +48,8 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, Literal
 
@@ -57,6 +58,7 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from rashomon.harness.campaign.case_names import with_unique_names
 from rashomon.harness.campaign.cases import MAX_CASES, CampaignEntry, make_cases, split_parts
+from rashomon.harness.campaign.ignored_settings import IgnoredSetting
 from rashomon.harness.campaign.locate import (
     locate_systems,
 )
@@ -73,7 +75,7 @@ from rashomon.harness.spec.run import (
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.http.document import DescriptionDocument
 from rashomon.harness.systems.system import System
-from rashomon.harness.yaml_document import Document, DocumentError, explain, read_document
+from rashomon.harness.yaml_document import Document, DocumentError, KeyPath, explain, read_document
 from rashomon.node.registry import RenamedWord, unknown_name
 
 _log = logging.getLogger(__name__)
@@ -159,11 +161,13 @@ def load_campaign(path: Path, overrides: Overrides | None = None) -> list[RunSpe
     return _load(read_document(path, max_items=MAX_CASES), overrides)[1]
 
 
-def parse_campaign(data: Mapping[str, Any], path: Path, overrides: Overrides | None = None) -> list[RunSpec]:
+def parse_campaign(
+    data: Mapping[str, Any], path: Path, overrides: Overrides | None = None, is_generated: bool = False
+) -> list[RunSpec]:
     """Return the cases of a campaign given as a mapping, as if it had been read from `path`. Raises `BadInput` if it is
-    invalid.
+    invalid. If the campaign `is_generated`, its settings without effect get no warning, because no user can change them.
     """
-    return _load(Document(path, yaml.safe_dump(dict(data), sort_keys=False)), overrides)[1]
+    return _load(Document(path, yaml.safe_dump(dict(data), sort_keys=False)), overrides, is_generated)[1]
 
 
 def names_external_system(path: Path) -> bool:
@@ -223,14 +227,16 @@ def campaign_entries(path: Path) -> list[dict[str, Any]]:
     ]
 
 
-def _load(document: Document, overrides: Overrides | None) -> tuple[Document, list[RunSpec]]:
+def _load(
+    document: Document, overrides: Overrides | None, is_generated: bool = False
+) -> tuple[Document, list[RunSpec]]:
     """Load a campaign, replacing renamed keys and names by their current spelling. Return the updated document and its
     cases.
     """
     path = document.path
     while True:
         try:
-            return document, _cases_of(document, path, overrides)
+            return document, _cases_of(document, path, overrides, is_generated)
         except DocumentError as error:
             text = _replace_renamed_word(document.text, error)
             if text is None:
@@ -254,7 +260,7 @@ def _replace_renamed_word(text: str, error: DocumentError) -> str | None:
     return "\n".join(lines) if count == 1 else None
 
 
-def _cases_of(document: Document, path: Path, overrides: Overrides | None) -> list[RunSpec]:
+def _cases_of(document: Document, path: Path, overrides: Overrides | None, is_generated: bool) -> list[RunSpec]:
     if not isinstance(document.data, dict):
         raise document.error("a campaign must be a mapping, such as `systems: [multi-paxos]`")
     file_keys: dict[str, Any] = {key: value for key, value in document.data.items() if key in _File.model_fields}
@@ -276,22 +282,37 @@ def _cases_of(document: Document, path: Path, overrides: Overrides | None) -> li
         raise document.error(f"results/{LATEST} points to the newest run: give the campaign another `name`", ("name",))
     specs: list[RunSpec] = []
     systems_by_name: dict[str, System] = {}
+    warnings: list[str] = []
     for number, entry in enumerate(file.cases or [top]):
         overrides = overrides or Overrides()
         located = locate_systems(overrides.apply({**top, **entry}), path.parent)
         for system_number, merged in overrides.by_system(located):
+            ignored: list[IgnoredSetting] = []
+            place_in_file = partial(_place_in_file, entry if file.cases else {}, number, system_number)
             try:
                 reject_misplaced_limits(merged)
                 merged, parts = split_parts(merged)
                 checked = CampaignEntry.model_validate(merged)
                 systems_by_name |= {named.name: system for named, system in checked.systems}
-                specs += make_cases(name, checked, entry, parts, MAX_CASES - len(specs))
+                specs += make_cases(name, checked, entry, parts, MAX_CASES - len(specs), ignored.append)
             except ValidationError as error:
                 problem, key_path = explain(error, CampaignEntry)
-                if key_path[:2] == ("systems", 0):
-                    key_path = ("systems", system_number, *key_path[2:])
-                inside = file.cases and key_path and key_path[0] in entry
-                raise document.error(problem, ("cases", number, *key_path) if inside else key_path) from error
+                raise document.error(problem, place_in_file(key_path)) from error
+            warnings += [str(document.error(str(setting), place_in_file(setting.place))) for setting in ignored]
+    for warning in () if is_generated else dict.fromkeys(warnings):
+        _log.warning("warning: %s", warning)
+    _warn_of_client_modes(path, specs, systems_by_name)
+    return with_unique_names(specs)
+
+
+def _place_in_file(own_keys: Mapping[str, Any], number: int, system_number: int, key_path: KeyPath) -> KeyPath:
+    """Translate a path in an entry to a path in the file. `own_keys` holds the keys of the item `number` of `cases`."""
+    if key_path[:2] == ("systems", 0):
+        key_path = ("systems", system_number, *key_path[2:])
+    return ("cases", number, *key_path) if key_path and key_path[0] in own_keys else key_path
+
+
+def _warn_of_client_modes(path: Path, specs: Sequence[RunSpec], systems_by_name: Mapping[str, System]) -> None:
     for system in leaderless_systems(specs, systems_by_name):
         _log.warning(
             "%s: `mode: leader` cannot find the leader, because %s has no `leader_role`. Clients will switch replicas after a "
@@ -307,4 +328,3 @@ def _cases_of(document: Document, path: Path, overrides: Overrides | None) -> li
             option,
             mode,
         )
-    return with_unique_names(specs)

@@ -26,7 +26,7 @@ from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker
 from rashomon.harness.checkers.options import CheckerOptions
 from rashomon.harness.clusters.capabilities import run_context, uses_network_namespaces
-from rashomon.harness.fault_catalog import FAULTS, fault_traits, trigger_problem
+from rashomon.harness.fault_catalog import FAULTS, fault_traits, trigger_problem, with_implied_options
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.history.values import show
 from rashomon.harness.sources import short_name, source_of
@@ -169,14 +169,15 @@ def check_scenario(case: RunSpec, system: System) -> None:
     for number, fault in enumerate(case.scenario.faults):
         key_path = "scenario", "faults", number
         model = _find_fault(fault.fault, *key_path, "fault").Options
-        check_options(model, "fault", fault.fault, fault.options, *key_path, "options")
+        options = with_implied_options(fault.fault, fault.options)
+        check_options(model, "fault", fault.fault, options, *key_path, "options")
         if not fault.at_seconds < fault.until_seconds <= case.duration_seconds:
             sentence = (
                 f"fault {fault.fault!r} from {fault.at_seconds:g} to {fault.until_seconds:g} s: it must end after it starts, "
                 f"and no later than the end of the run at {case.duration_seconds:g} s"
             )
             raise validation_error(sentence, *key_path)
-        _check_fault(case, system, fault, *key_path)
+        _check_fault(case, system, fault.model_copy(update={"options": options}), *key_path)
     for number, operation in enumerate(case.scenario.operations):
         _check_operation(case, system, operation, "scenario", "operations", number)
 
@@ -209,7 +210,7 @@ def check_workload(name: str, options: Mapping[str, Any]) -> None:
 
 
 def check_fault_options(name: str, options: Mapping[str, Any]) -> None:
-    check_options(_find_fault(name).Options, "fault", name, options)
+    check_options(_find_fault(name).Options, "fault", name, with_implied_options(name, options))
 
 
 def _find_fault(name: str, *key_path: str | int) -> Any:

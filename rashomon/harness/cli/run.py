@@ -12,6 +12,7 @@ from typing import Literal
 import click
 from rich.console import Console
 
+from rashomon.faults.targets import targets_in
 from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.campaign.requirements import check_requirements
@@ -175,9 +176,8 @@ def _print_next_steps(out: Console, campaign: Path, cases: Sequence[RunSpec]) ->
     elif all(case.cluster_kind.is_simulated for case in cases):
         command = f"rashomon explore {name} --minutes {1 if cases[0].cluster_kind.has_virtual_time else 10}"
     out.print(f"  {command}", markup=False, soft_wrap=True)
-    targets = {
-        choice.options.get("target") for case in cases for stream in case.nemesis.streams for choice in stream.choices
-    }
+    choices = [choice for case in cases for stream in case.nemesis.streams for choice in stream.choices]
+    targets = {target for choice in choices for target in targets_in(choice.options)}
     leader_roles = {make_system(case.system.name).leader_role for case in cases} - {None}
     if leader_roles and not targets & {"leader", "primary", *leader_roles}:
         out.print(

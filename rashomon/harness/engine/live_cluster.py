@@ -14,13 +14,14 @@ events in the history.
 
 from __future__ import annotations
 
+import logging
 import random
 import threading
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
-from typing import Any, NoReturn, Self
+from typing import Any, NamedTuple, NoReturn, Self
 
 from rashomon.faults.cluster import Cluster, ClusterError
 from rashomon.faults.fault import Evidence, Fault, RunContext
@@ -28,7 +29,7 @@ from rashomon.faults.membership import restore_members
 from rashomon.faults.parallel import in_parallel
 from rashomon.faults.schedule import PlannedInjection
 from rashomon.faults.scripts import scripts_of
-from rashomon.faults.targets import Status, candidates_of, names_role
+from rashomon.faults.targets import Status, candidates_of, names_role, targets_in, unknown_target_problem
 from rashomon.harness.clusters.capabilities import run_context
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.leaders import current_leader, isolated_replicas
@@ -38,9 +39,12 @@ from rashomon.harness.engine.monitor import role_of
 from rashomon.harness.engine.nemesis import MAX_ACTIVE_FAULTS
 from rashomon.harness.engine.runtime import History, drive
 from rashomon.harness.errors import BadInput, RunFailed
-from rashomon.harness.fault_catalog import fault_traits, make_fault
+from rashomon.harness.fault_catalog import fault_traits, ignored_options, make_fault, with_implied_options
+from rashomon.harness.text import no_effect
 from rashomon.harness.workloads.client_process import Task
 from rashomon.node.registry import UnknownName
+
+_log = logging.getLogger(__name__)
 
 ROLE_SECONDS = 5.0
 """How long a fault whose target is a role, such as `leader`, waits for a replica to report that role."""
@@ -71,6 +75,15 @@ class InjectedFault:
     """The details of the injection, such as `isolate: n1 | n2 n3, drop`."""
     evidence: Evidence
     """The latest measurement: of the fault's effect, or of its healing once that has been attempted."""
+    warnings: tuple[str, ...] = ()
+    """A sentence for each option that has no effect. Only the result of `LiveCluster.inject` has them."""
+
+
+class _PreparedFault(NamedTuple):
+    fault: Fault
+    options: dict[str, Any]
+    """The stated options, and those that they imply."""
+    warnings: tuple[str, ...]
 
 
 class LiveCluster:
@@ -174,8 +187,7 @@ class LiveCluster:
         self._heal_if_active(fault.number)
 
     def inject(self, name: str, /, **options: Any) -> InjectedFault:
-        """Inject a fault, and measure its effect. `name` and `options` are the same as in a campaign, except that a
-        `target` alone makes a partition isolate that target.
+        """Inject a fault, and measure its effect. `name` and `options` are the same as in a campaign.
 
         Raises `BadInput` if the options are invalid or the cluster does not support the fault, and `NoLeader` if no
         replica has the target's role. Raises `FaultFailed`, after undoing the fault, if it failed or had no effect.
@@ -184,7 +196,7 @@ class LiveCluster:
         `evidence.effective` is None.
         """
         with self._changing:
-            fault, options = self._prepare(name, options)
+            fault, options, warnings = self._prepare(name, options)
             number, now = len(self._attempts) + 1, self._injector.now()
             planned = PlannedInjection(now, now, name, options, number, self._random.getrandbits(63))
             attempt = self._attempts[number] = FaultAttempt(planned, fault)
@@ -194,7 +206,7 @@ class LiveCluster:
             injected = self._active[number] = _describe(attempt, result.evidence)
             if result.error or result.evidence.effective is False:
                 self._undo(injected, result)
-            return injected
+            return replace(injected, warnings=warnings)
 
     def heal(self, number: int) -> InjectedFault:
         """Heal one fault, and return it with the evidence of its healing. Other faults stay in effect.
@@ -251,26 +263,34 @@ class LiveCluster:
                 "or start a new cluster if a majority has lost its data"
             ) from error
 
-    def _prepare(self, name: str, options: Mapping[str, Any]) -> tuple[Fault, dict[str, Any]]:
-        """Validate a request for a fault, and wait until its target exists. Returns the fault and its completed options."""
+    def _prepare(self, name: str, options: Mapping[str, Any]) -> _PreparedFault:
+        """Validate a request for a fault, and wait until its targets exist."""
         try:
-            completed = _aim_at_target(name, options)
+            completed = with_implied_options(name, options)
             fault = make_fault(name, completed)
+            ignored = ignored_options(name, options, self._context)
         except UnknownName as error:
             raise BadInput(str(error)) from error
+        if "target" in ignored:
+            _reject_shape_without_target(name, options)
         if reason := fault.unsupported_reason(self._context):
             raise BadInput(reason)
         if len(self._active) >= MAX_ACTIVE_FAULTS:
             raise BadInput(
                 f"{MAX_ACTIVE_FAULTS} faults are already active, which is the limit: heal some of them first"
             )
-        if isinstance(target := completed.get("target"), str):
+        warnings = tuple(f"{name}: {no_effect(option, reason)}" for option, reason in ignored.items())
+        for warning in warnings:
+            _log.warning("warning: %s", warning)
+        for target in targets_in({option: value for option, value in completed.items() if option not in ignored}):
             self._wait_for_role(target)
-        return fault, completed
+        return _PreparedFault(fault, completed, warnings)
 
     def _wait_for_role(self, target: str) -> None:
         """Raise `NoLeader` if `target` is a role that no replica has. A campaign would choose a random replica instead."""
         cluster = self._cluster
+        if unknown_target_problem(target, self._context):  # in a user's fault, `from` or `to` can have another meaning
+            return
         if not names_role(target, self.replicas, map(cluster.part, self.replicas), self._context.services):
             return
         if not wait_until(lambda: bool(candidates_of(target, cluster, self.replicas)), ROLE_SECONDS, _POLL_SECONDS):
@@ -304,18 +324,14 @@ class LiveCluster:
                 self.heal(number)
 
 
-def _aim_at_target(name: str, options: Mapping[str, Any]) -> dict[str, Any]:
-    """Complete the options so that their `target` takes effect. The default shape of a partition would ignore it."""
+def _reject_shape_without_target(name: str, options: Mapping[str, Any]) -> None:
+    """Reject a `target` next to a shape that has none. A campaign only warns of this, because such files used to run."""
     isolation = fault_traits(name).isolation
-    if isolation is None or "target" not in options or isolation.uses_target(options):
-        return dict(options)
-    completed = {**isolation.isolate(options["target"]), **options}
-    if not isolation.uses_target(completed):
-        make_fault(name, completed)  # an invalid value is the more likely cause
-        placement = [option for option in isolation.placement_options if option != "target" and option in options]
-        stated = ", ".join(f"{option} {options[option]!r}" for option in placement)
-        raise BadInput(f"fault {name!r}: the option 'target' has no effect with {stated}: leave out one of the two")
-    return completed
+    if isolation is None or isolation.uses_target({**isolation.isolate(options["target"]), **options}):
+        return
+    placement = [option for option in isolation.placement_options if option != "target" and option in options]
+    stated = ", ".join(f"{option} {options[option]!r}" for option in placement)
+    raise BadInput(f"fault {name!r}: the option 'target' has no effect with {stated}: leave out one of the two")
 
 
 def _describe(attempt: FaultAttempt, evidence: Evidence) -> InjectedFault:

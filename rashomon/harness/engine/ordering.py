@@ -26,6 +26,7 @@ from itertools import takewhile
 from typing import Any
 
 from rashomon.faults.cluster import Cluster
+from rashomon.faults.targets import replace_targets
 from rashomon.harness.engine.monitor import role_of
 from rashomon.harness.spec.run import RunSpec, ScenarioStep
 from rashomon.harness.workloads.client_process import Task, Wait
@@ -109,9 +110,8 @@ class StepOrder:
             return self._replicas.get(name, name)
 
     def with_target(self, options: Mapping[str, Any]) -> dict[str, Any]:
-        """Return a copy of a fault's options in which `target` is translated from the scenario's name to the real replica."""
-        target = options.get("target")
-        return {**options, "target": self.replica_of(target)} if isinstance(target, str) else dict(options)
+        """Return a copy of a fault's options in which the scenario's names are translated to the real replicas."""
+        return replace_targets(options, self.replica_of)
 
     def _last_time_before(self, index: int) -> float:
         """Return the time of the latest event among the steps before `index`."""

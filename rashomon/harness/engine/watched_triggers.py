@@ -20,7 +20,7 @@ from typing import Any, Protocol, cast
 from rashomon.faults.cluster import Cluster, ClusterError
 from rashomon.faults.schedule import MIN_INJECTION_SECONDS, PlannedInjection, named_streams, subseed
 from rashomon.faults.services import targets_of
-from rashomon.faults.targets import names_role
+from rashomon.faults.targets import names_role, targets_in
 from rashomon.harness.checkers.run.fault_evidence import never_triggered
 from rashomon.harness.clusters.hosts.host import Host
 from rashomon.harness.clusters.watches import DirectoryWatch, LogWatch
@@ -213,7 +213,7 @@ class _TriggeredStream:
         self._injected += 1
         seed = subseed(spec.seed, self._name, "injection", self._injected)
         until = min(at + choice.for_seconds, spec.duration_seconds)
-        needs_roles = names_role(str(options.get("target", "one")), spec.replica_names, spec.parts)
+        needs_roles = any(names_role(target, spec.replica_names, spec.parts) for target in targets_in(options))
         cluster = self._cluster if needs_roles else cast(Cluster, _ClusterWithCachedStatus(self._cluster))
         planned = PlannedInjection(began + at, began + until, choice.fault, options, 0, seed)
         yield from nemesis.inject_after(planned, Cause(f"{replica} {event}", before_ns, cluster))

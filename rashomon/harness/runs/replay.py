@@ -20,7 +20,7 @@ from typing import Any
 from pydantic import ValidationError
 
 from rashomon.faults.schedule import PlannedInjection
-from rashomon.faults.targets import has_replaced_target, names_role
+from rashomon.faults.targets import has_replaced_target, names_role, targets_in
 from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.campaign.validate import check_case
 from rashomon.harness.checkers.result import Finding
@@ -345,8 +345,7 @@ def _compare_faults(comparison: Comparison, specs: Specs, histories: Histories) 
 
 
 def _hits_roles(planned: PlannedInjection, spec: RunSpec) -> bool:
-    target = planned.options.get("target")
-    return isinstance(target, str) and names_role(target, spec.replica_names, spec.parts)
+    return any(names_role(target, spec.replica_names, spec.parts) for target in targets_in(planned.options))
 
 
 def _describe(planned: PlannedInjection | None) -> str:

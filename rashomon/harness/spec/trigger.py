@@ -129,8 +129,8 @@ class Trigger(_ProtocolEvent, _StepEvent, _FileEvent, _LogEvent):
     hits: Literal["replica", "peer", "target"] = Field(
         default="replica",
         description="The replica that the fault hits: the replica on which the event occurred (`replica`), the replica at the "
-        "other end of the message (`peer`, simulated clusters only), or the fault's `target` option (`target`). With `log` "
-        "or `file`, a `target` that the campaign sets explicitly always takes precedence.",
+        "other end of the message (`peer`, simulated clusters only), or the fault's `target` option (`target`). If the "
+        "campaign sets `target`, that is the default. With `log` or `file`, such a `target` always takes precedence.",
     )
     leader_event: str = Field(
         default="",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import warnings
 from functools import lru_cache
@@ -23,10 +24,13 @@ from rashomon.harness.systems.description import (
 )
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.http.document import DescriptionDocument
+from rashomon.harness.systems.ignored_keys import ignored_keys
 from rashomon.harness.systems.survived_faults import parse_survived_faults
 from rashomon.harness.systems.system import SystemOptions
 from rashomon.harness.yaml_document import Document, DocumentError, explain, read_document
 from rashomon.node.registry import UnknownName
+
+_log = logging.getLogger(__name__)
 
 
 class BadDescription(UnknownName, BadInput):
@@ -86,6 +90,8 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     if program := program_without_here(description, path.parent):
         sentence = f"each replica runs in its own directory, which has no {program}. Did you mean $HERE/{program}?"
         raise document.error(sentence, ("run",))
+    for key in ignored_keys(description):
+        _log.warning("warning: %s", document.error(str(key), key.place))
     fields: dict[str, Any] = {option: (type(default), default) for option, default in description.options.items()}
     with warnings.catch_warnings():  # names such as `schema` and `json` shadow only deprecated methods of pydantic
         warnings.simplefilter("ignore", UserWarning)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from rashomon.harness.fault_catalog import FAULTS, make_fault
+from rashomon.harness.fault_catalog import FAULTS, make_fault, with_implied_options
 from rashomon.harness.yaml_document import validation_error
 from rashomon.node.registry import UnknownName, unknown_name
 
@@ -23,6 +23,7 @@ def parse_survived_faults(items: list[Any]) -> list[tuple[str, dict[str, Any]]]:
         try:
             if name not in FAULTS.paths:  # reading a description must not import a user's class
                 raise unknown_name("built-in fault", str(name), FAULTS.paths)
+            options = with_implied_options(name, options)
             make_fault(name, options)
         except UnknownName as error:
             raise validation_error(str(error), index) from error

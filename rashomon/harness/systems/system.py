@@ -262,6 +262,10 @@ class System(ABC):
         """Return why the system cannot run with the options and replicas of a case, or None."""
         return None
 
+    def ignored_options(self, case: RunSpec) -> dict[str, str]:
+        """Return the system's options that have no effect in a case, with reasons as in `Fault.ignored_options`."""
+        return {}
+
     def problem_of_fault(self, case: RunSpec, name: str, traits: FaultTraits, options: Mapping[str, Any]) -> str | None:
         """Return why a fault cannot affect the system in this case and what to use instead, or None."""
         return None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import logging
 import math
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
@@ -10,19 +11,25 @@ from functools import cached_property, lru_cache
 from pathlib import Path
 from typing import Any
 
+from rashomon.faults.fault import RunContext
 from rashomon.harness.campaign.defaults import distinct_workloads, functions_of
 from rashomon.harness.campaign.load import campaign_entries, parse_campaign
 from rashomon.harness.campaign.requirements import check_upgrades
+from rashomon.harness.campaign.validate import fault_context
 from rashomon.harness.clusters.power import why_no_tracing
 from rashomon.harness.errors import BadInput, MissingAbility
 from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS
-from rashomon.harness.fault_catalog import fault_traits
+from rashomon.harness.fault_catalog import FAULTS, fault_traits, ignored_options
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream, RunSpec
 from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.text import no_effect
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.flows import STEP_FAULTS, FlowsWorkload
 from rashomon.harness.yaml_document import DocumentError
+from rashomon.node.registry import UnknownName
+
+_log = logging.getLogger(__name__)
 
 Entry = dict[str, Any]
 """A campaign as a plain mapping, with the same structure as its YAML file."""
@@ -182,11 +189,37 @@ class Subject:
         for stated in declared:
             max_seconds = stated.pop("for_seconds", math.inf)
             fixed = {"power": False, **stated}
-            if all(fixed.get(name, value) == value for name, value in options.items()):
+            has_conflict = any(fixed.get(name, value) != value for name, value in options.items())
+            if not has_conflict and not self._overrides(fault, stated, options):
                 if options.get("for_seconds", 0) > max_seconds:
                     stated["for_seconds"] = max_seconds
                 return {fault: {**options, **stated}}
         return None
+
+    def _overrides(self, fault: str, stated: Mapping[str, Any], options: Mapping[str, Any]) -> bool:
+        """Return whether the user's `stated` options would take the effect from one of the search's own `options`, as `from`
+        does from `target`. The name of the run would then be wrong.
+        """
+        added = options.keys() - stated.keys()
+        return bool(added & self._ignored(fault, {**options, **stated}).keys() - self._ignored(fault, options).keys())
+
+    def _ignored(self, fault: str, options: Mapping[str, Any]) -> dict[str, str]:
+        """Return the options that have no effect. Invalid options are reported when a run is loaded."""
+        known = {name: value for name, value in options.items() if name in FAULTS[fault].Options.model_fields}
+        try:
+            return ignored_options(fault, known, self._context)
+        except UnknownName:
+            return {}
+
+    @cached_property
+    def _context(self) -> RunContext:
+        return fault_context(self.cases[0], self.system)
+
+    def warn_of_survived_faults(self) -> None:
+        """Log a warning for each option in the description's `survives` that has no effect."""
+        for fault, options in self.system.survived_faults if "faults" not in self.entry else ():
+            for option, reason in self._ignored(fault, options).items():
+                _log.warning("warning: %s: `survives`: %s: %s", self.name, fault, no_effect(option, reason))
 
     def declared_options(self, fault: str) -> list[dict[str, Any]]:
         """Return each set of options with which the campaign lists a fault. Without `faults`, the system's list counts."""
@@ -222,7 +255,10 @@ def subjects_of(campaign: Path, is_chosen: Callable[[RunSpec], bool] = lambda ca
     Scenarios, and cases that `is_chosen` rejects, are skipped.
     """
     entries = [entry for entry in campaign_entries(campaign) if not entry.get("scenario")]
-    return [Subject(entry, cases) for entry in entries if (cases := [*filter(is_chosen, load_entry(entry))])]
+    subjects = [Subject(entry, cases) for entry in entries if (cases := [*filter(is_chosen, load_entry(entry))])]
+    for subject in subjects:
+        subject.warn_of_survived_faults()
+    return subjects
 
 
 def load_entry(entry: Entry) -> list[RunSpec]:
@@ -236,7 +272,7 @@ def load_entry(entry: Entry) -> list[RunSpec]:
 @lru_cache(maxsize=256)  # each entry is loaded several times
 def _load(entry: str) -> list[RunSpec]:
     try:
-        return parse_campaign(json.loads(entry), Path("entry"))
+        return parse_campaign(json.loads(entry), Path("entry"), is_generated=True)
     except DocumentError as error:
         raise BadInput(str(error.problem)) from error
 

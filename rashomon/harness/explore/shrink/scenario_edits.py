@@ -17,6 +17,7 @@ from itertools import pairwise
 from operator import mul
 from typing import Any
 
+from rashomon.faults.targets import replace_targets
 from rashomon.harness.explore.shrink.ddmin import Item, minimize
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.spec.run import RunSpec, ScenarioFault, ScenarioOperation, ScenarioSpec
@@ -134,9 +135,7 @@ def swap_replicas(scenario: ScenarioSpec, first: str, second: str) -> ScenarioSp
         for operation in scenario.operations
     ]
     faults = [
-        fault.model_copy(update={"options": {**fault.options, "target": names.get(target, target)}})
-        if isinstance(target := fault.options.get("target"), str)
-        else fault
+        fault.model_copy(update={"options": replace_targets(fault.options, lambda name: names.get(name, name))})
         for fault in scenario.faults
     ]
     messages = {_rename_endpoints(name, names): delivery for name, delivery in scenario.messages.items()}

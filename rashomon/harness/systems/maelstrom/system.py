@@ -139,6 +139,11 @@ class Maelstrom(System):
             return "programs that speak Maelstrom's protocol need Linux or macOS: on Windows, use WSL"
         return _names_problem(case.replica_names) or program_problem(program)
 
+    def ignored_options(self, case: RunSpec) -> dict[str, str]:
+        if CLIENTS[case.workload.name].sends_topology:
+            return {}
+        return {"topology": f"in the workload `{case.workload.name}`, which suggests no neighbors: remove it"}
+
     def problem_of_fault(self, case: RunSpec, name: str, traits: FaultTraits, options: Mapping[str, Any]) -> str | None:
         if traits.skews_clocks and not case.cluster_kind.has_virtual_time:
             return f"{name}: a program that runs in real time reads this machine's clock: use the fault `pause`"

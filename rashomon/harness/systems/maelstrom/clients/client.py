@@ -33,6 +33,8 @@ class MaelstromClient(ABC):
 
     workload_options: ClassVar[Mapping[str, str]] = {}
     """The defaults of the workload's options that differ for programs."""
+    sends_topology: ClassVar[bool] = False
+    """Whether the client tells its node the neighbors that the system's option `topology` selects."""
 
     def __init__(self, node: str, nodes: Sequence[str], topology: str) -> None:
         self.node = node

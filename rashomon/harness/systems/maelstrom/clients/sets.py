@@ -16,6 +16,7 @@ class BroadcastClient(MaelstromClient):
     """Sends `topology {topology}` once, and then `broadcast {message}` and `read`, which returns `messages`."""
 
     workload_options: ClassVar[Mapping[str, str]] = {"function": "broadcast"}
+    sends_topology = True
 
     def setup_requests(self) -> list[Body]:
         return [{"type": "topology", "topology": neighbors(self.topology, self.nodes)}]

@@ -1,0 +1,132 @@
+"""Finds the settings of a case that have no effect. They get a warning instead of an error, because such files used to run.
+
+A fault knows which of its options exclude each other (`Fault.ignored_options`). This module adds what the fault cannot know:
+how its schedule, its trigger and the workload use those options.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any, NamedTuple
+
+from rashomon.faults.cluster import CLIENT
+from rashomon.faults.fault import RunContext
+from rashomon.faults.targets import targets_in
+from rashomon.harness.campaign.validate import fault_context
+from rashomon.harness.fault_catalog import fault_traits, ignored_options, make_fault
+from rashomon.harness.spec.run import FaultChoice, FaultStream, RunSpec, Trigger
+from rashomon.harness.systems.system import System
+from rashomon.harness.text import no_effect
+from rashomon.harness.yaml_document import KeyPath, validation_error
+from rashomon.node.registry import UnknownName
+
+_OPTIONS_FOR_ONE_MESSAGE = ("from", "to", "connection")
+"""The options that matter to a fault that loses only one message, at a step of a request."""
+_IN_FLOWS = "in the workload `flows`, which injects each fault at the steps of a request"
+
+
+class IgnoredSetting(NamedTuple):
+    """A key of a campaign that has no effect in a case."""
+
+    owner: str
+    """The name of the fault or system that has the key."""
+    key: str
+    reason: str
+    """The rest of the sentence "`key` has no effect", including what to do."""
+    place: KeyPath
+    """The path of the owner in the campaign's entry."""
+
+    def __str__(self) -> str:
+        return f"{self.owner}: {no_effect(self.key, self.reason)}"
+
+
+def ignored_in_system(case: RunSpec, system: System, *place: str | int) -> list[IgnoredSetting]:
+    """Return the stated options of the system that have no effect."""
+    reasons = system.ignored_options(case)
+    return [IgnoredSetting(case.system.name, key, reasons[key], place) for key in case.system.stated if key in reasons]
+
+
+def ignored_in_faults(case: RunSpec, system: System, *place: str | int) -> list[IgnoredSetting]:
+    """Return the stated options and schedule keys of the case's faults that have no effect. `place` locates its nemesis.
+
+    The faults of a scenario must not have their defaults yet. Raises a validation error if an ignored target names nothing.
+    """
+    run = fault_context(case, system)
+    ignored = []
+    for stream in case.nemesis.streams:
+        for choice in stream.choices:
+            reasons = _ignored_in_stream(choice, stream, run, place) | dict(_ignored_in_schedule(choice, stream, run))
+            ignored += [IgnoredSetting(choice.fault, key, reason, place) for key, reason in reasons.items()]
+    for number, fault in enumerate(case.scenario.faults if case.scenario else ()):
+        own_place = "scenario", "faults", number
+        reasons = _ignored_by_fault(fault.fault, fault.options, run, own_place)
+        ignored += [IgnoredSetting(fault.fault, key, reason, own_place) for key, reason in reasons.items()]
+    return ignored
+
+
+def _ignored_by_fault(name: str, stated: Mapping[str, Any], run: RunContext, place: KeyPath) -> dict[str, str]:
+    try:
+        return ignored_options(name, stated, run)
+    except UnknownName as error:
+        raise validation_error(error, *place) from error
+
+
+def _ignored_in_stream(choice: FaultChoice, stream: FaultStream, run: RunContext, place: KeyPath) -> dict[str, str]:
+    stated = {option: choice.options[option] for option in choice.stated if option in choice.options}
+    reasons = _ignored_by_fault(choice.fault, stated, run, place)  # also rejects an unknown target at a step
+    trigger = stream.trigger
+    if run.chooses_links:
+        reasons = dict(_ignored_in_flows(choice.fault, stated, run))
+    elif trigger is not None and trigger.step and fault_traits(choice.fault).loses_step:
+        reasons = dict(_ignored_at_step(stated, trigger))
+    elif trigger is not None:
+        reasons |= _ignored_with_trigger(choice, trigger, run)
+    return reasons
+
+
+def _ignored_in_flows(fault: str, stated: Mapping[str, Any], run: RunContext) -> Iterator[tuple[str, str]]:
+    """Yield the options that do not restrict the steps. See `RequestInterrupter.choice_for`."""
+    for option, value in stated.items():
+        if option == "target" and "from" in stated:
+            yield option, "next to `from`: remove one of the two"
+        elif targets_in({option: value}):
+            if value not in (CLIENT, *run.replicas) and not run.services.resolve(value):
+                yield option, f"{_IN_FLOWS}: name a service or a replica, or remove it"
+        elif fault_traits(fault).loses_step and option not in _OPTIONS_FOR_ONE_MESSAGE:
+            yield option, f"{_IN_FLOWS}: select the steps with `from` and `to`, or remove it"
+
+
+def _ignored_at_step(stated: Mapping[str, Any], trigger: Trigger) -> Iterator[tuple[str, str]]:
+    ends_of_trigger = {"from": trigger.from_, "to": trigger.to}
+    for option, value in stated.items():
+        if option not in _OPTIONS_FOR_ONE_MESSAGE:
+            yield option, "at a `step`, where only one message is lost: select that message with `from` and `to`"
+        elif ends_of_trigger.get(option) not in (None, "", value):
+            yield option, f"next to the trigger's own `{option}`: remove one of the two"
+
+
+def _ignored_with_trigger(choice: FaultChoice, trigger: Trigger, run: RunContext) -> dict[str, str]:
+    """Return `target` or the trigger's `hits`, if the other one decides which replica the fault affects."""
+    if trigger.hits == "target":
+        return {}
+    if "target" in choice.stated and not trigger.watches_real_replicas:
+        return {"target": f"with `hits: {trigger.hits}`: write `hits: target` in the trigger, or remove it"}
+    if "hits" not in trigger.model_fields_set:
+        return {}
+    if "target" in choice.stated:
+        return {"hits": "next to `target`: remove one of the two"}
+    can_be_aimed = fault_traits(choice.fault).hits_triggering_replica or not trigger.watches_real_replicas
+    has_target = "target" in choice.options.keys() - make_fault(choice.fault, choice.options).ignored_options(run)
+    if can_be_aimed and has_target:
+        return {}
+    return {"hits": "because the fault uses no `target` with these options: change the options, or remove it"}
+
+
+def _ignored_in_schedule(choice: FaultChoice, stream: FaultStream, run: RunContext) -> Iterator[tuple[str, str]]:
+    if "weight" in choice.model_fields_set and len(stream.choices) == 1:
+        yield "weight", "outside a `mix` of several faults: remove it"
+    if "first_seconds" in stream.model_fields_set and stream.at_seconds is not None:
+        yield "first_seconds", "next to `at_seconds`: remove it"
+    if run.chooses_links:
+        for key in sorted(stream.model_fields_set & {"every_seconds", "first_seconds"}):
+            yield key, f"{_IN_FLOWS}: remove it"
