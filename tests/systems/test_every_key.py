@@ -1,0 +1,310 @@
+"""Every key of a system description has an effect, is rejected, or gets a warning.
+
+A key has an effect if changing it changes what the system hands to the cluster, the clients or the checkers. A new key fails
+`test_the_examples_have_every_key` until it is in `OPTIONAL` or `HTTP`, and the other tests until `observe` shows its effect.
+"""
+
+from __future__ import annotations
+
+import copy
+import json
+from collections.abc import Iterator
+from itertools import count
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any, get_args
+
+import pytest
+from inline_snapshot import snapshot
+from pydantic import BaseModel
+
+from rashomon.faults.scripts import ScriptResult
+from rashomon.harness.campaign.load import parse_campaign
+from rashomon.harness.engine.assertions import fails_now, run_command
+from rashomon.harness.engine.flows.phases import _plan
+from rashomon.harness.errors import BadInput
+from rashomon.harness.systems import ignored_keys
+from rashomon.harness.systems.description import Description
+from rashomon.harness.systems.external import ExternalSystem
+from rashomon.harness.systems.external_loader import load_external_system
+from rashomon.harness.systems.http.request import HttpRequest
+from rashomon.harness.systems.maelstrom.system import MaelstromOptions
+from rashomon.harness.systems.place import Place
+from rashomon.harness.workloads.flows import FlowsOptions
+
+KeyPath = tuple[str | int, ...]
+
+STARTS: dict[str, dict[str, Any]] = {
+    "run": {"run": "server"},
+    "kinds": {
+        "kinds": {
+            "store": {"run": "store", "prepare": "format", "user": "store", "replicas": 2},
+            "arbiter": {"run": "arbiter", "clients": False},
+        }
+    },
+    "compose": {"compose": "services.yml", "replicas": ["api"]},
+    "addresses": {"addresses": ["db1"]},
+}
+OPERATIONS = {"role": {"request": "GET /role", "result": ""}, "read": {"request": "GET /{key}", "result": ""}}
+CLIENTS: dict[str, dict[str, Any]] = {
+    "client": {"client": "client.py:Client"},
+    "http": {"http": {"port": 80, "operations": OPERATIONS}},
+}
+OPTIONAL: dict[str, Any] = {
+    "description": "A store.",
+    "setup": "make certificates",
+    "prepare": "init",
+    "assemble": "join",
+    "ready": "status",
+    "recover": "rejoin",
+    "assertions": {"empty": {"run": "count", "service": "n2", "output": "0"}},
+    "record_name": "order",
+    "survives": ["clock"],
+    "user": "nobody",
+    "python": "/usr/bin/python3",
+    "leader_role": "primary",
+    "converges": False,
+    "cache_seconds": 5.0,
+    "options": {"isolation": "strong"},
+    "levels": {"strong": "serializable"},
+    "ready_seconds": 7.0,
+}
+_FLOW_SETTINGS = {"ignore": ["etag"], "quiet_seconds": 1.0, "fail_on_errors": True}
+_UPLOADS = {"photo": {"path": "cat.png", "filename": "a.png", "type": "image/x"}, "note": {"content": "text"}}
+_SAVED = {"a": {"path": "a"}, "b": {"header": "B"}, "c": {"cookie": "c", "regex": "(.)"}}
+HTTP: dict[str, Any] = {
+    "port": 80,
+    "tls": True,
+    "headers": {"Host": "shop"},
+    "not_done": [409],
+    "refused": [{"status": 200, "body": {"ok": False}, "text": "sorry", "location": "/error"}],
+    "login": [{"request": "POST /login", "as": "ann", "form": {"name": "ann"}, "save": _SAVED}],
+    "operations": {
+        "one": {"request": "PUT /1", "as": "ann", "body": {"a": 1}, "headers": {"A": "1"}, "results": {"404": None}},
+        "two": {"request": "GET /2", "result": "", "next": {"link": "next"}},
+        "three": {"request": "GET /3", "result": "", "next": {"header": "Link"}},
+        "four": {"request": "GET /4", "result": "", "next": {"cursor": "next", "parameter": "after"}},
+        "five": {"request": "GET /5?p=1&px=1", "result": "", "next": {"page": "p"}},
+    },
+    "flows": {
+        "pay": {
+            "setup": [{"run": "create", "service": "db", "save": {"order": ""}}],
+            "actions": {
+                "pay": {"request": "POST /pay", "files": _UPLOADS},
+                "undo": {"request": "PUT /", "body_file": "cat.png"},
+            },
+            "observe": {
+                "sum": {"request": "GET /sum", "until": {"state": "done"}},
+                "rows": {"database": "db", "keep_ids": True},
+            },
+            "pairs": [["pay", "undo"]],
+            "accept": [
+                {"pairs": [["pay"]], "damage": ["sum"], "reason": "known"},
+                {"interrupted": "pay", "by": ["kill"], "damage": ["sum"], "reason": "known"},
+            ],
+            **_FLOW_SETTINGS,
+        }
+    },
+    "recording": {"files": ["ann.har"], "skip": ["GET /"], "keep_ids": True},
+}
+ONLY_IN_A_RUNNING_SEARCH = {"quiet_seconds", "keep_ids", "skip"}
+"""The keys that are read only while an application runs, so that `observe` cannot show them. This list may only shrink."""
+
+
+class Descriptions:
+    """Writes and loads descriptions in a directory that has the files which they name."""
+
+    def __init__(self, directory: Path, caplog: pytest.LogCaptureFixture) -> None:
+        self._directory = directory
+        self._caplog = caplog
+        self._numbers = count()
+        methods = "def connect(self, host, timeout): ...\n    def role(self): ...\n"
+        (directory / "client.py").write_text(f"class Client:\n    {methods}class Clientx:\n    {methods}")
+        for name in ("services.yml", "services.ymlx"):
+            services = {"api": {"image": "api"}, "apix": {"image": "api", "scale": 2}, "db": {"image": "postgres"}}
+            (directory / name).write_text(json.dumps({"services": services}))
+        for name in ("cat.png", "cat.pngx"):
+            (directory / name).touch()
+
+    def load(self, data: dict[str, Any]) -> ExternalSystem | None:
+        """Return the system, or None if the description is rejected. `warnings` then has its warnings."""
+        path = self._directory / f"system-{next(self._numbers)}.yaml"
+        path.write_text(json.dumps(data))
+        self._caplog.clear()
+        try:
+            return load_external_system(str(path))()
+        except BadInput:
+            return None
+        finally:
+            self.warnings = [message.rpartition(".yaml:1: ")[2] for message in self._caplog.messages]
+
+    def silently_ignored(self, data: dict[str, Any], paths: list[KeyPath]) -> list[KeyPath]:
+        """Return those of the keys at `paths` that are accepted without a warning, although changing them changes nothing."""
+        if (system := self.load(data)) is None:
+            return []
+        warnings = " ".join(self.warnings)
+        original = observe(system)
+        ignored = []
+        for path in (path for path in paths if f"`{path[0]}" not in warnings):
+            changed = next(filter(None, map(self.load, variants(data, path))), None)
+            if changed is not None and observe(changed) == original:
+                ignored.append(path)
+        return ignored
+
+
+@pytest.fixture
+def descriptions(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> Descriptions:
+    return Descriptions(tmp_path, caplog)
+
+
+def variants(data: dict[str, Any], path: KeyPath) -> Iterator[dict[str, Any]]:
+    """Yield the description without a key, and then with another value, since the key may be required."""
+    changed = copy.deepcopy(data)
+    parent: Any = changed
+    for step in path[:-1]:
+        parent = parent[step]
+    value = parent.pop(path[-1])
+    yield changed
+    if isinstance(value, str | int):
+        parent[path[-1]] = f"{value}x" if isinstance(value, str) else value + 1
+        yield changed
+    elif isinstance(value, list) and isinstance(value[0], str):
+        parent[path[-1]] = [f"{value[0]}x"]
+        yield changed
+
+
+def observe(system: ExternalSystem) -> list[object]:
+    """Return what a system hands to the rest of the harness."""
+    description, options = system.description, system.options.model_dump()
+    seen: list[object] = [description.description]  # `rashomon list systems` prints it
+    seen += [system.replicas, system.parts, system.addresses, system.services(1), getattr(system, "compose_path", None)]
+    seen += [system.leader_role, system.record_name, system.survived_faults, system.ready_seconds]
+    seen += [system.stale_seconds(options), system.isolation_level(options), system.client_command]
+    if description.starts_replicas:
+        for replica in system.parts or ["n1"]:
+            seen += [system.programs_at(Place(replica, "", 0, 0, Path("n"))), system.serves_clients(replica)]
+
+    def run_on(*arguments: object, **keywords: object) -> ScriptResult:
+        seen.append((arguments, keywords))
+        return ScriptResult(0, "")
+
+    scripts: Any = SimpleNamespace(run_on=run_on)
+    if system.runs_scripts:
+        seen += [system.cluster_scripts, system.assemble_command]
+        seen += [
+            (fails_now(name, assertion, scripts), assertion.output) for name, assertion in system.assertions.items()
+        ]
+    if (http := system.http) is not None:
+        databases = SimpleNamespace(services_of=lambda flow: [step.database for step in flow.databases.values()])
+        sender: Any = SimpleNamespace(prefix="", databases=databases)
+        seen += [_plan(name, http, FlowsOptions(), sender, False) for name in http.flow_names]
+        for _, step in (placed for flow in http.flows.values() for placed in flow.steps()):
+            if isinstance(step, HttpRequest):
+                seen.append(http.request_for_client(step))
+            else:
+                seen += [run_command(step, scripts, 1, {}), [step.select(name, "1") for name in step.save]]
+    return seen
+
+
+def keys_in(parsed: Any, data: Any, path: KeyPath = ()) -> Iterator[tuple[KeyPath, str]]:
+    """Yield the path and the name of each key of the schema that a description sets."""
+    if isinstance(parsed, list) and isinstance(data, dict):  # the short form of a list with one item
+        yield from keys_in(parsed[0], data, path)
+    elif isinstance(parsed, BaseModel) and isinstance(data, dict):
+        for name, field in type(parsed).model_fields.items():
+            if (key := field.alias or name) in data:
+                yield (*path, key), qualified(type(parsed), name)
+                yield from keys_in(getattr(parsed, name), data[key], (*path, key))
+    elif isinstance(data, dict | list) and type(parsed) is type(data):
+        for step, value in zip(data if isinstance(data, dict) else count(), parsed, strict=False):
+            yield from keys_in(parsed[value] if isinstance(data, dict) else value, data[step], (*path, step))
+
+
+def paths_in(data: dict[str, Any], *top_keys: str) -> list[KeyPath]:
+    return [path for path, _ in keys_in(Description.model_validate(data), data) if path[0] in top_keys]
+
+
+def qualified(model: type[BaseModel], field: str) -> str:
+    """Name a field after the class that declares it, so that an inherited key needs only one example."""
+    return next(
+        f"{base.__name__}.{field}" for base in model.__mro__ if field in base.__dict__.get("__annotations__", ())
+    )
+
+
+def keys_of(annotation: Any) -> set[str]:
+    if isinstance(annotation, type) and issubclass(annotation, BaseModel):
+        fields = annotation.model_fields
+        return {qualified(annotation, name) for name in fields}.union(*(keys_of(f.annotation) for f in fields.values()))
+    return set().union(*map(keys_of, get_args(annotation)))
+
+
+def test_the_examples_have_every_key() -> None:
+    examples = [start | CLIENTS["client"] for start in STARTS.values()] + [STARTS["run"] | OPTIONAL | {"http": HTTP}]
+    covered = {name for data in examples for _, name in keys_in(Description.model_validate(data), data)}
+    assert keys_of(Description) - covered == set()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("client", CLIENTS)
+@pytest.mark.parametrize("start", STARTS)
+def test_no_key_is_silently_ignored(start: str, client: str, descriptions: Descriptions) -> None:
+    base = STARTS[start] | CLIENTS[client]
+    accepted = {key: value for key, value in OPTIONAL.items() if descriptions.load(base | {key: value})}
+    assert descriptions.load(base | accepted) is not None
+    ignored = descriptions.silently_ignored(base | accepted, paths_in(base | accepted, *base, *accepted))
+    for key, value in accepted.items():
+        ignored += descriptions.silently_ignored(base | {key: value}, [(key,)])
+    assert ignored == []
+
+
+@pytest.mark.slow
+def test_no_key_of_http_is_silently_ignored(descriptions: Descriptions) -> None:
+    data = STARTS["compose"] | {"http": HTTP}
+    assert descriptions.load(data) is not None and not descriptions.warnings
+    ignored = descriptions.silently_ignored(data, paths_in(data, "http"))
+    for key in HTTP.keys() - {"port", "operations", "login"}:
+        alone = STARTS["compose"] | {"http": CLIENTS["http"]["http"] | {key: HTTP[key]}}
+        ignored += descriptions.silently_ignored(alone, [("http", key)])
+    assert {path[-1] for path in ignored} == ONLY_IN_A_RUNNING_SEARCH
+
+
+@pytest.mark.slow
+def test_a_key_without_effect_is_explained(descriptions: Descriptions, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(ignored_keys, "is_in_runner", lambda: True)
+    http = CLIENTS["http"]["http"]
+    known = {"pairs": [["pay"]], "by": ["kill"], "damage": ["sum"], "reason": "known"}
+    warnings = []
+    for data in [
+        {"kinds": {"store": STARTS["kinds"]["kinds"]["store"]}, "prepare": "init", "user": "nobody", "http": http},
+        {"run": "server", "levels": OPTIONAL["levels"], "converges": False, "cache_seconds": 1.0, "http": http},
+        {"run": "server", "options": {"COUNT": 3}, "python": "python3", "http": http},
+        {"addresses": ["db1"], "options": {"size": 3, "host": "a"}, "http": http | {"headers": {"Host": "{host}"}}},
+        {"run": "server", "http": http | {"refused": HTTP["refused"], "login": HTTP["login"]}},
+        {**STARTS["compose"], "http": http | {"recording": {"files": "ann.har", "accept": [known]}}},
+    ]:
+        assert descriptions.load(data) is not None
+        warnings += descriptions.warnings
+    assert warnings == snapshot(
+        [
+            "`prepare` has no effect because every kind has its own `prepare`: remove it",
+            "`user` has no effect because every kind has its own `user`: remove it",
+            "`levels` has no effect without the option `isolation`: add that to `options`, or remove it",
+            "`cache_seconds` has no effect with `converges: false`: remove one of the two",
+            "`python` has no effect in the runner container, which installs the client's packages in its own Python",
+            "`options.COUNT` has no effect on scripts, because Rashomon sets $COUNT itself: rename it",
+            "`options.size` has no effect because no request has the placeholder {size}: remove it",
+            "`http.refused` has no effect without `flows` or `recording`: for operations, use `not_done`",
+            "`http.login.0` has no effect because no request in `operations` or `flows` has `as: ann`: remove this step",
+            "`http.recording.accept.0.by` has no effect next to `pairs`, since a race has no fault: remove it",
+        ]
+    )
+
+
+def test_each_option_of_a_program_is_accounted_for(caplog: pytest.LogCaptureFixture) -> None:
+    # These take effect in every run, which tests/simulator/programs/ shows with real programs.
+    always_used = {"bin", "args", "clock", "init_timeout_seconds", "max_messages_per_second"}
+    assert MaelstromOptions.model_fields.keys() - always_used == {"topology"}
+    system = {"maelstrom": {"bin": "true", "clock": "real", "topology": "line"}}
+    for workload, is_ignored in (("broadcast", False), ("g-set", True)):
+        parse_campaign({"systems": system, "workloads": workload}, Path("test.yaml"))
+        assert ("`topology` has no effect" in caplog.text) == is_ignored
