@@ -7,6 +7,7 @@ A key has an effect if changing it changes what the system hands to the cluster,
 from __future__ import annotations
 
 import copy
+import inspect
 import json
 from collections.abc import Iterator
 from itertools import count
@@ -226,9 +227,7 @@ def paths_in(data: dict[str, Any], *top_keys: str) -> list[KeyPath]:
 
 def qualified(model: type[BaseModel], field: str) -> str:
     """Name a field after the class that declares it, so that an inherited key needs only one example."""
-    return next(
-        f"{base.__name__}.{field}" for base in model.__mro__ if field in base.__dict__.get("__annotations__", ())
-    )
+    return next(f"{base.__name__}.{field}" for base in model.__mro__ if field in inspect.get_annotations(base))
 
 
 def keys_of(annotation: Any) -> set[str]:
