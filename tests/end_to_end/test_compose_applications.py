@@ -152,6 +152,12 @@ def test_an_exit_during_a_fault_of_a_dependency_is_a_note_if_the_policy_restarts
     assert (trial.run_directory() / "logs" / "service-primary.log").exists()
 
 
+def test_a_partition_can_put_a_replica_and_a_service_on_one_side(trial: Trial) -> None:
+    results = run(trial, "partition: {sides: [[n1, service primary]], at_seconds: [1], for_seconds: 2}", 6)
+    assert results["faults"]["verified"] == 1
+    assert "sides: n1 service-primary | n2" in (trial.run_directory() / "history.jsonl").read_text()
+
+
 def test_such_an_exit_is_a_crash_without_a_restart_policy(trial: Trial) -> None:
     edit(trial, "compose.yml", "restart: always", "")
     results = run(trial, "kill: {target: service primary, at_seconds: [1], for_seconds: 3}", 5)
