@@ -6,6 +6,8 @@ import logging
 
 NOTICES = logging.getLogger("rashomon.harness.notices")
 """Takes warnings that a user should see while a command is still running. The `rashomon` command prints them at once."""
+announced: set[str] = set()
+"""The notes of runs that this process has already shown as notices."""
 
 EXIT_AS_EXPECTED = 0
 EXIT_VIOLATION = 1
@@ -13,6 +15,13 @@ EXIT_UNKNOWN = 2
 EXIT_BAD_INPUT = 3
 EXIT_RUN_FAILED = 4
 EXIT_INTERRUPTED = 130
+
+
+def announce(note: str) -> None:
+    """Show a note as a notice, unless this process has shown it before. Many runs of a command may have the same note."""
+    if note not in announced:
+        announced.add(note)
+        NOTICES.warning("warning: %s", note)
 
 
 class RashomonError(Exception):

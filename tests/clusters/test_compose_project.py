@@ -11,8 +11,8 @@ import yaml
 from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.clusters.hosts import compose_services
 from rashomon.harness.clusters.hosts.docker.compose_project import copy_mounted_files, separate_project
+from rashomon.harness.clusters.hosts.docker.holder import network_holder
 from rashomon.harness.clusters.hosts.docker.start_steps import inline_files, reject_unsupported_keys
 from rashomon.harness.sources import files_of_system
 from rashomon.harness.systems.compose.file import ComposeFile
@@ -60,7 +60,7 @@ def test_each_instance_of_a_service_becomes_a_service(tmp_path: Path) -> None:
     assert made["api-2"] == snapshot(
         {
             "deploy": {"resources": {}},
-            "image": "shop-api",
+            "image": "rashomon-build-shop-api-latest",
             "volumes": [],
             "sysctls": {},
             "network_mode": "service:api-2-network",
@@ -219,4 +219,4 @@ def test_a_holder_finds_a_python_below_a_symbolic_link(tmp_path: Path, monkeypat
     (real := tmp_path / "python-3.13.1").mkdir()
     (link := tmp_path / "python-3.13").symlink_to(real)
     monkeypatch.setattr(sys, "base_prefix", str(link))
-    assert f"{real}:{real}:ro" in compose_services._network_holder(tmp_path, "empty", "n1")["volumes"]
+    assert f"{real}:{real}:ro" in network_holder(tmp_path, "empty", "n1")["volumes"]

@@ -6,8 +6,8 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from rashomon.harness.clusters.hosts.compose_services import machine_directories
 from rashomon.harness.clusters.hosts.docker.engine import Engine
+from rashomon.harness.clusters.hosts.docker.holder import machine_directories
 from rashomon.harness.systems.compose.format import Variables
 from tests.support.manual import DOCS
 

@@ -11,7 +11,7 @@ from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.run.assertions import Assertions
 from rashomon.harness.checkers.run.client_errors import ClientErrors
-from rashomon.harness.checkers.run.conditions import Conditions
+from rashomon.harness.checkers.run.conditions import Conditions, blocked_result
 from rashomon.harness.checkers.run.fault_evidence import FaultsChecker
 from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
 from rashomon.harness.checkers.run.liveness import NO_PROGRESS, Liveness
@@ -102,6 +102,8 @@ def run_checkers(checkers: Iterable[Checker], history: Sequence[Event], options:
     If the `client` checker finds that a violation may be caused by a bug in the client, the violation is downgraded to
     `unknown`. If there is no violation, a result is added for the conditions of `valid` that are not met.
     """
+    if (blocked := blocked_result(history)) is not None:
+        return [blocked]
     checkers = [checker for checker in checkers if not isinstance(checker, Conditions)]
     results = mark_effects_of_losses([run_checker(checker, history, options) for checker in checkers], history)
     results = [with_resent_requests(result, history) for result in results]

@@ -19,7 +19,8 @@ from rashomon.faults.cluster import CLIENT
 from rashomon.harness.cli.options import interruptible
 from rashomon.harness.clusters.detached.commands import require_none_up
 from rashomon.harness.clusters.kinds import make_cluster
-from rashomon.harness.errors import BadInput, RunFailed
+from rashomon.harness.clusters.networks.outside import describe_all
+from rashomon.harness.errors import BadInput, RunFailed, announce
 from rashomon.harness.history.values import visible
 from rashomon.harness.systems.compose.format import as_list
 from rashomon.harness.systems.compose.system import ComposeSystem
@@ -55,6 +56,8 @@ def record(system: System, replicas: int, file: Path, port: int | None) -> None:
         with interruptible() as interrupt, closing(proxy), accepting(listener, proxy.serve):
             _announce(system, listener.getsockname()[1], file)
             while not interrupt.is_set() and not writer.failure:
+                for warning in describe_all(cluster.network.outside_uses()):
+                    announce(warning)
                 time.sleep(_POLL_SECONDS)
         _say("removing the project")
     if writer.failure:

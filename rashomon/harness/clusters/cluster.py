@@ -483,7 +483,10 @@ class RealCluster:
         def services() -> list[str]:
             return self.supervisor.names if self.supervisor else []
 
-        return failed_starts.explaining(self.system.title_for_people, self.host.save_logs_of_start, services)
+        title = self.system.title_for_people
+        return failed_starts.explaining(
+            title, self.host.save_logs_of_start, services, self.network.explain_failed_start
+        )
 
 
 def replica_names(replicas: int) -> tuple[str, ...]:

@@ -118,9 +118,14 @@ def _remove(starts: Sequence[FailedStart], own: bool) -> list[FailedStart]:
 
 
 @contextmanager
-def explaining(title: str, save_logs: Callable[[Path], Any], services: Callable[[], Sequence[str]]) -> Iterator[None]:
+def explaining(
+    title: str,
+    save_logs: Callable[[Path], Any],
+    services: Callable[[], Sequence[str]],
+    with_cause: Callable[[str], str] = str,
+) -> Iterator[None]:
     """If the enclosed startup step fails, `keep` the logs, and extend the error with a log excerpt and the command that
-    shows the rest.
+    shows the rest. `with_cause` adds a likely cause to the message.
     """
     try:
         yield
@@ -130,7 +135,7 @@ def explaining(title: str, save_logs: Callable[[Path], Any], services: Callable[
             raise
         up = find_detached("local")  # without `--last`, `rashomon logs` would print this cluster's logs
         option = "--last " if up and up.folder == current_directory() else ""
-        raise ClusterError(f"{error}{explain(start, error, option)}") from error
+        raise ClusterError(with_cause(f"{error}{explain(start, error, option)}")) from error
 
 
 def explain(start: FailedStart, error: ClusterError, option: str = "") -> str:

@@ -14,9 +14,9 @@ from typing import Literal, NamedTuple
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.capabilities import how_to_allow_namespaces
-from rashomon.harness.clusters.hosts.compose_services import PYTHON, machine_directories
 from rashomon.harness.clusters.hosts.docker.context import engine_address
 from rashomon.harness.clusters.hosts.docker.engine import Engine
+from rashomon.harness.clusters.hosts.docker.holder import PYTHON, machine_directories
 from rashomon.harness.clusters.networks import wire_process
 from rashomon.harness.clusters.records import state_directory, waiting_lock
 from rashomon.harness.files import PACKAGE_DIRECTORY

@@ -16,6 +16,7 @@ from typing import Literal
 
 from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.checkers.run.client_errors import ClientErrors
+from rashomon.harness.checkers.run.conditions import STAYED_INSIDE
 from rashomon.harness.checkers.run.error_counts import ErrorCount
 from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS, Liveness
 from rashomon.harness.checkers.text.client_advice import points_at_system, question_of_client
@@ -163,6 +164,8 @@ class ClientCheck:
             return ClientVerdict(outcome.exit_code, str(outcome), hint, directory)
         if self.interrupt.is_set():
             return ClientVerdict(EXIT_INTERRUPTED, directory=directory)
+        if outcome.unmet == STAYED_INSIDE:
+            return ClientVerdict(EXIT_UNKNOWN, outcome.reason, directory=directory)
         hint = _hint(outcome, case) or ""
         if problem := describe_unusable_operation(outcome):
             return ClientVerdict(EXIT_BAD_INPUT, problem, hint, directory)

@@ -14,11 +14,14 @@ from rashomon.faults.cluster import ClusterError, NetworkError
 from rashomon.faults.services import targets_of
 from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.campaign.defaults import functions_of
+from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.client_observations import requests_sent, shared_state
+from rashomon.harness.checkers.run.conditions import STAYED_INSIDE, condition_event
 from rashomon.harness.checkers.run.invariants import BROKEN_INVARIANT, INVARIANTS_KEPT
 from rashomon.harness.checkers.run.liveness import STALL_IN_LOGS, observation
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.disks.async_io import AsyncIoLimits
+from rashomon.harness.clusters.networks.outside import describe_unobserved
 from rashomon.harness.clusters.process_ids import allow_open_files
 from rashomon.harness.engine.flows.phases import FlowPhases
 from rashomon.harness.engine.idle_time import PhasesWithoutIdleTime
@@ -36,6 +39,7 @@ from rashomon.harness.engine.phases import Phases, ProgressDisplay, show_phase
 from rashomon.harness.engine.request_steps import RequestStepPhases
 from rashomon.harness.engine.runtime import ThreadRuntime
 from rashomon.harness.engine.watched_triggers import triggered_streams
+from rashomon.harness.errors import RashomonError, announce
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.history.events import HARNESS, HistoryWriter
 from rashomon.harness.history.faults import find_injections
@@ -132,6 +136,7 @@ class RealRun:
             finally:
                 show_phase(self.progress, "stopping")
                 until_ns = time.monotonic_ns()
+                self._record_outside_uses(cluster, history)
                 self._save_logs(cluster, history)
                 self._explain_stall(cluster, history)
                 if checks_invariants:
@@ -152,11 +157,12 @@ class RealRun:
         # In a flow, the statements of a health check would pass for the application's polls.
         sends_requests = not workload.runs_flows or bool(cluster.leader_role)
         monitoring = monitor_replicas(cluster, history, write_samples, leaders=leaders, sends_requests=sends_requests)
-        announce = self.progress.violation if isinstance(self.progress, ViolationDisplay) else None
-        watch = ViolationWatch(spec, self.directory / "history.jsonl", announce)
+        watch = ViolationWatch(spec, self.directory / "history.jsonl", self._violation_display(cluster))
         order = step_order(spec, cluster)
 
         def is_enough() -> bool:
+            if cluster.network.blocked_connections():
+                return True
             # The name of an anomaly can still change during the final reads. If the case expects a specific anomaly, a
             # violation therefore ends only the work phase early, and the later phases run in full.
             return watch.ends_run and not (spec.expected_anomalies and phases.seconds["work"] is not None)
@@ -187,6 +193,9 @@ class RealRun:
                 if system.has_own_client and self._should_probe_clients(phases, watch):
                     for event in probe_clients(cluster, functions_of(spec.workload.name), spec.clients.timeout_seconds):
                         history.append(event)
+        except (ClusterError, RashomonError):
+            if not cluster.network.blocked_connections():  # otherwise the error is only a consequence
+                raise
         finally:
             watch.stop()
             phases.clean_up()
@@ -200,6 +209,24 @@ class RealRun:
             self._record.last_operation = None if last is None else setup + last / 1e9
             first_operation = None if first is None else round(setup + first / 1e9, 3)
             self._record.seconds.update(phases.seconds, setup=setup, first_operation=first_operation)
+
+    def _violation_display(self, cluster: RealCluster) -> Callable[[CheckResult], None] | None:
+        display = self.progress
+        if not isinstance(display, ViolationDisplay):
+            return None
+
+        def show(result: CheckResult) -> None:
+            if not cluster.network.blocked_connections():
+                display.violation(result)
+
+        return show
+
+    def _record_outside_uses(self, cluster: RealCluster, history: HistoryWriter) -> None:
+        if blocked := cluster.network.blocked_connections():
+            history.append(condition_event(STAYED_INSIDE, blocked))
+        for note in describe_unobserved(cluster.network.outside_uses()):
+            announce(note)
+            self._record.note(note)
 
     def _choose_phases(self, workload: Workload, leaders: Leaders | None, watch: ViolationWatch) -> MakePhases:
         if self.spec.has_request_steps:

@@ -93,6 +93,12 @@ class Description(BaseModel):
         description="The services in the `compose` file that clients talk to. Their instances are the replicas `n1`, `n2`, "
         "and so on, in this order. Required with `compose`, and not allowed without it.",
     )
+    outside_hosts: list[str] = Field(
+        default=[],
+        description="The hosts outside a `compose` project whose data a test may change, as `host` or `host:port`, with `*` as "
+        "a wildcard. Without an entry, connections to this machine and to outside databases, caches and brokers are blocked. "
+        "`localhost` allows `network_mode: host`, and a path allows that mount of a Unix socket.",
+    )
     setup: str = Field(
         default="",
         description="A shell script that runs once before all replicas, as the `user` of `n1`, in the empty directory "
@@ -217,6 +223,16 @@ class Description(BaseModel):
         parse_survived_faults(survives)
         return survives
 
+    @field_validator("outside_hosts")
+    @classmethod
+    def _has_hosts(cls, entries: list[str]) -> list[str]:
+        for entry in entries:
+            if not re.fullmatch(r"[\w.*-]+(:\d{1,5})?|/.*", entry):
+                raise ValueError(
+                    "each entry must be a host, host:port or an absolute path, such as db.example.com:5432"
+                )
+        return entries
+
     @field_validator("options")
     @classmethod
     def _has_usable_option_names(cls, options: dict[str, Any]) -> dict[str, Any]:
@@ -268,6 +284,8 @@ class Description(BaseModel):
             )
         if twice := [name for name in self.replicas if self.replicas.count(name) > 1]:
             raise validation_error(f"{twice[0]} is listed twice: set `deploy.replicas` in the compose file", "replicas")
+        if self.outside_hosts and not self.compose:
+            raise validation_error("only a Compose project has blocked connections: remove this key", "outside_hosts")
         if self.compose and (self.prepare or self.user):
             raise ValueError("`prepare` and `user` cannot be used with `compose`: configure this in the compose file")
         if wrong := [address for address in self.addresses if not _ADDRESS.fullmatch(address)]:

@@ -8,6 +8,7 @@ evidence. Every entry point gets its verdict through this module.
     DATA_SEEN_AGAIN      after healing, the keys with acknowledged changes can be read      `engine/recovery/evidence.py`
     CAUGHT_UP            no replica that serves reads still lacks an acknowledged write     the same
     FIX_EXERCISED        in a replay, the operations that proved the finding succeeded      `engine/required_operations.py`
+    STAYED_INSIDE        no connection to an outside server was blocked; findings need it too    `runs/real.py`
     TEST_SOUND           the run was complete, a fault took effect, and the client passed its check
 
 A history that does not come from a run needs only the first condition.
@@ -40,6 +41,7 @@ WORKS_AGAIN: Final = "the system works again"
 DATA_SEEN_AGAIN: Final = "the data was seen again"
 CAUGHT_UP: Final = "the replicas caught up"
 FIX_EXERCISED: Final = "the replay exercised the fix"
+STAYED_INSIDE: Final = "the project needed no outside server"
 TEST_SOUND: Final = "the test itself was sound"
 
 UNREADABLE_KEY, REPLICA_BEHIND, LOST_WRITE = "unreadable key", "replica behind", "lost write"
@@ -153,6 +155,12 @@ def recorded_conditions(history: Sequence[Event]) -> dict[str, Event]:
     """Return the `condition_event` of each condition that a run has recorded."""
     events = (event for event in history if event.get("process") == HARNESS and event.get("f") == _CONDITION)
     return {event["condition"]: event for event in events}
+
+
+def blocked_result(history: Sequence[Event]) -> CheckResult | None:
+    """Return the only result of a run in which a connection was blocked, or None. The block may have caused any anomaly."""
+    event = recorded_conditions(history).get(STAYED_INSIDE)  # it is recorded only if it is not met
+    return CheckResult(Conditions.name, "unknown", str(event["value"]), unmet=STAYED_INSIDE) if event else None
 
 
 # ---- the verdict of a run

@@ -29,6 +29,7 @@ from rashomon.harness.cli.output.terminal import (
     without_asides,
     wraps_lines,
 )
+from rashomon.harness.errors import announced
 from rashomon.harness.history.faults import Proof, RecordedInjection
 from rashomon.harness.report.log_summary import warning_sentences
 from rashomon.harness.report.maelstrom_figures import maelstrom_figures
@@ -246,7 +247,7 @@ def _print_notes(out: Console, result: RunResult, verbose: bool) -> None:
     """Print the notes. Those that differ only in numbers, such as the crashes of several replicas, share a line."""
     notes_by_kind: dict[str, list[str]] = {}
     for note in result.notes:
-        if note not in result.reason and (verbose or not is_timing_note(note)):
+        if note not in result.reason and note not in announced and (verbose or not is_timing_note(note)):
             notes_by_kind.setdefault(re.sub(r"\d+", "", note), []).append(note)
     for first, *others in notes_by_kind.values():
         _print_line(out, f"note: {first}" + f" (and {counted(len(others), 'similar note')})" * bool(others))

@@ -10,6 +10,7 @@ from rashomon.faults.parallel import in_parallel
 from rashomon.harness.clusters.detached.controller_client import FaultState, FaultSummary, read_state
 from rashomon.harness.clusters.detached.kinds import DetachedKind, DetachedReplica, replica_state
 from rashomon.harness.clusters.leaders import current_leader
+from rashomon.harness.clusters.networks.outside import describe_all, read_uses
 from rashomon.harness.clusters.records import ClusterRecord
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.errors import BadInput
@@ -53,6 +54,7 @@ def _describe_project(
     """Return the lines for a Compose project. `services` maps the name of each container to its service."""
     from rashomon.harness.clusters.hosts.docker.detached_project import find_containers  # needs the Docker SDK
 
+    uses = read_uses(record.data / "containers", services)
     containers, width, lines = find_containers(record), max(map(len, services)) + 2, []
     states = {name: containers[name].state if name in containers else "down" for name in services}
     for name, service in services.items():
@@ -67,6 +69,7 @@ def _describe_project(
     return [
         *lines,
         *_describe_faults(faults, states),
+        *(f"warning: {warning}" for warning in [*record.facts.get("warnings", ()), *describe_all(uses)]),
         "",
         "rashomon exec NAME COMMAND   runs a command in a container",
         "rashomon logs NAME           prints its output",

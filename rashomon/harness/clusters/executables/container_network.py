@@ -10,10 +10,10 @@ device.
 Each container shares its network namespace with a holder container. The holder runs `hold`, and keeps
 the network alive while the user's container is killed and restarted. The devices therefore exist before the user's
 program starts, and outlive it. `hold` creates devices and sockets inside the network and passes their descriptors to
-the forwarder, which needs no privileges.
+the forwarder, which needs no privileges. `hold` also runs `outside_guard.py` for the packets to all other addresses.
 
 The forwarder and `hold` import only the standard library. Both are started through `main`, with the command `PYTHON` in
-`hosts/compose_services.py`.
+`hosts/docker/holder.py`.
 """
 
 from __future__ import annotations
@@ -33,6 +33,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from rashomon.harness.clusters.executables.outside_guard import CONNECTIONS, OutsideGuard
+from rashomon.harness.clusters.executables.outside_rules import OutsideRules
 from rashomon.harness.clusters.executables.wire import ECHO_PORT, PacketForwarder, open_device, run, set_namespace
 
 _SIOCADDRT, _RTF_UP, _RTF_HOST = 0x890B, 0x1, 0x4
@@ -46,24 +48,37 @@ class ContainerNetwork(PacketForwarder):
 
     `addresses` has the IP addresses of the endpoints that are not containers: the clients and the harness. `containers`
     maps each container to a mapping from its own addresses (one per Docker network) to the addresses of its peers in
-    the same network, as in `{"n1": {"172.18.0.2": ["172.18.0.3"]}}`.
+    the same network, as in `{"n1": {"172.18.0.2": ["172.18.0.3"]}}`. `guarded` has the addresses of all containers with a
+    holder, which includes jobs, and `rules` has the fields of `OutsideRules`.
 
     Each container's `hold` process listens on a Unix socket in the current directory. The socket is named after the
     replica.
     """
 
-    def __init__(self, addresses: dict[str, str], containers: dict[str, dict[str, list[str]]]) -> None:
+    def __init__(
+        self,
+        addresses: dict[str, str],
+        containers: dict[str, dict[str, list[str]]],
+        guarded: dict[str, list[str]],
+        rules: dict[str, Any],
+    ) -> None:
         super().__init__(addresses)
+        self.guarded = guarded
+        self.outside_rules = rules
         self.containers = containers
         self.holders: dict[str, socket.socket] = {}
         self.used: set[bytes] = set()
         Path(USED_LINKS).touch()
+        Path(CONNECTIONS).mkdir()
 
     def create(self) -> None:
         super().create()
         clients = [socket.inet_ntoa(address) for address in self.names]
-        for name, networks in self.containers.items():
+        inside = [*clients, *itertools.chain(*self.guarded.values())]
+        for name in self.guarded:
             self.holders[name] = _connect(name)
+            os.close(self._open_in_container(name, inside=inside, rules=self.outside_rules))
+        for name, networks in self.containers.items():
             for number, (address, peers) in enumerate(networks.items()):
                 packed = socket.inet_aton(address)
                 self.names[packed] = name
@@ -122,9 +137,9 @@ class ContainerNetwork(PacketForwarder):
         """
         holder = self.holders[name]
         holder.sendall(json.dumps(request).encode() + b"\n")
-        _, files, _, _ = socket.recv_fds(holder, 1, 1)
+        error, files, _, _ = socket.recv_fds(holder, 1000, 1)
         if not files:
-            raise OSError(0, f"the network container of {name} has exited")
+            raise OSError(0, f"the network container of {name} has failed: {error.decode() or 'it has exited'}")
         return files[0]
 
 
@@ -157,9 +172,21 @@ def hold(name: str) -> None:
         connection, _ = listener.accept()
     with connection, connection.makefile("rb") as requests:
         for line in requests:
-            file = _open(**json.loads(line))
-            socket.send_fds(connection, [b"."], [file])
-            os.close(file)
+            request = json.loads(line)
+            try:
+                file = _start_guard(name, **request) if "rules" in request else _open(**request)
+            except OSError as error:
+                connection.sendall(str(error).encode())
+            else:
+                socket.send_fds(connection, [b"."], [file])
+                os.close(file)
+
+
+def _start_guard(name: str, inside: list[str], rules: dict[str, Any]) -> int:
+    """Start the guard of this network, and return a new descriptor of its device."""
+    guard = OutsideGuard(name, inside, OutsideRules(**rules))
+    guard.start()
+    return os.dup(guard.device)
 
 
 def _open(device: str = "", address: str = "", routes: tuple[str, ...] = (), port: int = 0, kind: int = 0) -> int:

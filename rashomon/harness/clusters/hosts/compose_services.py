@@ -9,7 +9,6 @@ from __future__ import annotations
 import json
 import os
 import subprocess
-import sys
 import threading
 import time
 from collections.abc import Mapping, Sequence
@@ -27,6 +26,8 @@ from rashomon.harness.clusters.hosts.docker.compose_project import NETWORK_SUFFI
 from rashomon.harness.clusters.hosts.docker.directory_copies import copy_directory
 from rashomon.harness.clusters.hosts.docker.engine import Container, Engine, save_log
 from rashomon.harness.clusters.hosts.docker.generated_file import GeneratedFile
+from rashomon.harness.clusters.hosts.docker.holder import network_holder
+from rashomon.harness.clusters.hosts.docker.outside_access import OutsideAccess, check_outside_access, warn_of_originals
 from rashomon.harness.clusters.hosts.docker.start_steps import run_hooks
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
 from rashomon.harness.clusters.hosts.processes import copy_logs
@@ -36,8 +37,6 @@ from rashomon.harness.clusters.interception.services import Interceptors
 from rashomon.harness.clusters.records import ClusterRecord, records
 from rashomon.harness.clusters.shifted_clocks import ShiftedClocks
 from rashomon.harness.clusters.waiting import wait_until
-from rashomon.harness.files import PACKAGE_DIRECTORY
-from rashomon.harness.in_runner import is_in_runner, runner_facts
 from rashomon.harness.systems.compose.file import ComposeFile, Instance
 from rashomon.harness.systems.compose.system import IMAGE, ComposeSystem
 from rashomon.harness.systems.death import last_line
@@ -60,13 +59,6 @@ _SUPERVISED = (
     "sh",
 )
 """Runs a command, and kills its process group when standard input closes. Killing `docker exec` would leave it running."""
-_CODE = PACKAGE_DIRECTORY.parent
-_PROGRAM = (
-    f"import sys; sys.path.insert(0, {str(_CODE)!r}); "
-    "from rashomon.harness.clusters.executables.container_network import main; main()"
-)
-PYTHON = [str(Path(sys.executable).resolve()), "-I", "-c", _PROGRAM]
-"""The command that runs `executables/container_network.py`, both on this machine and inside containers."""
 
 
 class Services(Host):
@@ -101,9 +93,16 @@ class Services(Host):
         self._creating = threading.Lock()
         self._engine: Engine | None = None
         self.networks: dict[str, dict[str, list[str]]] = {}
-        """Maps the name of each container with a holder to a mapping from its own IP addresses (one per Docker network)
+        """Maps the name of each container that has links to a mapping from its own IP addresses (one per Docker network)
         to the addresses of the other such containers in the same network.
         """
+        self.guarded: dict[str, list[str]] = {}
+        """The IP addresses of all containers with a holder, by name."""
+        self.gateways: list[str] = []
+        self.allowed_hosts = system.description.outside_hosts
+        self.unguarded: list[OutsideAccess] = []
+        """The allowed ways to outside servers on which connections cannot be seen."""
+        self._warnings: list[str] = []
 
     @property
     def start_seconds(self) -> float:
@@ -120,6 +119,8 @@ class Services(Host):
         if (count := file.replica_count) < self._replica_count:
             raise ClusterError(f"{self._system.path} has {count} replicas, not {self._replica_count}")
         self.compose_file = file
+        self.unguarded = check_outside_access(file, self.allowed_hosts)
+        self._warnings = warn_of_originals(file, self.unguarded)
         self.instances = file.instances(self._replica_count, self._system.leader_role)
         self.services = file.service_map(self._replica_count, self._system.leader_role)
         record = self._children.record
@@ -127,7 +128,7 @@ class Services(Host):
         record.save()
         self.directory.mkdir()
         self._write_project(file)
-        names = [name for name, instance in self.instances.items() if instance.networks]
+        names = [name for name, instance in self.instances.items() if instance.has_own_network]
         self._compose("up", "--detach", "--no-deps", *(self.instances[name].key + NETWORK_SUFFIX for name in names))
         self._containers = self._open_engine.services(self._project)
         self._find_addresses(names)
@@ -154,6 +155,7 @@ class Services(Host):
             "compose_project": self._project,
             "services": {name: instance.key for name, instance in self.instances.items()},
             "service_names": {name: instance.service for name, instance in self.instances.items()},
+            "warnings": self._warnings,
         }
 
     def place(self, place: Place) -> Place:
@@ -174,7 +176,7 @@ class Services(Host):
 
     def _write_project(self, file: ComposeFile) -> None:
         """Write the compose file of the project."""
-        holder = partial(_network_holder, self.directory, self._open_engine.empty_image())
+        holder = partial(network_holder, self.directory, self._open_engine.empty_image())
         self._generated = GeneratedFile(
             self._file, self.instances, self._open_engine, self._compose, holder, self._interceptors
         )
@@ -242,14 +244,15 @@ class Services(Host):
             if not all(addresses.values()):
                 log = self._open_engine.end_of_log(self.holder(name))
                 raise ClusterError(f"cannot create a separate network for {name}: {last_line(log)}", replica=name)
+        self.guarded = {name: list(addresses.values()) for name, addresses in addresses_by_name.items()}
+        self.gateways = self._open_engine.gateways()
+        linked = {name: addresses for name, addresses in addresses_by_name.items() if self.instances[name].networks}
         self.networks = {
             name: {
-                address: [
-                    others[network] for peer, others in addresses_by_name.items() if peer != name and network in others
-                ]
+                address: [others[network] for peer, others in linked.items() if peer != name and network in others]
                 for network, address in addresses.items()
             }
-            for name, addresses in addresses_by_name.items()
+            for name, addresses in linked.items()
         }
 
     # Containers
@@ -412,7 +415,7 @@ class Services(Host):
         return self._interceptors.lose_unsynced(replica)
 
     def notes(self) -> list[str]:
-        return self._interceptors.notes()
+        return [*self._warnings, *self._interceptors.notes()]
 
     def empty(self, replica: str) -> WipeResult:
         self.real_disks.after_erasing(replica)
@@ -464,29 +467,3 @@ class Services(Host):
 
 def _has_other_project(record: ClusterRecord, project: str) -> bool:
     return "compose_project" in record.facts and record.name != project
-
-
-def machine_directories() -> list[str]:
-    """Return the paths that a container has to mount in order to run `PYTHON`."""
-    python = sys.base_prefix, os.path.realpath(sys.base_prefix)  # `PYTHON` is resolved, but its libraries may not be
-    paths = ["/usr", "/lib", "/lib64", "/etc/ld.so.cache", "/nix", *python, str(_CODE)]
-    return [path for path in dict.fromkeys(paths) if Path(path).exists()]
-
-
-def _network_holder(directory: Path, image: str, replica: str) -> dict[str, Any]:
-    """Return the compose definition of the helper service that keeps a replica's network alive while the replica is
-    down. The service mounts this machine's Python, so its image can be empty. In the runner, it has the runner's image.
-    """
-    machine = [] if is_in_runner() else machine_directories()
-    return {
-        **({key: runner_facts()[key] for key in ("image", "platform")} if is_in_runner() else {"image": image}),
-        "entrypoint": [*PYTHON, "hold", replica],
-        "command": [],
-        "user": "0",
-        "working_dir": str(directory),
-        "volumes": [*(f"{path}:{path}:ro" for path in machine), f"{directory}:{directory}"],
-        "cap_add": ["NET_ADMIN"],
-        "devices": ["/dev/net/tun"],
-        "security_opt": ["label=disable"],
-        "healthcheck": {"disable": True},
-    }

@@ -11,13 +11,16 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
+from dataclasses import asdict
 
 from rashomon.faults.cluster import CLIENT, Link
 from rashomon.faults.services import every_link
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.executables.container_network import USED_LINKS
-from rashomon.harness.clusters.hosts.compose_services import PYTHON, Services
+from rashomon.harness.clusters.hosts.compose_services import Services
+from rashomon.harness.clusters.hosts.docker.holder import PYTHON
 from rashomon.harness.clusters.networks.namespaces import Namespaces
+from rashomon.harness.clusters.networks.outside import OutsideUse, read_uses, rules_for
 from rashomon.harness.systems.system import HARNESS
 
 _CLIENTS = {CLIENT: "198.18.0.1", HARNESS: "198.18.0.2"}
@@ -49,6 +52,29 @@ class NamespacesOfServices(Namespaces):
         names = (self._host.directory / USED_LINKS).read_text("utf-8").split()
         return {link for link in self._links() if str(link) in names}
 
+    def outside_uses(self) -> list[OutsideUse]:
+        if self._wire is None:
+            return []
+        return read_uses(self._host.directory, self._host.facts()["service_names"])
+
+    def explain_failed_start(self, message: str) -> str:
+        if blocked := self.blocked_connections():
+            return f"{blocked}. The project then failed to start: {message}"
+        networks = (self._host.compose_file.config.get("networks") or {}) if self._wire else {}
+        if external := [name for name, options in networks.items() if (options or {}).get("external")]:
+            return (
+                f"{message}. The test replaces the external network {external[0]} by its own, so add the containers that "
+                "it needs from there to the Compose file"
+            )
+        return message
+
     def _wire_command(self, addresses: Mapping[str, str]) -> list[str]:
-        config = {"folder": str(self._host.directory), "addresses": _CLIENTS, "containers": self._host.networks}
+        host = self._host
+        config = {
+            "folder": str(host.directory),
+            "addresses": _CLIENTS,
+            "containers": host.networks,
+            "guarded": host.guarded,
+            "rules": asdict(rules_for(host.compose_file, host.allowed_hosts, host.gateways)),
+        }
         return [*PYTHON, json.dumps(config)]

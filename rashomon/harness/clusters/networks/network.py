@@ -34,6 +34,7 @@ from rashomon.faults.cluster import (
     Ping,
 )
 from rashomon.harness.clusters.networks.exchange_watch import ExchangeWatch
+from rashomon.harness.clusters.networks.outside import OutsideUse, describe_blocked
 from rashomon.harness.errors import root_cause_message
 from rashomon.harness.systems.place import Connect
 from rashomon.harness.systems.system import Place, System
@@ -146,6 +147,18 @@ class ClusterNetwork(ABC):
         not counted.
         """
         return None
+
+    def outside_uses(self) -> list[OutsideUse]:
+        """Return the connections that the containers of a Compose project have tried to open to other hosts."""
+        return []
+
+    def blocked_connections(self) -> str | None:
+        """Return a message about the connections to outside servers that were blocked, or None if there are none."""
+        return describe_blocked(self.outside_uses())
+
+    def explain_failed_start(self, message: str) -> str:
+        """Return the message of a failed start, with the part that the network may have had in the failure."""
+        return message
 
     def watch_exchanges(self) -> ExchangeWatch:
         """Return an object that lists the requests on all links, and can hold one back."""

@@ -69,7 +69,7 @@ class FlowPhases(Phases):
         self._news = FlowProgress(self._progress)
 
     def _tick(self, seconds_left: float) -> bool:
-        self._news.show()
+        self._show_news()
         return super()._tick(seconds_left)
 
     def _work(self) -> None:
@@ -85,8 +85,12 @@ class FlowPhases(Phases):
             finally:
                 self._stopped.set()
         self.seconds["work"] = round(time.monotonic() - began, 3)
-        self._news.show()
+        self._show_news()
         trials.result()
+
+    def _show_news(self) -> None:
+        if not self._cluster.network.blocked_connections():  # otherwise a finding may be the effect of the block
+            self._news.show()
 
     def _run_flows(self, pool: ThreadPoolExecutor) -> None:
         options = cast(FlowsOptions, self._workload.options)

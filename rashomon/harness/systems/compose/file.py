@@ -41,6 +41,8 @@ class Instance:
     """The name of the container's own service in the generated project."""
     networks: frozenset[str]
     """The Docker networks in which faults can affect the container's links."""
+    has_own_network: bool
+    """Whether the container has a network namespace to itself, which a holder then keeps."""
     is_job: bool
     """Whether other services wait for the container to exit."""
     dependencies: Mapping[str, str]
@@ -111,7 +113,10 @@ class ComposeFile:
                     own_name = f"service-{key}" if _is_reserved(key, (leader_role, *_OWN_NAMES)) else key
                 networks = frozenset(() if is_job else service.networks)
                 needs = {other: need for other, need in service.dependencies().items() if other in self.services}
-                instances[own_name] = Instance(own_name, name, key, networks, is_job, needs, service.restart_policy)
+                has_own_network = not re.fullmatch(r"host|none|(service|container|ns):.*", service.network_mode)
+                instances[own_name] = Instance(
+                    own_name, name, key, networks, has_own_network, is_job, needs, service.restart_policy
+                )
         return instances
 
     def service_map(self, replicas: int, leader_role: str | None = None) -> ServiceMap:

@@ -30,7 +30,7 @@ _ASSIGNMENT = re.compile(
 )
 _ESCAPES = {"n": "\n", "r": "\r", "t": "\t", "$": "$$", '"': '"', "\\": "\\"}
 _CONFIGURATION = re.compile(r"(conf|cfg|cnf|Caddyfile)$")
-_ENGINE_SOCKET = re.compile(r"\b(docker|podman|containerd)(\.raw)?\.sock$|^(/var)?/run(/podman|/user/\d+)?/?$")
+ENGINE_SOCKET = re.compile(r"\b(docker|podman|containerd)(\.raw)?\.sock$|^(/var)?/run(/podman|/user/\d+)?/?$")
 _MAX_INCLUDES = 500
 _VARIABLES_KEY = "x-rashomon-variables"
 """The key that holds the variables of the file that defines a service, until all files have been read."""
@@ -132,7 +132,7 @@ class ComposeService:
     def socket_warning(self) -> str | None:
         """The warning for a service that can control the container engine. A read-only mount allows that too."""
         mounts = map(_mount, as_list(self.keys.get("volumes")))
-        has_socket = any(_ENGINE_SOCKET.search(mount["source"]) for mount in mounts)
+        has_socket = any(ENGINE_SOCKET.search(mount["source"]) for mount in mounts)
         if not has_socket and str(self.keys.get("use_api_socket")).lower() != "true":
             return None
         return (

@@ -12,7 +12,6 @@ from __future__ import annotations
 import copy
 import json
 import os
-import re
 import shutil
 import zlib
 from collections.abc import Callable, Mapping, Sequence
@@ -20,6 +19,7 @@ from pathlib import Path, PurePosixPath
 from typing import Any, NamedTuple
 
 from rashomon.faults.cluster import ClusterError
+from rashomon.harness.clusters.hosts.docker.built_images import private_names, use_private_image, without_publishing
 from rashomon.harness.files import exists_or_raise
 from rashomon.harness.in_runner import engine_path
 from rashomon.harness.systems.compose.file import ComposeFile, Instance, Service
@@ -27,7 +27,7 @@ from rashomon.harness.systems.compose.file import ComposeFile, Instance, Service
 NETWORK_SUFFIX = "-network"
 _NETWORK_KEYS = (
     *("networks", "hostname", "domainname", "extra_hosts", "links", "external_links"),
-    *("dns", "dns_search", "dns_opt", "mac_address", "expose"),
+    *("dns", "dns_search", "dns_opt", "mac_address", "expose", "network_mode"),
 )
 """The compose keys that move from a replica's service to the helper service that holds its network. Docker rejects or
 ignores these keys in a service that shares another service's network.
@@ -39,11 +39,13 @@ _SYSTEM_DIRECTORIES = (
     *("/var/lib/docker", "/var/log"),
 )
 """Services mount these directories and their content to reach the machine, so a copy would be useless."""
+_USERS_DIRECTORIES = ("/run/media", "/var/run/media", "/usr/home", "/usr/src", "/usr/local/src")
+"""The parts of the system directories in which users keep their own files."""
 _WITHOUT_DATA = ("/etc", "/proc", "/sys", "/usr/share", "/var/log", "/run/secrets", "/docker-entrypoint-initdb.d")
 """The directories of a container in which no database keeps its data."""
 
 
-class _ParsedMount(NamedTuple):
+class ParsedMount(NamedTuple):
     source: Path
     target: str
     is_written: bool
@@ -64,21 +66,17 @@ def separate_project(
 
     `holder` returns the settings of the service that holds the network of the container with a given name.
     """
-    config, directory = file.config, file.path.parent
+    config = file.config
     first = {instance.service: instance for instance in reversed(instances)}
     first |= {f"container:{file.services[name].get('container_name')}": first[name] for name in list(first)}
-    prefix = config.get("name") or re.sub(r"[^a-z0-9_-]", "", directory.name.lower())
+    private_by_image = private_names(file)
     services, volumes, seeds = dict[str, Service](), _without_shared_settings(config.get("volumes")), list[Seed]()
     for instance in instances:
         original = file.services[instance.service]
         service = services[instance.key] = _as_single_container(original)
-        if "build" in service:
-            service.setdefault(
-                "image", f"{prefix}-{instance.service}"
-            )  # otherwise each run would leave an image behind
-            if instance is not first[instance.service]:
-                del service["build"]
-                service.pop("pull_policy", None)  # the first instance builds or pulls the image
+        use_private_image(service, instance.service, file, private_by_image)
+        if instance is not first[instance.service]:
+            service.pop("build", None)
         _redirect_references(service, first)
         if "network_mode" not in service:
             own_names = [name for name in (instance.key, instance.name) if name not in file.services]
@@ -93,7 +91,7 @@ def separate_project(
         service["volumes"] = [
             _with_copies(volume, instance.key, file, volumes, seeds) for volume in service.get("volumes") or ()
         ]
-        if instance.networks:
+        if instance.has_own_network:
             services[_holder_of(instance)] = _split_network(service, holder(instance.name))
             service["network_mode"] = f"service:{_holder_of(instance)}"
     for volume in volumes.values():  # these options can point to a directory or a server with the user's data
@@ -139,7 +137,7 @@ def upgrade_service(service: Service, original: Service, image: str) -> None:
         service["image"] = image
     elif "build" in original:  # under another name, because other instances still use the old image
         version = zlib.crc32(json.dumps(original["build"], sort_keys=True, default=str).encode())
-        service |= {"build": original["build"], "image": f"{service['image']}-{version:08x}"}
+        service |= {"build": without_publishing(original["build"]), "image": f"{service['image']}-{version:08x}"}
 
 
 def _as_single_container(original: Service) -> Service:
@@ -163,7 +161,7 @@ def _without_shared_settings(parts: Mapping[str, Any] | None) -> dict[str, Any]:
 
 def _holder_of(instance: Instance) -> str:
     """Return the service that has the host names and addresses of a container."""
-    return instance.key + NETWORK_SUFFIX * bool(instance.networks)
+    return instance.key + NETWORK_SUFFIX if instance.has_own_network else instance.key
 
 
 def _redirect_references(service: Service, first: Mapping[str, Instance]) -> None:
@@ -287,13 +285,25 @@ def outside_data_path(file: ComposeFile, service: str) -> Path | None:
     return next(filter(None, (outside_data_path(file, other) for other in others)), None)
 
 
+def original_mounts(file: ComposeFile, service: str) -> list[ParsedMount]:
+    """Return the mounts of a service that lead to this machine's own files, and not to a copy or to `$SHARED`."""
+    mounts = map(_parse_mount, file.services[service].get("volumes") or ())
+    return [
+        mount
+        for mount in mounts
+        if mount.source.is_absolute()
+        and not (file.shared and mount.source.is_relative_to(file.shared))
+        and not (mount.is_written and _has_user_data(mount.source, file))
+    ]
+
+
 def _written_path(volume: Any, file: ComposeFile) -> tuple[Path | None, str]:
     """Return the source and the target of a mount. The source is None unless it is writable and has the user's data."""
     path, target, is_written = _parse_mount(volume)
     return path if is_written and path.is_absolute() and _has_user_data(path, file) else None, target
 
 
-def _parse_mount(volume: Any) -> _ParsedMount:
+def _parse_mount(volume: Any) -> ParsedMount:
     if isinstance(volume, str):  # the format of docker-compose 1
         source, _, rest = volume.partition(":")
         target, _, mode = rest.partition(":")
@@ -301,20 +311,26 @@ def _parse_mount(volume: Any) -> _ParsedMount:
     else:
         source, target = volume.get("source", ""), volume["target"]
         is_written = volume["type"] == "bind" and not volume.get("read_only", False)
-    return _ParsedMount(Path(source), target, is_written)
+    return ParsedMount(Path(source), target, is_written)
 
 
 def _has_user_data(path: Path, file: ComposeFile) -> bool:
     if file.shared is not None and path.is_relative_to(file.shared):
         return False
-    return path.is_relative_to(file.path.parent) or is_users_path(path)
+    return is_users_path(path) or (path.is_relative_to(file.path.parent) and _can_be_copied(path))
 
 
 def is_users_path(path: Path) -> bool:
     """Return whether a path outside a project's directory has files of the user, as opposed to those of the machine."""
     is_whole_tree = path in (Path("/tmp"), Path("/var"), Path.home(), *Path.home().parents)
-    if is_whole_tree or any(map(path.is_relative_to, _SYSTEM_DIRECTORIES)):
+    is_system = any(map(path.is_relative_to, _SYSTEM_DIRECTORIES))
+    if is_whole_tree or (is_system and not any(map(path.is_relative_to, _USERS_DIRECTORIES))):
         return False
+    return _can_be_copied(path)
+
+
+def _can_be_copied(path: Path) -> bool:
+    """Return whether a path is neither a socket nor a device."""
     try:
         return path.is_dir() or path.is_file() or not path.exists()
     except PermissionError:  # the engine can read it

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from functools import cached_property, partial
 from http import HTTPStatus
+from ipaddress import ip_network
 from pathlib import Path
 from tempfile import TemporaryFile
 from typing import IO, Any, Self
@@ -289,6 +290,14 @@ class Engine:
         with _as_cluster_error("the volumes could not be listed"):
             volumes = self._client.api.volumes(filters={"label": f"{PROJECT}={project}"})["Volumes"] or ()
         return {volume["Name"] for volume in volumes if not volume.get("Options")}
+
+    def gateways(self) -> list[str]:
+        """Return the addresses that the engine's machine has in its networks."""
+        with _as_cluster_error("the networks could not be listed"):
+            subnets = [
+                subnet for network in self._client.api.networks() for subnet in network["IPAM"].get("Config") or ()
+            ]
+        return [subnet.get("Gateway") or str(ip_network(subnet["Subnet"], strict=False)[1]) for subnet in subnets]
 
     def written_paths(self, container: Container) -> list[str]:
         """Return the paths outside its mounts that a container has changed, or opened for writing."""

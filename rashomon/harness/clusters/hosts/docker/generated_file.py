@@ -84,7 +84,8 @@ class GeneratedFile:
             image = self.engine.image_config(services[key]["image"]) or {}
             copy_mounted_files(services[key], file, self.path.with_name(COPIED_FILES))
             name_volumes(key, services[key], image, self._project["volumes"])
-            self.interceptors.adapt(name, services[key], holders.get(key + NETWORK_SUFFIX), image)
+            holder = holders[key + NETWORK_SUFFIX] if self.instances[name].networks else None
+            self.interceptors.adapt(name, services[key], holder, image)
         self._save()
 
     def _save(self) -> None:

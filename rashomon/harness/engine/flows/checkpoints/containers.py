@@ -16,10 +16,11 @@ from urllib.parse import unquote
 from docker.types import Mount
 
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.clusters.hosts.compose_services import PYTHON, Services, machine_directories
+from rashomon.harness.clusters.hosts.compose_services import Services
 from rashomon.harness.clusters.hosts.docker.compose_project import outside_data_path
 from rashomon.harness.clusters.hosts.docker.engine import Engine
 from rashomon.harness.clusters.hosts.docker.generated_file import COPIED_FILES
+from rashomon.harness.clusters.hosts.docker.holder import PYTHON, machine_directories
 from rashomon.harness.engine.flows.checkpoints import helper
 from rashomon.harness.engine.flows.checkpoints.files import SQLITE, SQLITE_HEADER
 from rashomon.harness.engine.flows.checkpoints.helper import HelperError, HelperStore
@@ -138,7 +139,7 @@ class ContainerStores:
     def _start_redis(self, name: str, applications: Iterable[str]) -> str | None:
         """Start the helper of a Redis server. Returns why that is impossible, if it is."""
         instance = self._host.instances[name]
-        if not instance.networks:  # the port could belong to a server outside the project
+        if not instance.has_own_network:  # the port could belong to a server outside the project
             return "it has a `network_mode`"
         if path := outside_data_path(self._host.compose_file, instance.service):
             return f"it mounts {path}, which this run did not create"

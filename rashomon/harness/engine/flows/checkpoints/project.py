@@ -20,13 +20,14 @@ from rashomon.harness.engine.flows.checkpoints.store import (
     NoTablesYet,
     RestoreError,
 )
-from rashomon.harness.engine.flows.database.client import SqlError
+from rashomon.harness.engine.flows.database.client import ForeignServer, SqlError
 from rashomon.harness.engine.flows.database.journal import INSTALL_ATTEMPTS, RowChange, RowJournal
 from rashomon.harness.engine.flows.database.observers import DatabaseObservers
 from rashomon.harness.systems.compose.system import ComposeSystem
 from rashomon.harness.text import join_names, list_names
 
 if TYPE_CHECKING:
+    from rashomon.harness.clusters.hosts.docker.outside_access import OutsideAccess
     from rashomon.harness.engine.flows.checkpoints.containers import ContainerStores
 
 __all__ = ["Checkpoint", "NoTablesYet", "ProjectCheckpoints", "RestoreError"]
@@ -56,6 +57,8 @@ class ProjectCheckpoints:
         """The SQL services."""
         self.unrestored: dict[str, str] = {}
         """A noun phrase for each service, table or path that can be neither restored nor observed."""
+        self.unguarded: list[OutsideAccess] = []
+        """The ways in which a request may reach an outside server unnoticed."""
 
     def start(self) -> Checkpoint:
         """Install the journals, and return the initial checkpoint. After `NoTablesYet`, the call can be repeated."""
@@ -70,6 +73,7 @@ class ProjectCheckpoints:
             raise RestoreError(
                 f"only a Compose project that this run has started can be restored: use `compose`, or {USE_FLOWS}"
             )
+        self.unguarded = host.unguarded
         try:
             stores = system.stores()
             sql = [service for service, is_sql in stores.items() if is_sql or self._has_sql_server(service)]
@@ -178,13 +182,16 @@ class ProjectCheckpoints:
         self.services = list(journals)
 
     def _install(self, service: str) -> RowJournal | None:
-        """Return the installed journal of a service, or None for a standby, which follows its primary."""
+        """Return the installed journal of a service, or None for a proxy, or for a standby, which follows its primary."""
         try:
             journal = self._databases.journal_of(service)
             if journal.is_standby():
                 return None
             for _ in range(INSTALL_ATTEMPTS):
                 journal.install()
+        except ForeignServer as error:
+            self._outside[service] = f"a proxy ({error})"
+            return None
         except SqlError as error:
             kind = (
                 RestoreError

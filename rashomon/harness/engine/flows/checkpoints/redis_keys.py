@@ -139,9 +139,23 @@ class RedisStore(CheckpointStore):
                 except RestoreError:
                     continue
                 self._logins = [login]
+                _require_direct(connection, link.getsockname()[1])
                 yield connection
                 return
         raise RestoreError("its password is unknown: set REDIS_PASSWORD in its environment")
+
+
+def _require_direct(connection: _RedisConnection, own_port: int) -> None:
+    """Raise `RestoreError` unless the server itself has accepted this loopback connection, and thus runs in this container.
+
+    A forwarder or a proxy opens another connection, which the server lists instead.
+    """
+    try:
+        (clients,) = connection.send(("CLIENT", "LIST"))
+    except RestoreError as error:
+        raise RestoreError(f"it may be a proxy for a server elsewhere, because CLIENT LIST failed: {error}") from None
+    if not re.search(rb" addr=\S*127\.0\.0\.1\]?:%d " % own_port, clients):
+        raise RestoreError("its container only forwards to a server elsewhere")
 
 
 def _dumps(content: dict[_RedisKey, _DumpedValue]) -> dict[_RedisKey, bytes]:

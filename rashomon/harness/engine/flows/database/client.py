@@ -2,6 +2,7 @@
 
 The container's shell reads the login from the variables of the official images, so no password leaves the container. The client
 uses the server's Unix socket. Faults do not affect that socket, and no variable such as `PGHOST` can lead to another server.
+A pooler or a forwarder can, so no statement is sent until the server has been shown to be a process of the container.
 """
 
 from __future__ import annotations
@@ -12,8 +13,9 @@ import subprocess
 import threading
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import dataclass
 from queue import Empty, SimpleQueue
-from typing import IO, Any, Literal, NamedTuple
+from typing import IO, Any, Literal
 
 from rashomon.harness.systems.redact import redact
 from rashomon.harness.text import shorten
@@ -52,22 +54,54 @@ fi
 database=$(setting MARIADB_DATABASE MYSQL_DATABASE)
 exec "$@" --user="$user" ${database:+"--database=$database"}
 """
+_IDENTITY_QUERIES = {
+    "postgresql": "SELECT json_build_array(pg_backend_pid(), inet_client_addr() IS NULL);",
+    "mysql": "SELECT JSON_ARRAY(@@socket, @@hostname);",
+}
+_IDENTITY_CHECKS = {
+    "postgresql": r"""
+read -r name <"/proc/$2/comm" && [ "$3" = True ] && case $name in *postgres* | postmaster) echo local ;; esac
+""",
+    "mysql": r"""
+read -r host </proc/sys/kernel/hostname && [ "$host" = "$3" ] && [ "$1" -ef "$2" ] &&
+    for process in /proc/[0-9]*; do
+        read -r name <"$process/comm" && case $name in mysqld* | mariadbd*) echo local ;; esac
+    done
+""",
+}
+"""Scripts that print `local` if the server runs in the container. They get the socket, and the row of the query above."""
 
 
 class SqlError(Exception):
     """A database could not be reached, or has rejected a statement."""
 
 
-class SqlServer(NamedTuple):
+class ForeignServer(SqlError):
+    """The server that responds in a container runs somewhere else."""
+
+
+@dataclass
+class SqlServer:
     dialect: Literal["postgresql", "mysql"]
     socket: str
     container_id: Callable[[], str]
+    is_proved_local: bool = False
 
 
 def find_server(container_id: Callable[[], str]) -> SqlServer:
     """Return the server that listens in a container. Raises `SqlError`."""
     script = 'while read -r _ _ _ _ _ _ _ path; do if [ -S "$path" ]; then echo "$path"; fi; done </proc/net/unix'
-    command = ["docker", "exec", container_id(), "sh", "-c", script]
+    for socket in _run_script(container_id(), script):
+        if re.search(r"/\.s\.PGSQL\.\d+$", socket):
+            return SqlServer("postgresql", socket, container_id)
+        if re.search("mysql|mariadb", socket) and not socket.endswith("mysqlx.sock"):
+            return SqlServer("mysql", socket, container_id)
+    raise SqlError("no PostgreSQL, MySQL or MariaDB listens on a Unix socket in its container")
+
+
+def _run_script(container: str, script: str, *arguments: object) -> list[str]:
+    """Run a shell script in a container, and return the lines of its output. Raises `SqlError`."""
+    command = ["docker", "exec", container, "sh", "-c", script, "sh", *map(str, arguments)]
     try:
         done = subprocess.run(
             command, capture_output=True, text=True, errors="replace", timeout=_RESPONSE_SECONDS, check=False
@@ -76,12 +110,7 @@ def find_server(container_id: Callable[[], str]) -> SqlServer:
         raise SqlError(f"its container did not respond within {_RESPONSE_SECONDS:g} s") from None
     if done.returncode:
         raise SqlError(_error_in((done.stderr + done.stdout).splitlines()))
-    for socket in done.stdout.splitlines():
-        if re.search(r"/\.s\.PGSQL\.\d+$", socket):
-            return SqlServer("postgresql", socket, container_id)
-        if re.search("mysql|mariadb", socket) and not socket.endswith("mysqlx.sock"):
-            return SqlServer("mysql", socket, container_id)
-    raise SqlError("no PostgreSQL, MySQL or MariaDB listens on a Unix socket in its container")
+    return done.stdout.splitlines()
 
 
 class SqlClient:
@@ -115,7 +144,27 @@ class SqlClient:
     def _send(self, statements: str) -> list[str]:
         if self._process is None:
             self._process = self._start()
+            if not self._server.is_proved_local:
+                self._prove_local()
             statements = self._settings + statements
+        return self._exchange(statements)
+
+    def _prove_local(self) -> None:
+        """Raise `ForeignServer` unless the server of this session is a process of the container."""
+        server = self._server
+        try:
+            (identity,) = _parse_rows(self._exchange(_IDENTITY_QUERIES[server.dialect]))
+            check = _IDENTITY_CHECKS[server.dialect] + "true"
+            server.is_proved_local = "local" in _run_script(server.container_id(), check, server.socket, *identity)
+            if not server.is_proved_local:
+                self._exchange("")  # a server that has just stopped has no process either
+                raise ForeignServer("its container only forwards to a server elsewhere")
+        finally:
+            if not server.is_proved_local:
+                self.close()
+
+    def _exchange(self, statements: str) -> list[str]:
+        assert self._process is not None
         assert self._process.stdin is not None
         with suppress(OSError):  # the client has exited, and its output says why
             self._process.stdin.write(f"{statements}\nSELECT '{_END}';\n")

@@ -142,6 +142,8 @@ class DatabaseObservers:
             raise SqlError("this run did not create its container")
         if path := outside_data_path(host.compose_file, service):
             raise SqlError(f"it mounts {path}, which this run did not create")
+        if host.compose_file.services[service].get("pid") == "host":
+            raise SqlError("with `pid: host`, its server cannot be told from one of this machine")
         name = self._cluster.services.instances[service][0]
         server = find_server(lambda: host.container(name).id)
         return PostgresJournal(server) if server.dialect == "postgresql" else MysqlJournal(server)

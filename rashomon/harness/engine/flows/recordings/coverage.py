@@ -44,6 +44,7 @@ class CoverageLedger:
                 f"{len(failed):,} of {counted(len(self.writing), 'writing request')} did not replay. The first difference "
                 f"is request {first.recorded.number}, {first.recorded.name}, which {first.divergence}{also}"
             )
+        yield from self._problems_of_outside_hosts()
         unrestored = self._stages.replay.checkpoints.unrestored
         for request in needed:
             for store in sorted(unrestored.keys() & set(map(name_of, request.written_services))):
@@ -59,6 +60,18 @@ class CoverageLedger:
                 )
         if not any(request.kinds for request in self.candidates()):
             yield "no request that can be tested changes a row: record some that do, such as creating or editing something"
+
+    def _problems_of_outside_hosts(self) -> Iterator[str]:
+        replay = self._stages.replay
+        unrestored = "which is outside the project, and neither restored nor observed"
+        for request in self._requests:
+            if request.outside_hosts and not self._is_skipped(request):
+                yield f"{request.recorded.name} uses {min(request.outside_hosts)}, {unrestored}: {WRITE_FLOWS}"
+        explained = {address for request in self._requests for address in request.outside_hosts}
+        for address in sorted(replay.outside_hosts_since(replay.began_ns) - explained):
+            yield f"the application used {address}, {unrestored}: add that server to the Compose file"
+        for access in replay.checkpoints.unguarded:
+            yield f"{access.service} {access.description}, so a request may use a server {unrestored}: remove that"
 
     def problems(self) -> Iterator[str]:
         """Yield the reasons why the recording is not `valid`."""

@@ -48,6 +48,8 @@ class ReplayedRequest:
     used_tables: frozenset[str]
     """The unqualified tables that its statements name. An empty name stands for a message that could not be read."""
     written_services: frozenset[str]
+    outside_hosts: frozenset[str]
+    """The addresses in the description's `outside_hosts` to which the application sent data meanwhile."""
     divergence: str = ""
     """How the response differs from the recorded response, and the likely cause."""
 
@@ -88,6 +90,8 @@ class RecordingReplay:
         self.effects = EffectFilter(settings.ignore)
         self.late_work = LateWork(traffic, self.checkpoints.changes, self.effects, settings.quiet_seconds)
         self.requests: dict[RecordedRequest, ReplayedRequest] = {}
+        self.began_ns = 0
+        """When the first replay began, as a time of `time.time_ns`."""
         self._keeps_ids = settings.keep_ids
         self._traffic = traffic
         self._show = show
@@ -109,6 +113,7 @@ class RecordingReplay:
         return initial
 
     def run(self, initial: Checkpoint) -> None:
+        self.began_ns = time.time_ns()
         self._replay_all(initial)
         if any(request.divergence and asks_for_login(request.response) for request in self.requests.values()):
             self.repeat()  # a token may have expired during the long waits of the first replay
@@ -151,6 +156,11 @@ class RecordingReplay:
         """Return the effect of the requests since the last restore."""
         return self.effects.apply(self.checkpoints.changes())
 
+    def outside_hosts_since(self, time_ns: int) -> frozenset[str]:
+        """Return the allowed outside addresses that have received data since a time of `time.time_ns`."""
+        uses = (use for use in self.sender.cluster.network.outside_uses() if use.last_sent_ns >= time_ns)
+        return frozenset(use.connection.address for use in uses if use.connection.decision == "allowed")
+
     def _replay_all(self, checkpoint: Checkpoint) -> None:
         translator = Translator(self.recording)
         requests = {}
@@ -172,6 +182,7 @@ class RecordingReplay:
     def _replay(self, recorded: RecordedRequest, translator: Translator, before: Checkpoint) -> ReplayedRequest:
         traffic = self._traffic
         began = time.monotonic()
+        began_ns = time.time_ns()
         sent = translator.translate(recorded)
         response = self._send_when_ready(recorded, sent)
         translator.learn(recorded, response)
@@ -188,7 +199,8 @@ class RecordingReplay:
         self.effects.add_activity(changes)
         may_have_written = written or any(changes.values()) or response.header("set-cookie")
         after = self.checkpoints.save() if may_have_written or sent.method not in READING_METHODS else before
-        return ReplayedRequest(recorded, sent, response, seconds, before, after, changes, tables, written)
+        outside = self.outside_hosts_since(began_ns)
+        return ReplayedRequest(recorded, sent, response, seconds, before, after, changes, tables, written, outside)
 
     def _send_when_ready(self, recorded: RecordedRequest, request: LiteralRequest) -> LiteralResponse:
         """Send a request, and repeat it while a service is still starting."""

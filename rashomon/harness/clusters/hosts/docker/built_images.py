@@ -1,0 +1,70 @@
+"""Gives the images that a test builds their own names, so that a build does not replace an image of the user."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Any
+
+from rashomon.harness.errors import BadInput
+from rashomon.harness.systems.compose.file import ComposeFile, Service
+from rashomon.harness.systems.compose.format import Project
+
+_PUBLISHING_KEYS = ("tags", "cache_to")
+
+
+def private_names(file: ComposeFile) -> dict[str, str]:
+    """Return the test's name for each image that the file builds, by the user's name with its tag."""
+    built = _built_images(file)
+    renamed = built - _bases(file) if len(built) > 1 else built
+    return {image: "rashomon-build-" + re.sub(r"[^a-z0-9]+", "-", image.lower()) for image in renamed}
+
+
+def use_private_image(service: Service, name: str, file: ComposeFile, private_by_image: Mapping[str, str]) -> None:
+    """Change the definition of the service `name`, which may also use an image that another service builds."""
+    image = _image_of(file, name)
+    service["image"] = private_by_image.get(_with_tag(image), image)
+    if service.get("pull_policy") != "never":  # a pull would replace the user's image too
+        service.pop("pull_policy", None)
+    if "build" in service:
+        service["build"] = without_publishing(service["build"])
+
+
+def without_publishing(build: str | Mapping[str, Any]) -> str | dict[str, Any]:
+    """Return the value of `build` without the keys that store the result under other names."""
+    return build if isinstance(build, str) else {key: build[key] for key in build if key not in _PUBLISHING_KEYS}
+
+
+def describe_replaced_images(file: ComposeFile) -> list[str]:
+    """Return a warning for each image that is built under the user's name."""
+    return [
+        f"the test rebuilds your image {image}, because a Dockerfile of the project extends it by that name"
+        for image in sorted(_built_images(file) - private_names(file).keys())
+    ]
+
+
+def _built_images(file: ComposeFile) -> set[str]:
+    return {_with_tag(_image_of(file, name)) for name, service in file.services.items() if "build" in service}
+
+
+def _image_of(file: ComposeFile, name: str) -> str:
+    project = file.config.get("name") or re.sub(r"[^a-z0-9_-]", "", file.path.parent.name.lower())
+    return str(file.services[name].get("image") or f"{project}-{name}")
+
+
+def _bases(file: ComposeFile) -> set[str]:
+    """Return the images that a service's Dockerfile extends, except that service's own image."""
+    with suppress(BadInput):
+        services = Project(file.path).services.values()
+        return {
+            _with_tag(base)
+            for service in services
+            for base, _ in service.stages
+            if service.name in file.services and _with_tag(base) != _with_tag(_image_of(file, service.name))
+        }
+    return set()
+
+
+def _with_tag(image: str) -> str:
+    return image if ":" in image.rpartition("/")[2] else f"{image}:latest"

@@ -1,0 +1,112 @@
+"""Finds the ways out of a Compose project that `executables/outside_guard.py` cannot see: another network namespace, a Unix
+socket of this machine, and a writable mount without a copy.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from fnmatch import fnmatchcase
+from pathlib import Path
+from typing import NamedTuple
+
+from rashomon.faults.cluster import ClusterError
+from rashomon.harness.clusters.hosts.docker.built_images import describe_replaced_images
+from rashomon.harness.clusters.hosts.docker.compose_project import original_mounts
+from rashomon.harness.errors import announce
+from rashomon.harness.systems.compose.file import ComposeFile
+from rashomon.harness.systems.compose.format import ENGINE_SOCKET
+from rashomon.harness.systems.compose.images import DATABASES
+
+_STORE_NAMES = "|".join(name for store in DATABASES for name in store.names.split())
+_OF_STORE = re.compile(rf"(?i)\b(PGSQL|pgbouncer|cloudsql|{_STORE_NAMES})\b")
+_WITHOUT_DATA = re.compile(r"(?i)\b(ssh|agent|X11|wayland|pulse|dbus|bus|systemd|dev/log)\b")
+_SOCKET_DIRECTORY = re.compile(rf"(/var)?/run/(pgbouncer|{_STORE_NAMES})\b")
+_SHARED_DIRECTORIES = ("/", "/tmp", "/dev", "/run", "/var/run")
+
+
+class OutsideAccess(NamedTuple):
+    service: str
+    target: str
+    """The entry of `outside_hosts` that allows the access."""
+    description: str
+    """A predicate for the service, such as `has network_mode: host`."""
+
+
+def check_outside_access(file: ComposeFile, allowed: Sequence[str]) -> list[OutsideAccess]:
+    """Return the ways in which services can reach outside servers unnoticed. Raises `ClusterError` unless all are allowed."""
+    accesses = [*_shared_networks(file), *_mounted_sockets(file)]
+    for access in accesses:
+        if not any(fnmatchcase(access.target, pattern) for pattern in allowed):
+            raise ClusterError(
+                f"{access.service} {access.description}, so it could change data outside the test: remove that from "
+                f"{file.path}, give the service a profile, or, if the test may change that data, add "
+                f"`outside_hosts: [{access.target}]` to the description"
+            )
+    return accesses
+
+
+def warn_of_originals(file: ComposeFile, accesses: Sequence[OutsideAccess]) -> list[str]:
+    """Show and return a warning for everything of the user that a test can change. The engine's socket has its own."""
+    warnings = [
+        f"{name} can change {mount.source} on this machine, which is not copied for the test: mount it with `:ro`, or "
+        "use a volume"
+        for name in file.services
+        for mount in original_mounts(file, name)
+        if mount.is_written and not _is_socket(mount.source)
+    ]
+    warnings += [
+        f"{access.service} {access.description}, and its effects there are not observed" for access in accesses
+    ]
+    warnings += describe_replaced_images(file)
+    for warning in warnings:
+        announce(warning)
+    return warnings
+
+
+def _shared_networks(file: ComposeFile) -> Iterator[OutsideAccess]:
+    own_containers = {service.get("container_name") for service in file.services.values()}
+    for name, service in file.services.items():
+        mode = service.get("network_mode") or ""
+        kind, _, container = mode.partition(":")
+        if kind in ("host", "ns") or (kind == "container" and container not in own_containers):
+            yield OutsideAccess(name, container or "localhost", f"has `network_mode: {mode}`")
+
+
+def _mounted_sockets(file: ComposeFile) -> Iterator[OutsideAccess]:
+    """Yield the sockets in mounts that are not copied. A read-only mount does not prevent connections."""
+    for name in file.services:
+        for mount in original_mounts(file, name):
+            if socket := next(_server_sockets(mount.source), None):
+                yield OutsideAccess(name, str(mount.source), f"can connect to {socket} of this machine through a mount")
+
+
+def _server_sockets(source: Path) -> Iterator[Path]:
+    """Yield the sockets at or below a path that may lead to the user's data."""
+    if _SOCKET_DIRECTORY.match(str(source)):  # the runner container cannot look into it
+        yield source
+    # Many programs have sockets in directories such as /tmp, so only the name of a store counts there.
+    is_shared = str(source) in _SHARED_DIRECTORIES or source == Path.home()
+    for path in filter(_is_socket, [source, *_entries(source, depth=2)]):
+        is_meant = path == source or (path.parent == source and not is_shared)
+        is_known = ENGINE_SOCKET.search(str(path)) or _WITHOUT_DATA.search(str(path))
+        if _OF_STORE.search(str(path.relative_to(source.parent))) or (is_meant and not is_known):
+            yield path
+
+
+def _entries(directory: Path, depth: int) -> Iterator[Path]:
+    """Yield the entries below a directory that are neither directories nor regular files nor symbolic links."""
+    with suppress(OSError), os.scandir(directory) as entries:
+        for entry in entries:
+            if entry.is_dir(follow_symlinks=False):
+                yield from _entries(Path(entry), depth - 1) if depth > 1 else ()
+            elif not (entry.is_symlink() or entry.is_file()):
+                yield Path(entry)
+
+
+def _is_socket(path: Path) -> bool:
+    with suppress(OSError):
+        return path.is_socket() or (path.suffix == ".sock" and not path.exists())
+    return False
