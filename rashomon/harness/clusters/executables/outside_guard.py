@@ -61,7 +61,10 @@ class OutsideGuard:
             with suppress(OSError):  # there is no packet, or it is lost as on any network
                 packet = os.read(self.device, 65_536)
                 if packet[0] >> 4 == 4 and self._may_leave(packet):
-                    self._network.sendto(packet, (socket.inet_ntoa(packet[16:20]), 0))
+                    self._send(packet)
+
+    def _send(self, packet: bytes) -> None:
+        self._network.sendto(packet, (socket.inet_ntoa(packet[16:20]), 0))
 
     def _may_leave(self, packet: bytes) -> bool:
         if int.from_bytes(packet[6:8]) & _FRAGMENT_OFFSET:  # it is useless without the first fragment
@@ -93,9 +96,9 @@ class OutsideGuard:
             self._record(stream.connection)
         if stream.connection.decision != "blocked":
             return True
-        os.write(self.device, _reset(packet, start))
+        self._send(_reset(packet, start))
         if not is_first:
-            self._network.sendto(_reset(packet, start, forward=True), (socket.inet_ntoa(packet[16:20]), 0))
+            self._send(_reset(packet, start, forward=True))
         return False
 
     def _by_address(self, packet: bytes, port: int) -> OutsideConnection:
