@@ -70,7 +70,9 @@ def trial(tmp_path: Path) -> Iterator[Trial]:
     trial.prefix, trial.place = ["setpriv", "--bounding-set", "-dac_override,-dac_read_search"], tmp_path
     yield trial
     trial.run("down")
-    if image := docker("images", "--format", "{{.Repository}}", image_of(trial)).strip():
+    assert not docker("images", "--quiet", image_of(trial)), "the build has used the name of the user's image"
+    built = f"rashomon-build-{image_of(trial).replace('_', '-')}-latest"
+    if image := docker("images", "--format", "{{.Repository}}", built).strip():
         docker("rmi", image)
 
 

@@ -60,16 +60,16 @@ _IDENTITY_QUERIES = {
 }
 _IDENTITY_CHECKS = {
     "postgresql": r"""
-read -r name <"/proc/$2/comm" && [ "$3" = True ] && case $name in *postgres* | postmaster) echo local ;; esac
+read -r name <"/proc/$2/comm" && [ "$3" = True ] && case $name in *postgres* | postmaster) echo found ;; esac
 """,
     "mysql": r"""
 read -r host </proc/sys/kernel/hostname && [ "$host" = "$3" ] && [ "$1" -ef "$2" ] &&
     for process in /proc/[0-9]*; do
-        read -r name <"$process/comm" && case $name in mysqld* | mariadbd*) echo local ;; esac
+        read -r name <"$process/comm" && case $name in mysqld* | mariadbd*) echo found ;; esac
     done
 """,
 }
-"""Scripts that print `local` if the server runs in the container. They get the socket, and the row of the query above."""
+"""Scripts that print `found` if the server runs in the container. They get the socket, and the row of the query above."""
 
 
 class SqlError(Exception):
@@ -155,7 +155,7 @@ class SqlClient:
         try:
             (identity,) = _parse_rows(self._exchange(_IDENTITY_QUERIES[server.dialect]))
             check = _IDENTITY_CHECKS[server.dialect] + "true"
-            server.is_proved_local = "local" in _run_script(server.container_id(), check, server.socket, *identity)
+            server.is_proved_local = "found" in _run_script(server.container_id(), check, server.socket, *identity)
             if not server.is_proved_local:
                 self._exchange("")  # a server that has just stopped has no process either
                 raise ForeignServer("its container only forwards to a server elsewhere")

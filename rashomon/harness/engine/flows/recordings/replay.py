@@ -48,7 +48,7 @@ class ReplayedRequest:
     used_tables: frozenset[str]
     """The unqualified tables that its statements name. An empty name stands for a message that could not be read."""
     written_services: frozenset[str]
-    outside_hosts: frozenset[str]
+    outside_hosts: frozenset[str] = frozenset()
     """The addresses in the description's `outside_hosts` to which the application sent data meanwhile."""
     divergence: str = ""
     """How the response differs from the recorded response, and the likely cause."""
