@@ -182,7 +182,7 @@ class Fault(ABC):
 
     def ignored_options(self, run: RunContext) -> dict[str, str]:
         """Return the options that have no effect in this run, given the other options. The user is warned of those that
-        are stated.
+        are stated. The result may include the schedule's `for_seconds`.
 
         Each value continues the sentence "`option` has no effect", as in "without `rolling`: add `rolling: true`".
         """

@@ -126,9 +126,10 @@ class Restart(ProcessFault):
     def ignored_options(self, run: RunContext) -> dict[str, str]:
         if not self.options.rolling:
             return {"between_seconds": "without `rolling`: add `rolling: true`, or remove it"}
+        ignored = {"for_seconds": "with `rolling`, which starts each replica again at once: use `between_seconds`"}
         if is_single_target(self.options.target) or len(run.replicas) + len(run.services.others) == 1:
-            return {"between_seconds": "if only one replica is restarted: remove it"}
-        return {}
+            ignored["between_seconds"] = "if only one replica is restarted: remove it"
+        return ignored
 
     def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
         chosen = choose_targets(self.options.target, context.cluster, random, context.avoided_states)

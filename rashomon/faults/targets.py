@@ -289,9 +289,12 @@ def candidates_of(target: str, cluster: Cluster, replicas: Sequence[str]) -> lis
     """Return the subset of `replicas` that a single-replica target, such as `one` or `leader`, could currently refer to."""
     if instances := services_of(cluster).resolve(target):
         return [replica for replica in replicas if replica in instances]
+    word, part = _split(target)
+    if part and not services_of(cluster).resolve(part):
+        return candidates_of(word, cluster, [replica for replica in replicas if cluster.part(replica) == part])
     if names_role(target, cluster.replicas, map(cluster.part, replicas)):
         roles = _roles(_statuses(cluster, replicas))
-        return [replica for replica in replicas if _has_role(roles.get(replica), _split(target)[0], cluster)]
+        return [replica for replica in replicas if _has_role(roles.get(replica), word, cluster)]
     return [replica for replica in replicas if target in ("one", replica, cluster.part(replica))]
 
 

@@ -184,6 +184,28 @@ def test_triggers_and_flows_report_the_options_that_they_do_not_use(shop: Path, 
     assert not reasons(caplog)
 
 
+@pytest.mark.parametrize(
+    ("fault", "is_ignored"),
+    [
+        ({"restart": {"rolling": True}}, True),
+        ({"restart": {}}, False),
+        ({"reset": {"from": "api", "trigger": {"step": "request"}}}, True),
+        ({"lose-response": {"from": "api", "connection": "hang", "trigger": {"step": "response"}}}, False),
+    ],
+)
+def test_a_duration_is_reported_if_the_fault_has_none(shop: Path, caplog, fault: dict, is_ignored: bool) -> None:
+    ((name, options),) = fault.items()
+    load(systems=str(shop), faults={name: {**options, "for_seconds": 1}})
+    assert ["`for_seconds` has no effect" in reason for reason in reasons(caplog)] == ([True] if is_ignored else [])
+
+
+def test_a_name_shows_sides_as_they_are_written() -> None:
+    assert (
+        load(**SIMULATED, faults={"partition": {"sides": [["leader", "n2"]]}}).nemesis.name
+        == "partition(sides=[[leader, n2]])"
+    )
+
+
 def test_a_search_does_not_name_a_run_after_options_that_the_campaign_overrides(shop: Path, caplog) -> None:
     campaign = shop.with_name("test.yaml")
     isolation = {"shape": "isolate", "target": "n1"}

@@ -294,3 +294,10 @@ def test_a_fault_passes_over_dead_replicas_except_in_an_older_run(tmp_path: Path
 def test_a_paused_replica_can_still_be_killed(tmp_path: Path) -> None:
     assert second_fault(tmp_path, "pause", "kill", 1).targets != ["n3"]
     assert second_fault(tmp_path, "pause", "pause", 1).targets == ["n3"]
+
+
+def test_the_candidates_of_a_role_stay_within_its_part() -> None:
+    cluster = FakeCluster(5)
+    cluster.parts |= {"n4": "spare", "n5": "spare"}
+    assert candidates_of("follower of server", cluster, cluster.replicas) == ["n2", "n3"]
+    assert candidates_of("one of spare", cluster, cluster.replicas) == ["n4", "n5"]

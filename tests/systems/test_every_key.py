@@ -21,6 +21,7 @@ from pydantic import BaseModel
 
 from rashomon.faults.scripts import ScriptResult
 from rashomon.harness.campaign.load import parse_campaign
+from rashomon.harness.clusters.hosts.compose_services import Services
 from rashomon.harness.engine.assertions import fails_now, run_command
 from rashomon.harness.engine.flows.phases import _plan
 from rashomon.harness.errors import BadInput
@@ -69,6 +70,7 @@ OPTIONAL: dict[str, Any] = {
     "options": {"isolation": "strong"},
     "levels": {"strong": "serializable"},
     "ready_seconds": 7.0,
+    "outside_hosts": ["db.example.com"],
 }
 _FLOW_SETTINGS = {"ignore": ["etag"], "quiet_seconds": 1.0, "fail_on_errors": True}
 _UPLOADS = {"photo": {"path": "cat.png", "filename": "a.png", "type": "image/x"}, "note": {"content": "text"}}
@@ -181,6 +183,8 @@ def observe(system: ExternalSystem) -> list[object]:
     seen += [system.replicas, system.parts, system.addresses, system.services(1), getattr(system, "compose_path", None)]
     seen += [system.leader_role, system.record_name, system.survived_faults, system.ready_seconds]
     seen += [system.stale_seconds(options), system.isolation_level(options), system.client_command]
+    if description.compose:
+        seen.append(Services(1, SimpleNamespace(record=SimpleNamespace(name="", data=Path())), system).allowed_hosts)
     if description.starts_replicas:
         for replica in system.parts or ["n1"]:
             seen += [system.programs_at(Place(replica, "", 0, 0, Path("n"))), system.serves_clients(replica)]

@@ -69,8 +69,12 @@ def name_without(nemesis: NemesisSpec, options: Collection[str]) -> str:
 
 def _name_of(choice: FaultChoice, left_out: Collection[str] = ()) -> str:
     unnamed = {*left_out, *recorded_fault_traits(choice.fault).script_options}
-    options = {key: value for key, value in choice.options.items() if key not in unnamed}
+    options = {key: _as_written(value) for key, value in choice.options.items() if key not in unnamed}
     return str(Named(name=choice.fault, options=options))
+
+
+def _as_written(value: Any) -> str:
+    return f"[{', '.join(map(_as_written, value))}]" if isinstance(value, list) else str(value)
 
 
 def _parse_stream(item: Any, delay: float = 0.0) -> FaultStream:

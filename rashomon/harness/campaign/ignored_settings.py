@@ -125,8 +125,18 @@ def _ignored_with_trigger(choice: FaultChoice, trigger: Trigger, run: RunContext
 def _ignored_in_schedule(choice: FaultChoice, stream: FaultStream, run: RunContext) -> Iterator[tuple[str, str]]:
     if "weight" in choice.model_fields_set and len(stream.choices) == 1:
         yield "weight", "outside a `mix` of several faults: remove it"
+    has_own_duration = "for_seconds" in choice.model_fields_set and len(stream.choices) == 1
+    if has_own_duration and (reason := _why_no_duration(choice, stream, run)):
+        yield "for_seconds", reason
     if "first_seconds" in stream.model_fields_set and stream.at_seconds is not None:
         yield "first_seconds", "next to `at_seconds`: remove it"
     if run.chooses_links:
         for key in sorted(stream.model_fields_set & {"every_seconds", "first_seconds"}):
             yield key, f"{_IN_FLOWS}: remove it"
+
+
+def _why_no_duration(choice: FaultChoice, stream: FaultStream, run: RunContext) -> str | None:
+    is_at_step = stream.trigger is not None and bool(stream.trigger.step)
+    if is_at_step and fault_traits(choice.fault).loses_step and choice.options.get("connection") != "hang":
+        return "at a `step`, where one connection is reset at once: remove it"
+    return make_fault(choice.fault, choice.options).ignored_options(run).get("for_seconds")
