@@ -44,7 +44,7 @@ STARTS: dict[str, dict[str, Any]] = {
             "arbiter": {"run": "arbiter", "clients": False},
         }
     },
-    "compose": {"compose": "services.yml", "replicas": ["api"]},
+    "compose": {"compose": "services.yml", "replicas": ["api"], "outside_hosts": ["db.example.com"]},
     "addresses": {"addresses": ["db1"]},
 }
 OPERATIONS = {"role": {"request": "GET /role", "result": ""}, "read": {"request": "GET /{key}", "result": ""}}
@@ -70,7 +70,6 @@ OPTIONAL: dict[str, Any] = {
     "options": {"isolation": "strong"},
     "levels": {"strong": "serializable"},
     "ready_seconds": 7.0,
-    "outside_hosts": ["db.example.com"],
 }
 _FLOW_SETTINGS = {"ignore": ["etag"], "quiet_seconds": 1.0, "fail_on_errors": True}
 _UPLOADS = {"photo": {"path": "cat.png", "filename": "a.png", "type": "image/x"}, "note": {"content": "text"}}

@@ -184,7 +184,7 @@ def make_cases(
             case = complete_flows(case, "duration_seconds" in entry.model_fields_set)
         check_fit(case, system, system_number, nemesis_number)
         check_anomaly_names(case)
-        case = without_useless_readers(case)
+        case = with_clients_for_all_replicas(without_useless_readers(case), system)
         if case.scenario is not None:
             check_scenario(case, system)
             check_point(case, case.scenario)
@@ -194,8 +194,6 @@ def make_cases(
             on_ignored(setting)
         if case.scenario is not None:
             case = complete_scenario(case, own_keys)
-        else:
-            case = with_clients_for_all_replicas(case, system)
         faults = case.nemesis.model_copy(update={"name": name_without(nemesis, [setting.key for setting in in_faults])})
         name = ", ".join([_system_name(named, in_system), workload.name, faults.name])
         for seed in entry.seeds:

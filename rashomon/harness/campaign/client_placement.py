@@ -14,7 +14,7 @@ def with_clients_for_all_replicas(case: RunSpec, system: System) -> RunSpec:
     The case must have passed validation.
     """
     clients = case.clients
-    if clients.replica is not None:
+    if clients.replica is not None or case.scenario is not None:
         return case
     serving = _count_serving_replicas(case, system)
     alternates_readers = clients.mode == "pinned" and case.workload.options.get("shared_keys") is True
