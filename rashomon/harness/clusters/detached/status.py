@@ -10,7 +10,6 @@ from rashomon.faults.parallel import in_parallel
 from rashomon.harness.clusters.detached.controller_client import FaultState, FaultSummary, read_state
 from rashomon.harness.clusters.detached.kinds import DetachedKind, DetachedReplica, replica_state
 from rashomon.harness.clusters.leaders import current_leader
-from rashomon.harness.clusters.networks.outside import describe_all, read_uses
 from rashomon.harness.clusters.records import ClusterRecord
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.errors import BadInput
@@ -53,6 +52,7 @@ def _describe_project(
 ) -> list[str]:
     """Return the lines for a Compose project. `services` maps the name of each container to its service."""
     from rashomon.harness.clusters.hosts.docker.detached_project import find_containers  # needs the Docker SDK
+    from rashomon.harness.clusters.networks.outside import describe_all, read_uses  # slow to import
 
     uses = read_uses(record.data / "containers", services)
     containers, width, lines = find_containers(record), max(map(len, services)) + 2, []
