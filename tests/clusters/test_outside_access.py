@@ -46,7 +46,13 @@ def test_a_way_to_the_servers_of_this_machine_needs_an_entry(tmp_path, keys, ent
 
 
 @pytest.mark.parametrize(
-    ("path", "mount"), [("a/server", "a/server:/a:rw"), ("a/server", "a:/a:ro"), ("a/tmp/.s.PGSQL.5432", "a:/a:ro")]
+    ("path", "mount"),
+    [
+        ("a/server", "a/server:/a:rw"),
+        ("a/server", "a:/a:ro"),
+        ("a/tmp/.s.PGSQL.5432", "a:/a:ro"),
+        ("a/tmp/sockets/redis_6379.sock", "a:/a:ro"),
+    ],
 )
 def test_a_mounted_socket_needs_an_entry(tmp_path, path, mount):
     make_socket(tmp_path / path)
@@ -104,12 +110,31 @@ def test_a_build_replaces_no_image_of_the_user(tmp_path):
     assert (made["db"]["image"], made["db"].get("pull_policy")) == ("postgres", None)
 
 
-def test_an_image_that_another_service_extends_keeps_its_name_with_a_warning(tmp_path):
-    (tmp_path / "Dockerfile").write_text("FROM shop-base\n")
+def test_similar_images_keep_different_names(tmp_path):
+    services = {"api": {"build": ".", "image": "shop/api"}, "worker": {"build": ".", "image": "shop-api"}}
+    made = separate({"services": services}, tmp_path, "api")[0]["services"]
+    assert made["api"]["image"] != made["worker"]["image"]
+
+
+def test_a_stage_is_not_an_image(tmp_path):
+    (tmp_path / "Dockerfile").write_text("FROM python AS base\nFROM base\nCOPY --from=base /a /a\n")
+    (tmp_path / "compose.yml").write_text("services: {api: {build: .}, base: {build: base, image: base}}")
+    services = {"api": {"build": "."}, "base": {"build": "base", "image": "base"}}
+    assert warn_of_originals(ComposeFile(tmp_path / "compose.yml", {"services": services}, [], {}), []) == []
+
+
+def test_a_missing_directory_is_named(tmp_path):
+    (warning,) = warn_of_originals(file_of(tmp_path, volumes=[f"{tmp_path}/certs:/certs:ro"]), [])
+    assert f"{tmp_path}/certs, which does not exist" in warning
+
+
+@pytest.mark.parametrize("dockerfile", ["FROM shop-base\n", "FROM python\nCOPY --from=shop-base /a /a\n"])
+def test_an_image_that_another_service_uses_keeps_its_name_with_a_warning(tmp_path, dockerfile):
+    (tmp_path / "Dockerfile").write_text(dockerfile)
     (tmp_path / "compose.yml").write_text("services: {api: {build: .}, base: {build: base, image: shop-base}}")
     services = {"api": {"build": "."}, "base": {"build": "base", "image": "shop-base"}}
     assert warn_of_originals(ComposeFile(tmp_path / "compose.yml", {"services": services}, [], {}), []) == snapshot(
-        ["the test rebuilds your image shop-base:latest, because a Dockerfile of the project extends it by that name"]
+        ["the test rebuilds your image shop-base:latest, because a Dockerfile of the project uses it by that name"]
     )
 
 

@@ -109,9 +109,37 @@ def test_a_client_hello_is_read_to_its_end_and_passes_on_the_port_of_https():
     assert store_in(hello, 443) is None
 
 
-@pytest.mark.parametrize("message", [b"EHLO shop\r\n", b"SSH-2.0-OpenSSH\r\n", b"<14>1 - shop api - - - hello\n"])
+@pytest.mark.parametrize("message", [b"EHLO shop\r\n", b"<14>1 - shop api - - - hello\n"])
 def test_other_protocols_pass(message):
     assert store_in(message, 25_060) is None
+
+
+def test_ssh_may_be_a_tunnel():
+    assert "tunnel" in store_in(b"SSH-2.0-OpenSSH\r\n", 22)
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [
+        ("ELASTICSEARCH_HOSTS", '["http://search.test:9243"]'),
+        ("ES_URL", "http://ann:1234@search:9243"),
+        ("MEILI_HOST", "other.test:1 search.test:9243"),
+    ],
+)
+def test_a_store_is_found_in_a_variable(name, value):
+    file = ComposeFile(Path("/f/compose.yml"), {"services": {"api": {"environment": {name: value}}}}, [], {})
+    rules = rules_for(file, [], [])
+    assert rules.by_address(["search", "search.test", "192.0.2.9"], 9243).kind == f"the store in {name}"
+    assert "1234" not in str(rules)
+
+
+@pytest.mark.parametrize(
+    ("allowed", "host", "decision"),
+    [(["mail"], "cache", "blocked"), (["mail:1025"], "mail", "allowed"), (["mail", "cache"], "mail", "allowed")],
+)
+def test_an_entry_does_not_allow_the_other_names_of_its_address(allowed, host, decision):
+    rules = rules_for(ComposeFile(Path("/f/compose.yml"), {"services": {}}, [], {}), allowed, ["192.0.2.1"])
+    assert rules.by_address(["mail", "cache", "192.0.2.1"], 1025)[:3] == (host, 1025, decision)
 
 
 @pytest.mark.parametrize(

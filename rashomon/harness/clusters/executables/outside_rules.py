@@ -3,7 +3,7 @@
 1. The description lists the host in `outside_hosts`: allowed.
 2. The address belongs to this machine: blocked.
 3. The port is the default port of a store, or the project's variables name the host as a store: blocked.
-4. The client's first message is that of a store, or begins TLS for something other than HTTP or mail: blocked.
+4. The client's first message is that of a store or of SSH, or begins TLS for something other than HTTP or mail: blocked.
 5. Any other connection passes. A store is a database, a cache or a message broker.
 """
 
@@ -29,6 +29,7 @@ _FIRST_MESSAGES = {
     "MySQL": rb"..\x00\x01.{9}\x00{19}",
     "MongoDB": rb".{8}\x00{4}(\xd4|\xdd)\x07\x00\x00",
     "AMQP": rb"AMQP",
+    "SSH, which may be a tunnel to a database": rb"SSH-",
     "NATS": rb"CONNECT \{",
     "STOMP": rb"(CONNECT|STOMP)\r?\n",
     "MQTT": rb"\x10.{1,4}\x00(\x04MQTT|\x06MQIsdp)",
@@ -73,8 +74,13 @@ class OutsideRules:
 
     def by_address(self, hosts: Sequence[str], port: int) -> OutsideConnection:
         """Apply the rules that need no message. `hosts` are the names of the target, followed by its IP address."""
-        if is_listed(hosts, port, self.allowed):
+        *names, address = hosts
+        # A packet does not show which name was used, so without a port, all names of the address have to be listed.
+        unlisted = [name for name in names if not is_listed([name], port, self.allowed)]
+        with_port = [pattern for pattern in self.allowed if ":" in pattern]
+        if (names and not unlisted) or is_listed([address], port, self.allowed) or is_listed(names, port, with_port):
             return OutsideConnection(hosts[0], port, "allowed")
+        hosts = [*unlisted, *hosts]
         if is_listed(hosts, port, self.machine):
             return OutsideConnection(hosts[0], port, "blocked", THIS_MACHINE)
         for pattern, kind in self.kinds_by_store.items():

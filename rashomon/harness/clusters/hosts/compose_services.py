@@ -192,7 +192,9 @@ class Services(Host):
     def _upgrade(self, place: Place, system: ComposeSystem) -> None:
         """Replace a stopped container by one that is defined with other options. The new container has the same volumes."""
         name = place.replica
-        self._generated.upgrade(name, system.read_compose_file(place.shared), system.new_image)
+        file = system.read_compose_file(place.shared)
+        warn_of_originals(file, check_outside_access(file, self.allowed_hosts))
+        self._generated.upgrade(name, file, system.new_image)
         if container := self._known(name):
             self._removed_logs[name] = self._timestamped_log(name)
             self._open_engine.call("remove_container", container)

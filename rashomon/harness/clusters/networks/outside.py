@@ -22,12 +22,15 @@ _MACHINE_NAMES = ("*.docker.internal", "host.*.internal", "docker.for.*")
 """The names of this machine in Docker Desktop, Podman, Lima and similar engines."""
 _PORTS_OF_WEB_SERVERS = (4001, 8000, 9000)
 _STORE_WORDS = DATABASE_WORDS | {
-    "pghost",
-    "amqp",
-    "mqtt",
+    *("pghost", "amqp", "mqtt", "es", "elastic", "opensearch", "meili", "meilisearch", "solr", "typesense", "qdrant"),
     *(name for store in DATABASES for name in store.names.split()),
 }
-_ADDRESS_IN_VALUE = re.compile(r"(?:^|//|[@,])([\w-]+(?:\.[\w-]+)+(?::\d+)?)(?=$|[/,?;])")
+_ADDRESS_IN_VALUE = re.compile(
+    r"""(?x)
+    (?: // | @ | (?:^|[\s,"'\[]) (?=[\w-]+\.) )     # outside a URL, only a dot tells a host from another word
+    ( [\w.-]+ (?::\d+)? ) (?= $ | [\s,"'\]/?;] )
+    """
+)
 
 
 class OutsideUse(NamedTuple):

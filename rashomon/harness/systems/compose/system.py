@@ -57,6 +57,8 @@ class ComposeSystem(ExternalSystem):
         """Return the resolved compose file. `shared` is the directory of `setup`. Raises `ClusterError`."""
         variables = {**({"SHARED": str(shared)} if self.description.setup else {}), **self.option_variables}
         file = read_compose_file(self.compose_path, self.description.replicas, variables)
+        if "SHARED" in self.option_variables:  # the option names a directory of the user
+            file.shared = None
         file.check_replicas()
         return file
 

@@ -3,22 +3,28 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Any
 
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.compose.file import ComposeFile, Service
-from rashomon.harness.systems.compose.format import Project
+from rashomon.harness.systems.compose.format import ComposeService, Project
 
 _PUBLISHING_KEYS = ("tags", "cache_to")
+_COPIED_FROM = re.compile(r"(?:--|[=,])from=([^\s,]+)")
 
 
 def private_names(file: ComposeFile) -> dict[str, str]:
     """Return the test's name for each image that the file builds, by the user's name with its tag."""
     built = _built_images(file)
     renamed = built - _bases(file) if len(built) > 1 else built
-    return {image: "rashomon-build-" + re.sub(r"[^a-z0-9]+", "-", image.lower()) for image in renamed}
+    private_by_image: dict[str, str] = {}
+    for image in sorted(renamed):
+        name = "rashomon-build-" + re.sub(r"[^a-z0-9]+", "-", image.lower())
+        is_taken = name in private_by_image.values()
+        private_by_image[image] = f"{name}-{len(private_by_image)}" if is_taken else name
+    return private_by_image
 
 
 def use_private_image(service: Service, name: str, file: ComposeFile, private_by_image: Mapping[str, str]) -> None:
@@ -39,7 +45,7 @@ def without_publishing(build: str | Mapping[str, Any]) -> str | dict[str, Any]:
 def describe_replaced_images(file: ComposeFile) -> list[str]:
     """Return a warning for each image that is built under the user's name."""
     return [
-        f"the test rebuilds your image {image}, because a Dockerfile of the project extends it by that name"
+        f"the test rebuilds your image {image}, because a Dockerfile of the project uses it by that name"
         for image in sorted(_built_images(file) - private_names(file).keys())
     ]
 
@@ -54,16 +60,26 @@ def _image_of(file: ComposeFile, name: str) -> str:
 
 
 def _bases(file: ComposeFile) -> set[str]:
-    """Return the images that a service's Dockerfile extends, except that service's own image."""
+    """Return the images that a service's Dockerfile extends or copies from, except that service's own image."""
     with suppress(BadInput):
         services = Project(file.path).services.values()
         return {
             _with_tag(base)
             for service in services
-            for base, _ in service.stages
+            for base in _named_images(service)
             if service.name in file.services and _with_tag(base) != _with_tag(_image_of(file, service.name))
         }
     return set()
+
+
+def _named_images(service: ComposeService) -> Iterator[str]:
+    """Yield the images in the service's Dockerfile. A name of an earlier stage is not an image."""
+    stages = set()
+    for base, stage in service.stages:
+        if base not in stages:
+            yield base
+        stages.add(stage)
+    yield from set(_COPIED_FROM.findall(service.dockerfile)) - stages
 
 
 def _with_tag(image: str) -> str:

@@ -97,7 +97,10 @@ def separate_project(
     for volume in volumes.values():  # these options can point to a directory or a server with the user's data
         volume.pop("driver", None)
         volume.pop("driver_opts", None)
-    isolated = {"services": services, "volumes": volumes, "networks": _without_shared_settings(config.get("networks"))}
+    networks = _without_shared_settings(copy.deepcopy(config.get("networks")))
+    for network in networks.values():  # the user's own network may have a bridge of that name
+        (network.get("driver_opts") or {}).pop("com.docker.network.bridge.name", None)
+    isolated = {"services": services, "volumes": volumes, "networks": networks}
     return {**{key: value for key, value in config.items() if key != "name"}, **isolated}, seeds
 
 

@@ -26,6 +26,6 @@ def copy_directory(engine: Engine, seed: Seed, container: Container) -> None:
             if directory is not None and directory.name == ".":  # Podman has no entry for the directory itself
                 directory.name = "/"  # Docker ignores the owner and the mode of an entry named `.`
                 archive.addfile(directory)
-        for file in (copy, top):
-            file.seek(0)
-            engine.fill(container, seed.target, file)
+        copy.seek(0)
+        top.seek(0)
+        engine.fill_volume(container, seed.target, [copy, top])

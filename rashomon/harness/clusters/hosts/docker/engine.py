@@ -329,6 +329,24 @@ class Engine:
         with _as_cluster_error(f"files could not be copied to {target} in {container.part}"):
             self._client.api.put_archive(container.id, target, archive)
 
+    def fill_volume(self, container: Container, target: str, archives: Sequence[IO[bytes]]) -> None:
+        """Unpack tar archives in the volume that a container mounts at `target`.
+
+        This uses a container with only that volume. `fill` would also write to the mounts below `target`.
+        """
+        api = self._client.api
+        with _as_cluster_error(f"files could not be copied to {target} in {container.part}"):
+            mounts = api.inspect_container(container.id)["Mounts"]
+            volume = next(mount["Name"] for mount in mounts if Path(mount["Destination"]) == Path(target))
+            settings = api.create_host_config(mounts=[Mount("/target", volume, no_copy=True)])
+            labels = {PROJECT: container.project, SERVICE: "copy"}
+            writer = api.create_container(self.empty_image(), ["none"], labels=labels, host_config=settings)["Id"]
+            try:
+                for archive in archives:
+                    api.put_archive(writer, "/target", archive)
+            finally:
+                api.remove_container(writer)
+
     def read_directory(self, directory: Path, project: str, archive: IO[bytes]) -> None:
         """Write a tar archive of a directory of this machine, through a container of the project that never runs."""
         api, mount = (

@@ -4,8 +4,10 @@ socket of this machine, and a writable mount without a copy.
 
 from __future__ import annotations
 
+import math
 import os
 import re
+from collections import deque
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from fnmatch import fnmatchcase
@@ -14,17 +16,18 @@ from typing import NamedTuple
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.hosts.docker.built_images import describe_replaced_images
-from rashomon.harness.clusters.hosts.docker.compose_project import original_mounts
+from rashomon.harness.clusters.hosts.docker.compose_project import exists, is_users_path, original_mounts
 from rashomon.harness.errors import announce
 from rashomon.harness.systems.compose.file import ComposeFile
 from rashomon.harness.systems.compose.format import ENGINE_SOCKET
 from rashomon.harness.systems.compose.images import DATABASES
 
 _STORE_NAMES = "|".join(name for store in DATABASES for name in store.names.split())
-_OF_STORE = re.compile(rf"(?i)\b(PGSQL|pgbouncer|cloudsql|{_STORE_NAMES})\b")
+_OF_STORE = re.compile(rf"(?i)(?<![a-z])(PGSQL|pgbouncer|cloudsql|{_STORE_NAMES})(?![a-z])")
 _WITHOUT_DATA = re.compile(r"(?i)\b(ssh|agent|X11|wayland|pulse|dbus|bus|systemd|dev/log)\b")
 _SOCKET_DIRECTORY = re.compile(rf"(/var)?/run/(pgbouncer|{_STORE_NAMES})\b")
 _SHARED_DIRECTORIES = ("/", "/tmp", "/dev", "/run", "/var/run")
+_MAX_SEARCHED_ENTRIES = 50_000
 
 
 class OutsideAccess(NamedTuple):
@@ -60,6 +63,12 @@ def warn_of_originals(file: ComposeFile, accesses: Sequence[OutsideAccess]) -> l
     warnings += [
         f"{access.service} {access.description}, and its effects there are not observed" for access in accesses
     ]
+    warnings += [
+        f"{name} mounts {mount.source}, which does not exist, so Docker creates it as an empty directory"
+        for name in file.services
+        for mount in original_mounts(file, name)
+        if mount.source.is_relative_to(file.path.parent) and not exists(mount.source)
+    ]
     warnings += describe_replaced_images(file)
     for warning in warnings:
         announce(warning)
@@ -89,21 +98,31 @@ def _server_sockets(source: Path) -> Iterator[Path]:
         yield source
     # Many programs have sockets in directories such as /tmp, so only the name of a store counts there.
     is_shared = str(source) in _SHARED_DIRECTORIES or source == Path.home()
-    for path in filter(_is_socket, [source, *_entries(source, depth=2)]):
+    depth = math.inf if is_users_path(source) else 2
+    for path in filter(_is_socket, [source, *_special_files(source, depth)]):
         is_meant = path == source or (path.parent == source and not is_shared)
         is_known = ENGINE_SOCKET.search(str(path)) or _WITHOUT_DATA.search(str(path))
         if _OF_STORE.search(str(path.relative_to(source.parent))) or (is_meant and not is_known):
             yield path
 
 
-def _entries(directory: Path, depth: int) -> Iterator[Path]:
-    """Yield the entries below a directory that are neither directories nor regular files nor symbolic links."""
-    with suppress(OSError), os.scandir(directory) as entries:
-        for entry in entries:
-            if entry.is_dir(follow_symlinks=False):
-                yield from _entries(Path(entry), depth - 1) if depth > 1 else ()
-            elif not (entry.is_symlink() or entry.is_file()):
-                yield Path(entry)
+def _special_files(directory: Path, depth: float) -> Iterator[Path]:
+    """Yield the entries below a directory that are neither directories nor regular files nor symbolic links.
+
+    The search is breadth-first, and ends early in a very large tree.
+    """
+    pending = deque([(str(directory), depth)])
+    searched = 0
+    while pending and searched < _MAX_SEARCHED_ENTRIES:
+        path, levels = pending.popleft()
+        with suppress(OSError), os.scandir(path) as entries:
+            for entry in entries:
+                searched += 1
+                if not entry.is_dir(follow_symlinks=False):
+                    if not (entry.is_symlink() or entry.is_file()):
+                        yield Path(entry)
+                elif levels > 1:
+                    pending.append((entry.path, levels - 1))
 
 
 def _is_socket(path: Path) -> bool:
