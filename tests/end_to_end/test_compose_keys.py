@@ -29,7 +29,7 @@ services:
     user: '999'
     entrypoint: [python, -S, -m, http.server, '8000']
     stop_signal: SIGINT
-    volumes: ['./settings:/settings', './pgdata:/pgdata']
+    volumes: ['./settings:/settings', './pgdata:/pgdata', './app.yaml:/settings/mounted.conf:ro']
 """
 RECENT_KEYS = """
 services:
@@ -61,7 +61,12 @@ def trial(tmp_path: Path) -> Iterator[Trial]:
     for name in ("image", "settings", "pgdata"):
         (tmp_path / name).mkdir()
     files = {"image/Dockerfile": DOCKERFILE, "app.yaml": DESCRIPTION}
-    files |= {".env": "LEVEL=3\nTOKEN='s3cret$value'", "settings/mine.conf": "", "pgdata/version": "15\n"}
+    files |= {
+        ".env": "LEVEL=3\nTOKEN='s3cret$value'",
+        "settings/mine.conf": "",
+        "settings/mounted.conf": "",
+        "pgdata/version": "15\n",
+    }
     for name, text in files.items():
         (tmp_path / name).write_text(text)
     os.chown(tmp_path / "pgdata", 999, 999)
@@ -99,7 +104,8 @@ def test_mounts_look_as_they_do_under_compose(trial: Trial) -> None:
     code, output = start(trial)
     assert code == 0, output
     script = "cat /pgdata/version; touch /pgdata/new; stat -c '%u %a' /pgdata; ls /settings; ls -d /usr/src/app/files"
-    assert shell(trial, script).splitlines() == ["15", "999 700", "mine.conf", "/usr/src/app/files"]
+    assert shell(trial, script).splitlines() == ["15", "999 700", "mine.conf", "mounted.conf", "/usr/src/app/files"]
+    assert shell(trial, "cat /settings/mounted.conf") == DESCRIPTION, "a mount within a copied directory hides the copy"
     assert not (trial.folder / "pgdata" / "new").exists()
 
 
