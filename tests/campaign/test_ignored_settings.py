@@ -11,7 +11,8 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.faults.fault import RunContext
-from rashomon.harness.campaign.load import load_campaign, parse_campaign
+from rashomon.harness.campaign.load import Overrides, load_campaign, parse_campaign
+from rashomon.harness.campaign.locate import find_campaign
 from rashomon.harness.clusters.capabilities import assuming_namespaces
 from rashomon.harness.engine.live_cluster import LiveCluster
 from rashomon.harness.errors import BadInput
@@ -197,6 +198,12 @@ def test_a_duration_is_reported_if_the_fault_has_none(shop: Path, caplog, fault:
     ((name, options),) = fault.items()
     load(systems=str(shop), faults={name: {**options, "for_seconds": 1}})
     assert ["`for_seconds` has no effect" in reason for reason in reasons(caplog)] == ([True] if is_ignored else [])
+
+
+@pytest.mark.slow
+def test_a_builtin_campaign_gets_no_warning_on_another_cluster(caplog) -> None:
+    assert load_campaign(find_campaign(Path("raft")), Overrides(cluster="simulated"))
+    assert not caplog.messages
 
 
 def test_a_name_shows_sides_as_they_are_written() -> None:

@@ -60,6 +60,7 @@ from rashomon.harness.campaign.case_names import with_unique_names
 from rashomon.harness.campaign.cases import MAX_CASES, CampaignEntry, make_cases, split_parts
 from rashomon.harness.campaign.ignored_settings import IgnoredSetting
 from rashomon.harness.campaign.locate import (
+    BUILTIN_CAMPAIGNS,
     locate_systems,
 )
 from rashomon.harness.campaign.misplaced_limits import limit_advice, reject_misplaced_limits
@@ -299,7 +300,8 @@ def _cases_of(document: Document, path: Path, overrides: Overrides | None, is_ge
                 problem, key_path = explain(error, CampaignEntry)
                 raise document.error(problem, place_in_file(key_path)) from error
             warnings += [str(document.error(str(setting), place_in_file(setting.place))) for setting in ignored]
-    for warning in () if is_generated else dict.fromkeys(warnings):
+    is_builtin = path.resolve().parent == BUILTIN_CAMPAIGNS.resolve()  # it is written for all kinds of cluster
+    for warning in () if is_generated or is_builtin else dict.fromkeys(warnings):
         _log.warning("warning: %s", warning)
     _warn_of_client_modes(path, specs, systems_by_name)
     return with_unique_names(specs)
