@@ -13,8 +13,8 @@ import yaml
 from msgspec.structs import replace
 
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.engine.flows.phases import FlowPhases
 from rashomon.harness.explore.real.races import unfinished_flow
+from rashomon.harness.flows.phases import FlowPhases
 from rashomon.harness.history.events import SavedHistory
 from rashomon.harness.history.flow_trials import find_flows, flow_event
 from rashomon.harness.runs.run import NoProgress, run

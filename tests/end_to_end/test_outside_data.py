@@ -11,9 +11,9 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.clusters.kinds import make_cluster
-from rashomon.harness.engine.flows.checkpoints.project import ProjectCheckpoints, RestoreError
-from rashomon.harness.engine.flows.database.client import SqlError
-from rashomon.harness.engine.flows.database.observers import DatabaseObservers
+from rashomon.harness.flows.checkpoints.project import ProjectCheckpoints, RestoreError
+from rashomon.harness.flows.database.client import SqlError
+from rashomon.harness.flows.database.observers import DatabaseObservers
 from rashomon.harness.systems.by_name import make_system
 from tests.end_to_end.test_compose_applications import docker
 from tests.end_to_end.test_database_journals import needs_mariadb

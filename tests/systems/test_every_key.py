@@ -23,8 +23,8 @@ from rashomon.faults.scripts import ScriptResult
 from rashomon.harness.campaign.load import parse_campaign
 from rashomon.harness.clusters.hosts.compose_services import Services
 from rashomon.harness.engine.assertions import fails_now, run_command
-from rashomon.harness.engine.flows.phases import _plan
 from rashomon.harness.errors import BadInput
+from rashomon.harness.flows.phases import _plan
 from rashomon.harness.systems import ignored_keys
 from rashomon.harness.systems.description import Description
 from rashomon.harness.systems.external import ExternalSystem

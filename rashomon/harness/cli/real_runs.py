@@ -28,7 +28,6 @@ from rashomon.harness.cli.output.real_progress import (
     print_outcome,
 )
 from rashomon.harness.cli.output.terminal import LiveDisplay, print_indented
-from rashomon.harness.engine.flows.phases import FlowPhases
 from rashomon.harness.engine.phases import Phases
 from rashomon.harness.errors import RashomonError
 from rashomon.harness.explore.exploration import ExplorationBudget
@@ -41,6 +40,7 @@ from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.subject import load_entry
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.real.trigger_events import TriggerEventCounter
+from rashomon.harness.flows.phases import FlowPhases
 from rashomon.harness.runs.directories import make_run_directory
 from rashomon.harness.runs.real import MakePhases
 from rashomon.harness.runs.run import run

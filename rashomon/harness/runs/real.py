@@ -23,7 +23,6 @@ from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.disks.async_io import AsyncIoLimits
 from rashomon.harness.clusters.networks.outside import describe_unobserved
 from rashomon.harness.clusters.process_ids import allow_open_files
-from rashomon.harness.engine.flows.phases import FlowPhases
 from rashomon.harness.engine.idle_time import PhasesWithoutIdleTime
 from rashomon.harness.engine.monitor import (
     Leaders,
@@ -41,6 +40,7 @@ from rashomon.harness.engine.runtime import ThreadRuntime
 from rashomon.harness.engine.watched_triggers import triggered_streams
 from rashomon.harness.errors import RashomonError, announce
 from rashomon.harness.fault_catalog import fault_traits
+from rashomon.harness.flows.phases import FlowPhases
 from rashomon.harness.history.events import HARNESS, HistoryWriter
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.invariants.recorded_actions import check_recorded_actions

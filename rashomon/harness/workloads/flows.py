@@ -1,4 +1,4 @@
-"""The `flows` workload. `rashomon.harness.engine.flows.races` runs its trials, because each depends on the earlier ones."""
+"""The `flows` workload. `rashomon.harness.flows.races` runs its trials, because each depends on the earlier ones."""
 
 from __future__ import annotations
 

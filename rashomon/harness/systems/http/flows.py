@@ -1,4 +1,4 @@
-"""The schema of a flow in the `http` section of a system description. `engine/flows/races.py` searches flows for races."""
+"""The schema of a flow in the `http` section of a system description. `flows/races.py` searches flows for races."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The schema of `recording` in the `http` section of a system description. `engine/flows/recordings/` searches it for races."""
+"""The schema of `recording` in the `http` section of a system description. `flows/recordings/` searches it for races."""
 
 from __future__ import annotations
 

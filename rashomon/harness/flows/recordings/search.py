@@ -1,0 +1,246 @@
+"""Searches a recording: replays it, and runs one flow for each pair, or with faults for each request.
+
+1. The pairs that `valid` needs get their most promising trials. They may use all the time of the run.
+2. The other pairs get theirs, and then all pairs get their remaining trials, while the run's share of the time lasts.
+3. Each tested request must still work at its checkpoint.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import closing, suppress
+from dataclasses import dataclass
+from functools import partial
+
+from msgspec.structs import replace
+
+from rashomon.harness.checkers.flows.merging import is_known_cause
+from rashomon.harness.checkers.flows.serial import SerialModel
+from rashomon.harness.errors import NOTICES
+from rashomon.harness.flows.checkpoints.project import RestoreError
+from rashomon.harness.flows.examiner import FlowExaminer
+from rashomon.harness.flows.finder import FlowFinder
+from rashomon.harness.flows.progress import FlowProgress
+from rashomon.harness.flows.recordings.coverage import WRITE_FLOWS, CoverageLedger
+from rashomon.harness.flows.recordings.finders import CommitFinder, PairFinder
+from rashomon.harness.flows.recordings.pairs import RequestPair, count_distant_pairs, rank_pairs
+from rashomon.harness.flows.recordings.replay import RecordingReplay
+from rashomon.harness.flows.recordings.stages import PairPlacement, StageFinder, placements_of
+from rashomon.harness.flows.recordings.steps import CheckpointSteps
+from rashomon.harness.flows.trials import OutOfTime, TrialContext, TrialRecipe, TrialRunner
+from rashomon.harness.history.flow_trials import FlowEnd, FlowPlan, flow_event
+from rashomon.harness.systems.http.recording import RecordingSettings
+from rashomon.harness.systems.recordings.exchanges import Recording
+from rashomon.harness.text import counted
+from rashomon.harness.workloads.flows import FlowsOptions
+from rashomon.node.registry import unknown_name
+
+_OPTIONAL_SHARE = 0.8
+"""No optional flow begins after this share of the time, so that the last flow and the final check can finish."""
+_RECHECK_MARGIN = 2.0
+_RESTORE_SECONDS = 0.05
+
+
+@dataclass
+class _OpenFlow:
+    finder: FlowFinder
+    runner: TrialRunner
+    title: str
+
+
+@dataclass
+class RecordingSearch:
+    """The search of one run. `plan` is that of the whole recording, and has no pairs. Times are those of `time.monotonic`."""
+
+    recording: Recording
+    settings: RecordingSettings
+    plan: FlowPlan
+    options: FlowsOptions
+    context: TrialContext
+    replicas: Sequence[str]
+    news: FlowProgress
+    share_ends: float
+    deadline: float
+
+    def __post_init__(self) -> None:
+        context = self.context
+        self._replay = RecordingReplay(
+            self.recording, self.settings, context.sender, context.traffic, self.news.set_text
+        )
+        self._stages = StageFinder(self._replay)
+        self._has_faults = bool(context.interrupter.choices)
+        self._unit = "request" if self._has_faults else "pair"
+        self._paused: list[_OpenFlow] = []
+        self._problems: list[str] = []
+        self._announced: set[str] = set()
+        now = time.monotonic()
+        self._optional_until = min(self.share_ends, now + _OPTIONAL_SHARE * (self.deadline - now))
+
+    def run(self) -> FlowEnd:
+        replay = self._replay
+        with closing(replay.checkpoints):
+            try:
+                initial = replay.start()
+                self._announce_unrestored_stores()
+                replay.run(initial)
+                if self._has_faults:
+                    replay.hide_request_logs()
+                replay.checkpoints.find_new_stores()
+                self._announce_unrestored_stores()
+            except RestoreError as error:
+                return FlowEnd(self.plan.flow, str(error))
+            except OutOfTime:
+                return FlowEnd(self.plan.flow, "the time was up during the replay: allow more time, or record less")
+            self._ledger = CoverageLedger(self._stages, self.settings.skip)
+            self._search()
+            problems = [*self._ledger.problems_of_replay(), *self._problems, *self._ledger.problems()]
+            notes = [*self._unrestored_stores(), *replay.checkpoints.notes(), *replay.effects.notes()]
+            if self.context.sender.http.flows and not self.options.flow:
+                with suppress(RestoreError):  # the setup of a written flow then reports what is wrong
+                    replay.checkpoints.reset()
+        if not (self._has_faults or self.options.pair) and (distant := count_distant_pairs(self._ledger.candidates())):
+            notes.append(f"left out {counted(distant, 'pair')} with many other or similar requests in between")
+        if self._stages.renewals:
+            notes.append(
+                f"the replay was repeated {counted(self._stages.renewals, 'time')}, as requests stopped working"
+            )
+        coverage = self._ledger.summary(lists_untested=not self.options.pair)
+        return FlowEnd(self.plan.flow, next(iter(problems), ""), notes=notes, coverage=coverage)
+
+    def _unrestored_stores(self) -> Iterator[str]:
+        for store, kind in self._replay.checkpoints.unrestored.items():
+            yield f"{store} ({kind}) can be neither restored nor observed: {WRITE_FLOWS}"
+
+    def _announce_unrestored_stores(self) -> None:
+        for note in self._unrestored_stores():
+            if note not in self._announced:
+                self._announced.add(note)
+                NOTICES.warning("%s", note)
+
+    def _search(self) -> None:
+        pairs = self._choose_pairs()
+        if pairs and (problem := next(self._ledger.problems_of_replay(), "")):
+            NOTICES.warning("%s. The other requests are still tested.", problem)
+        try:
+            self._test_pairs(pairs)
+            self._finish_paused_flows()
+            self.news.set_text("checking that the requests still work")
+            for request in sorted(self._ledger.tested, key=lambda request: request.number):
+                self._stages.verify(request)
+        except OutOfTime:
+            self._problems.append("the time was up before the requests had been checked again: allow more time")
+        except RestoreError as error:
+            self._problems.append(str(error))
+        for flow in self._paused:
+            self._end(flow, flow.finder.end_early())
+
+    def _choose_pairs(self) -> list[RequestPair]:
+        candidates = self._ledger.candidates()
+        if not self.options.pair:
+            return [pair for pair in rank_pairs(candidates) if pair.first is pair.second or not self._has_faults]
+        request_by_name = {request.recorded.name: request.recorded for request in candidates}
+        for name in self.options.pair:
+            if name not in request_by_name:
+                self._problems.append(str(unknown_name("writing request", name, request_by_name)))
+                return []
+        named = [request for name, request in request_by_name.items() if name in self.options.pair]
+        if self._has_faults:
+            return [RequestPair(request, request) for request in named]
+        return [RequestPair(named[0], named[-1])]
+
+    def _test_pairs(self, pairs: Sequence[RequestPair]) -> None:
+        done = 0
+        with suppress(OutOfTime):
+            for pair in pairs:
+                if not (pair.is_required or self._spare_seconds()):
+                    break
+                self.news.set_text(f"testing {self._unit} {done + 1:,} of {len(pairs):,}: {self._title_of(pair)}")
+                self._test_pair(pair)
+                done += 1
+        if pairs[done:] and not self._has_faults:
+            self._ledger.left_out_pairs["pairs for which there was no time"] = [pair.name for pair in pairs[done:]]
+        if required := sum(pair.is_required for pair in pairs[done:]):
+            untested = counted(required, f"promising {self._unit}")
+            self._problems.append(f"the time was up before {untested} had been tested: allow more time")
+
+    def _spare_seconds(self) -> float:
+        """Return the time that is left for optional trials."""
+        replay = self._replay
+        recheck_seconds = sum(replay.requests[request].seconds + _RESTORE_SECONDS for request in self._ledger.tested)
+        ends = min(self._optional_until, self.deadline - _RECHECK_MARGIN * recheck_seconds)
+        return max(0.0, ends - time.monotonic())
+
+    def _title_of(self, pair: RequestPair) -> str:
+        return pair.first.name if self._has_faults else pair.name
+
+    def _test_pair(self, pair: RequestPair) -> None:
+        self.context.traffic.sleep(0)  # raises OutOfTime
+        if not (self._stages.is_repeatable(pair.first) and self._stages.is_repeatable(pair.second)):
+            return
+        is_placed = False
+        for placement in self._placements(pair):
+            is_placed = True
+            flow = self._open(placement)
+            self._advance(flow, self.deadline - time.monotonic())
+            if any(trial.is_concurrent for trial in flow.runner.model.trials):
+                self._ledger.tested |= {pair.first, pair.second}
+        if not is_placed and (pair.is_required or self._replay.requests[pair.second].kinds):
+            self._ledger.left_out_pairs["pairs whose requests do not work at a common checkpoint"].append(pair.name)
+
+    def _placements(self, pair: RequestPair) -> Iterable[PairPlacement]:
+        if self._has_faults:
+            return placements_of(pair)[:1]
+        if name := self.options.checkpoint:
+            placement_by_name = {placement.name: placement for placement in placements_of(pair)}
+            if name not in placement_by_name:
+                self._problems.append(str(unknown_name("checkpoint", name, placement_by_name)))
+            elif self._stages.is_usable(placement_by_name[name]):
+                return [placement_by_name[name]]
+        return self._stages.find_placements(pair)
+
+    def _finish_paused_flows(self) -> None:
+        while self._paused and (seconds := self._spare_seconds()):
+            self.news.set_text(f"trying less likely schedules, {counted(len(self._paused), self._unit)} left")
+            self._advance(self._paused.pop(0), seconds)
+
+    def _open(self, placement: PairPlacement) -> _OpenFlow:
+        pair = placement.pair
+        is_single = self._has_faults or len(self.options.pair) == 1
+        requests = [pair.first] if is_single else [pair.first, pair.second]
+        title = self._title_of(pair)
+        plan = replace(
+            self.plan,
+            flow=f"{title}, {placement.name}" if placement.place == "after" else title,
+            pairs=(tuple(request.name for request in requests),),
+            methods={request.name: request.request.method for request in requests},
+            databases=tuple(self._replay.checkpoints.services),
+            recording=self.plan.flow,
+            checkpoint=placement.name,
+        )
+        recipe = TrialRecipe(
+            new_steps=partial(CheckpointSteps, self._stages, placement),
+            quiet_by_action={request.name: self._replay.late_work.period_of(request.route) for request in requests},
+            resendable={request.name for request in requests if "idempotency-key" in request.request.headers},
+        )
+        self.context.history.append(flow_event(plan))
+        model = SerialModel(plan)
+        runner = TrialRunner(recipe, model, self.context, self.deadline)
+        is_known = partial(is_known_cause, self.news.causes, model)
+        on_examined = partial(self.news.collect_findings, model)
+        examiner = FlowExaminer(runner, self.replicas, self.options.repetitions, on_examined, is_known)
+        finder = (CommitFinder if self._has_faults else PairFinder)(examiner, self.options)
+        return _OpenFlow(finder, runner, title)
+
+    def _advance(self, flow: _OpenFlow, seconds: float) -> None:
+        if end := flow.finder.advance(seconds, lambda *_: None):
+            self._end(flow, end)
+        else:
+            self._paused.append(flow)
+
+    def _end(self, flow: _OpenFlow, end: FlowEnd) -> None:
+        if end.is_cut_short and not end.problem:
+            self._ledger.left_out_pairs[f"the less likely schedules of {self._unit}s, for lack of time"].append(
+                flow.title
+            )
+        self.context.history.append(flow_event(flow.runner.blind_spots.added_to(end)))

@@ -1,0 +1,105 @@
+"""Which changes count as the effect of a recorded request, and which pairs they select."""
+
+from __future__ import annotations
+
+from rashomon.harness.flows.checkpoints.project import Checkpoint
+from rashomon.harness.flows.database.journal import ObservedTable, RowChange
+from rashomon.harness.flows.recordings.effects import EffectFilter, kinds_of, possible_request_logs
+from rashomon.harness.flows.recordings.pairs import MAX_PARTNERS, count_distant_pairs, rank_pairs
+from rashomon.harness.flows.recordings.replay import ReplayedRequest
+from rashomon.harness.systems.recordings.exchanges import LiteralRequest, LiteralResponse, RecordedRequest
+
+
+def change(table, old, new):
+    return RowChange("", ObservedTable(table, ("id",)), old, new)
+
+
+def insert(table, key, **values):
+    return change(table, None, {"id": key, **values})
+
+
+def update(table, key, column="name"):
+    return change(table, {"id": key, column: "old"}, {"id": key, column: "new"})
+
+
+class Replay(list):
+    def add(self, name, *changes, user="ann", status=200, reads=()):
+        sent = LiteralRequest("POST", "/", {}, b"")
+        response = LiteralResponse(status)
+        recorded = RecordedRequest(len(self) + 1, name.split()[0], name, user, sent, response)
+        tables = frozenset([*reads, *(row.table.name for row in changes)])
+        checkpoint = Checkpoint(0)
+        self.append(ReplayedRequest(recorded, sent, response, 0, checkpoint, checkpoint, {"db": changes}, tables, ()))
+        return self
+
+    def pairs(self):
+        """Return the pairs of different requests, in order, each with whether it is required."""
+        return [(pair.name, pair.is_required) for pair in rank_pairs(self) if pair.first is not pair.second]
+
+
+def test_a_common_row_comes_before_a_common_table_and_unrelated_requests_are_no_pair():
+    replay = Replay().add("rename", update("posts", 1)).add("pin", update("posts", 2)).add("hide", update("posts", 1))
+    replay.add("profile", update("users", 1))
+    assert replay.pairs() == [("rename with hide", True), ("rename with pin", False), ("pin with hide", False)]
+
+
+def test_a_deletion_is_paired_with_a_new_reference_to_its_row():
+    replay = Replay().add("comment", insert("comments", 1, post_id=7)).add("delete", change("posts", {"id": 7}, None))
+    assert replay.pairs() == [("comment with delete", True)]
+
+
+def test_slow_requests_come_last():
+    replay = Replay().add("clone", insert("repositories", 1)).add("star", insert("stars", 1))
+    replay[0].seconds = 2.0
+    assert [pair.first.name for pair in rank_pairs(replay)] == ["star", "clone"]
+
+
+def test_a_refused_user_competes_with_the_earlier_user():
+    replay = Replay().add("buy", insert("orders", 1)).add("buy #2", user="bob", status=409)
+    assert replay.pairs() == [("buy with buy #2", True)]
+
+
+def test_the_number_of_pairs_is_linear_and_the_others_are_counted():
+    replay = Replay()
+    for number in range(300):
+        replay.add(f"route{number}", update("posts", 1))
+    ranked = len(rank_pairs(replay))
+    assert ranked <= 300 * (MAX_PARTNERS + 1)
+    assert ranked + count_distant_pairs(replay) == 300 * 301 // 2
+
+
+def compared(effects, *changes):
+    return {(kind.table, kind.column) for kind in kinds_of(effects.apply({"db": changes}))}
+
+
+def test_only_a_table_with_a_cookies_value_holds_login_sessions():
+    changes = [insert("sessions", 1, title="Keynote"), insert("web_session", "cookie")]
+    effects = EffectFilter([])
+    effects.add_sessions({"db": changes}, lambda value: value == "cookie")
+    assert compared(effects, *changes) == {("sessions", "(inserted)")}
+
+
+def test_the_time_of_the_last_activity_is_listed_and_ignored():
+    changes = [
+        update("users", 1, "last_seen_at"),
+        update("users", 1, "last_used_number"),
+        update("posts", 1, "updated"),
+    ]
+    effects = EffectFilter([])
+    effects.add_activity({"db": changes})
+    assert compared(effects, *changes) == {("users", "last_used_number"), ("posts", "updated")}
+    assert "last_seen_at in users" in next(effects.notes())
+
+
+def test_a_request_log_has_the_path_of_its_request():
+    changes = [insert("calls", 1, line="POST /leave"), update("api_usage", 1), insert("leave_requests", 1, days=2)]
+    assert possible_request_logs("/leave?draft=0", {"db": changes}) == {"calls", "api_usage"}
+
+
+def test_late_columns_are_listed_and_ignored_unless_a_request_writes_them_promptly():
+    changes = [update("posts", 1, "size"), update("posts", 1, "likes"), insert("mails", 1), insert("audit", 1)]
+    effects = EffectFilter(["audit"])
+    effects.add_late({"db": changes[:3]})
+    effects.add_prompt({"db": changes[1:2]}, {"posts"})
+    assert compared(effects, *changes) == {("posts", "likes")}
+    assert "mails and posts.size" in next(effects.notes())
