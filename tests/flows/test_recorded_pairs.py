@@ -7,7 +7,7 @@ from rashomon.harness.flows.database.journal import ObservedTable, RowChange
 from rashomon.harness.flows.recordings.effects import EffectFilter, kinds_of, possible_request_logs
 from rashomon.harness.flows.recordings.pairs import MAX_PARTNERS, count_distant_pairs, rank_pairs
 from rashomon.harness.flows.recordings.replay import ReplayedRequest
-from rashomon.harness.systems.recordings.exchanges import LiteralRequest, LiteralResponse, RecordedRequest
+from rashomon.harness.systems.har.exchanges import LiteralRequest, LiteralResponse, RecordedRequest
 
 
 def change(table, old, new):

@@ -13,11 +13,11 @@ from urllib.parse import quote
 import pytest
 
 from rashomon.harness.systems import redact
+from rashomon.harness.systems.har.divergence import asks_for_login, difference
+from rashomon.harness.systems.har.exchanges import LiteralRequest, LiteralResponse
+from rashomon.harness.systems.har.secrets import learn_response_secrets
+from rashomon.harness.systems.har.translation import Translator
 from rashomon.harness.systems.hashed_secrets import redact_json
-from rashomon.harness.systems.recordings.divergence import asks_for_login, difference
-from rashomon.harness.systems.recordings.exchanges import LiteralRequest, LiteralResponse
-from rashomon.harness.systems.recordings.secrets import learn_response_secrets
-from rashomon.harness.systems.recordings.translation import Translator
 from tests.support.har_entries import entry, recording_of, reply
 
 OLD, NEW, OTHER_OLD, OTHER_NEW = (str(uuid.uuid5(uuid.NAMESPACE_OID, name)) for name in "abcd")

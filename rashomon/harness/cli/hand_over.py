@@ -72,7 +72,7 @@ def forwarding_port(runner: Runner, parameters: Mapping[str, Any]) -> Iterator[l
     from rashomon.harness.cli.record import open_listener
     from rashomon.harness.runner.tunnel import tunnel
     from rashomon.harness.systems.by_name import make_system
-    from rashomon.harness.systems.recordings.proxy import accepting
+    from rashomon.harness.systems.har.proxy import accepting
 
     with open_listener(make_system(names[0]), parameters["port"]) as listener:
         port = listener.getsockname()[1]

@@ -24,10 +24,10 @@ from rashomon.harness.errors import BadInput, RunFailed, announce
 from rashomon.harness.history.values import visible
 from rashomon.harness.systems.compose.format import as_list
 from rashomon.harness.systems.compose.system import ComposeSystem
-from rashomon.harness.systems.recordings.exchanges import LiteralRequest
-from rashomon.harness.systems.recordings.har_writer import HarWriter, ProxiedExchange
-from rashomon.harness.systems.recordings.proxy import RecordingProxy, accepting
-from rashomon.harness.systems.recordings.routes import route_of
+from rashomon.harness.systems.har.exchanges import LiteralRequest
+from rashomon.harness.systems.har.har_writer import HarWriter, ProxiedExchange
+from rashomon.harness.systems.har.proxy import RecordingProxy, accepting
+from rashomon.harness.systems.har.routes import route_of
 from rashomon.harness.systems.system import System
 from rashomon.harness.text import counted
 

@@ -52,10 +52,10 @@ from rashomon.harness.systems.description import (
     files_without_here,
 )
 from rashomon.harness.systems.external_client import ExternalClient
+from rashomon.harness.systems.har.exchanges import Recording
+from rashomon.harness.systems.har.reader import read_recording
 from rashomon.harness.systems.http.header_variables import problem_of_headers
 from rashomon.harness.systems.place import PING_SECONDS, Place, ProgramEnded, Programs, RunClients
-from rashomon.harness.systems.recordings.exchanges import Recording
-from rashomon.harness.systems.recordings.har import read_recording
 from rashomon.harness.systems.replica_kinds import ReplicaKind, kind_variables, problem_of_kinds
 from rashomon.harness.systems.software import DOCKER_COMPOSE, PROGRAMS_BY_SYSTEM, Software, describe_missing, drivers_of
 from rashomon.harness.systems.system import HARNESS, System

@@ -12,7 +12,7 @@ from rashomon.harness.flows.recordings.replay import ReplayedRequest
 from rashomon.harness.flows.recordings.stages import StageFinder
 from rashomon.harness.history.flow_trials import RecordingCoverage
 from rashomon.harness.history.request_steps import name_of
-from rashomon.harness.systems.recordings.exchanges import RecordedRequest
+from rashomon.harness.systems.har.exchanges import RecordedRequest
 from rashomon.harness.text import counted, join_names
 
 WRITE_FLOWS = "write `flows` for such requests, and add them to `skip`"

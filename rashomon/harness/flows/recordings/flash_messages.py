@@ -7,10 +7,10 @@ from urllib.parse import quote, urljoin, urlsplit
 
 from rashomon.harness.flows.recordings.sending import declared_refusals, send_outside_trial
 from rashomon.harness.flows.steps import StepSender
-from rashomon.harness.systems.recordings.cookies import with_cookies_of
-from rashomon.harness.systems.recordings.divergence import refusal_signs
-from rashomon.harness.systems.recordings.exchanges import LiteralRequest, LiteralResponse
-from rashomon.harness.systems.recordings.routes import is_logout, route_of
+from rashomon.harness.systems.har.cookies import with_cookies_of
+from rashomon.harness.systems.har.divergence import refusal_signs
+from rashomon.harness.systems.har.exchanges import LiteralRequest, LiteralResponse
+from rashomon.harness.systems.har.routes import is_logout, route_of
 
 _MAX_REDIRECTS = 3
 

@@ -18,7 +18,7 @@ from rashomon.harness.engine.traffic import MIN_QUIET_SECONDS, RequestTraffic
 from rashomon.harness.flows.quiet_period import FIRST_QUIET_SECONDS, FixedQuietPeriod, QuietPeriod
 from rashomon.harness.flows.recordings.effects import Changes, EffectFilter
 from rashomon.harness.history.flow_trials import READING_METHODS
-from rashomon.harness.systems.recordings.exchanges import RecordedRequest
+from rashomon.harness.systems.har.exchanges import RecordedRequest
 
 _LATE_SECONDS = 2.2
 _MAX_LONG_WAITS = 60

@@ -16,7 +16,7 @@ from rashomon.harness.checkers.flows.harmless import unqualified
 from rashomon.harness.checkers.flows.refusals import is_success
 from rashomon.harness.flows.database.journal import RowChange
 from rashomon.harness.flows.recordings.replay import ReplayedRequest
-from rashomon.harness.systems.recordings.exchanges import RecordedRequest
+from rashomon.harness.systems.har.exchanges import RecordedRequest
 
 MAX_PARTNERS = 60
 """A request is paired with at most this many earlier requests, which keeps the time linear in the recording's length."""

@@ -24,10 +24,10 @@ from rashomon.harness.flows.recordings.late_work import LateWork
 from rashomon.harness.flows.recordings.sending import is_error, send_literal, send_outside_trial
 from rashomon.harness.flows.steps import StepSender
 from rashomon.harness.history.flow_trials import READING_METHODS
+from rashomon.harness.systems.har.divergence import asks_for_login, difference
+from rashomon.harness.systems.har.exchanges import LiteralRequest, LiteralResponse, RecordedRequest, Recording
+from rashomon.harness.systems.har.translation import Translator
 from rashomon.harness.systems.http.recording import RecordingSettings
-from rashomon.harness.systems.recordings.divergence import asks_for_login, difference
-from rashomon.harness.systems.recordings.exchanges import LiteralRequest, LiteralResponse, RecordedRequest, Recording
-from rashomon.harness.systems.recordings.translation import Translator
 
 _RETRY_SECONDS = 0.5
 _IDLE_SECONDS = 1.1

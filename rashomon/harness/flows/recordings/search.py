@@ -30,8 +30,8 @@ from rashomon.harness.flows.recordings.stages import PairPlacement, StageFinder,
 from rashomon.harness.flows.recordings.steps import CheckpointSteps
 from rashomon.harness.flows.trials import OutOfTime, TrialContext, TrialRecipe, TrialRunner
 from rashomon.harness.history.flow_trials import FlowEnd, FlowPlan, flow_event
+from rashomon.harness.systems.har.exchanges import Recording
 from rashomon.harness.systems.http.recording import RecordingSettings
-from rashomon.harness.systems.recordings.exchanges import Recording
 from rashomon.harness.text import counted
 from rashomon.harness.workloads.flows import FlowsOptions
 from rashomon.node.registry import unknown_name

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from rashomon.harness.flows.steps import StepSender
 from rashomon.harness.systems.executables.http_operations import LITERAL
-from rashomon.harness.systems.recordings.exchanges import LiteralRequest, LiteralResponse
-from rashomon.harness.systems.recordings.secrets import learn_response_secrets
+from rashomon.harness.systems.har.exchanges import LiteralRequest, LiteralResponse
+from rashomon.harness.systems.har.secrets import learn_response_secrets
 
 _MAX_TEXT_LENGTH = 300
 

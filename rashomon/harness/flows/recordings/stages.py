@@ -12,8 +12,8 @@ from rashomon.harness.flows.recordings.flash_messages import signs_with_flash
 from rashomon.harness.flows.recordings.pairs import RequestPair
 from rashomon.harness.flows.recordings.replay import RecordingReplay, TrialStage
 from rashomon.harness.flows.recordings.sending import is_error
-from rashomon.harness.systems.recordings.divergence import asks_for_login, difference
-from rashomon.harness.systems.recordings.exchanges import LiteralRequest, LiteralResponse, RecordedRequest
+from rashomon.harness.systems.har.divergence import asks_for_login, difference
+from rashomon.harness.systems.har.exchanges import LiteralRequest, LiteralResponse, RecordedRequest
 
 _MAX_REPLAYED_FOR_PAIR = 200
 _MAX_FUTILE_RENEWALS = 2

@@ -35,10 +35,10 @@ from rashomon.harness.history.flow_trials import (
     Schedule,
 )
 from rashomon.harness.systems.client import RequestId
+from rashomon.harness.systems.har.divergence import asks_for_login, refusal_signs
+from rashomon.harness.systems.har.exchanges import LiteralResponse, RecordedRequest
 from rashomon.harness.systems.hashed_secrets import redact_json
 from rashomon.harness.systems.http.steps import redact_url
-from rashomon.harness.systems.recordings.divergence import asks_for_login, refusal_signs
-from rashomon.harness.systems.recordings.exchanges import LiteralResponse, RecordedRequest
 
 
 class _SentRequest(NamedTuple):

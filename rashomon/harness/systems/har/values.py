@@ -13,8 +13,8 @@ from typing import Any
 from urllib.parse import quote, unquote
 
 from rashomon.harness.history.flow_trials import READING_METHODS
-from rashomon.harness.systems.recordings.exchanges import LiteralResponse, RecordedRequest
-from rashomon.harness.systems.recordings.fields import (
+from rashomon.harness.systems.har.exchanges import LiteralResponse, RecordedRequest
+from rashomon.harness.systems.har.fields import (
     URL_START,
     HttpField,
     header_fields,
@@ -25,7 +25,7 @@ from rashomon.harness.systems.recordings.fields import (
     unescape,
     url_fields,
 )
-from rashomon.harness.systems.recordings.names import (
+from rashomon.harness.systems.har.names import (
     VERSION_NAME,
     entity_of,
     is_id_name,
@@ -35,7 +35,7 @@ from rashomon.harness.systems.recordings.names import (
     may_be_short_ids,
     noun_of,
 )
-from rashomon.harness.systems.recordings.secrets import is_token_name
+from rashomon.harness.systems.har.secrets import is_token_name
 
 _LARGE_ID_DIGITS = 8
 """An ID with this many digits is random, or comes from a sequence that the search has moved."""

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from urllib.parse import unquote
 
 from rashomon.harness.systems.executables.http_requests import parse_set_cookie
-from rashomon.harness.systems.recordings.exchanges import LiteralRequest, LiteralResponse
+from rashomon.harness.systems.har.exchanges import LiteralRequest, LiteralResponse
 
 SESSION_COOKIE = re.compile(r"(?i)sess|sid$|auth|token|jwt")
 

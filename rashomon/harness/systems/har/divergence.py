@@ -8,11 +8,11 @@ from typing import Any
 from urllib.parse import parse_qsl
 
 from rashomon.harness.systems.executables.http_requests import LOGIN_PAGE
+from rashomon.harness.systems.har.exchanges import LiteralResponse
+from rashomon.harness.systems.har.fields import URL_START, parse_json
+from rashomon.harness.systems.har.names import looks_random, may_be_short_ids
+from rashomon.harness.systems.har.routes import mask_path, printable
 from rashomon.harness.systems.http.steps import redact_url
-from rashomon.harness.systems.recordings.exchanges import LiteralResponse
-from rashomon.harness.systems.recordings.fields import URL_START, parse_json
-from rashomon.harness.systems.recordings.names import looks_random, may_be_short_ids
-from rashomon.harness.systems.recordings.routes import mask_path, printable
 from rashomon.harness.systems.redact import redact
 
 _ERROR_KEY = re.compile(r"(?i)(user|field|validation)?_?err(ors?)?_?(message|msg|code)?")

@@ -12,11 +12,11 @@ from typing import NamedTuple
 
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.flow_trials import READING_METHODS
-from rashomon.harness.systems.recordings.exchanges import RecordedRequest, Recording
-from rashomon.harness.systems.recordings.har_file import HarEntry, read_entries
-from rashomon.harness.systems.recordings.routes import is_login, is_logout, route_of
-from rashomon.harness.systems.recordings.secrets import has_password, request_secrets, response_secrets
-from rashomon.harness.systems.recordings.users import BrowserUser, UserTracker
+from rashomon.harness.systems.har.exchanges import RecordedRequest, Recording
+from rashomon.harness.systems.har.har_file import HarEntry, read_entries
+from rashomon.harness.systems.har.routes import is_login, is_logout, route_of
+from rashomon.harness.systems.har.secrets import has_password, request_secrets, response_secrets
+from rashomon.harness.systems.har.users import BrowserUser, UserTracker
 from rashomon.harness.systems.redact import learn_secrets
 
 MAX_FILE_BYTES = 500_000_000

@@ -17,8 +17,8 @@ from http import HTTPStatus
 from http.client import HTTPException, parse_headers
 from io import BufferedIOBase
 
-from rashomon.harness.systems.recordings.assets import is_asset
-from rashomon.harness.systems.recordings.har_writer import MAX_RESPONSE_BYTES, HeaderList, ProxiedExchange, header_value
+from rashomon.harness.systems.har.assets import is_asset
+from rashomon.harness.systems.har.har_writer import MAX_RESPONSE_BYTES, HeaderList, ProxiedExchange, header_value
 
 _PIECE_BYTES = 2**16
 _POLL_SECONDS = 0.05

@@ -8,11 +8,10 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import lru_cache
 
-from rashomon.harness.systems.http.steps import SECRET_PARAMETER
-from rashomon.harness.systems.recordings.cookies import SESSION_COOKIE, decode_cookie, received_cookies, sent_cookies
-from rashomon.harness.systems.recordings.exchanges import LiteralRequest, LiteralResponse
-from rashomon.harness.systems.recordings.fields import HttpField, request_fields, response_fields, unescape, url_fields
-from rashomon.harness.systems.recordings.names import (
+from rashomon.harness.systems.har.cookies import SESSION_COOKIE, decode_cookie, received_cookies, sent_cookies
+from rashomon.harness.systems.har.exchanges import LiteralRequest, LiteralResponse
+from rashomon.harness.systems.har.fields import HttpField, request_fields, response_fields, unescape, url_fields
+from rashomon.harness.systems.har.names import (
     CSRF_NAME,
     is_id_name,
     is_password_name,
@@ -20,6 +19,7 @@ from rashomon.harness.systems.recordings.names import (
     looks_random,
     words_of,
 )
+from rashomon.harness.systems.http.steps import SECRET_PARAMETER
 from rashomon.harness.systems.redact import MIN_SECRET_LENGTH, is_secret_name, learn_secrets
 
 _JWT = re.compile(r"eyJ(?<![\w-]eyJ)[\w-]++\.[\w-]++\.[\w.-]*[\w-]")

@@ -17,9 +17,9 @@ import msgspec
 
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.flow_trials import READING_METHODS
-from rashomon.harness.systems.recordings.assets import is_asset
-from rashomon.harness.systems.recordings.exchanges import LiteralRequest, LiteralResponse
-from rashomon.harness.systems.recordings.fields import boundary_of
+from rashomon.harness.systems.har.assets import is_asset
+from rashomon.harness.systems.har.exchanges import LiteralRequest, LiteralResponse
+from rashomon.harness.systems.har.fields import boundary_of
 
 _HTTP_NAME = re.compile(r"[\w!#$%&'*+.^`|~-]+", re.ASCII)
 _DROPPED_HEADER = re.compile(

@@ -9,8 +9,8 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Literal, NamedTuple
 from urllib.parse import quote, unquote, unquote_plus
 
-from rashomon.harness.systems.recordings.exchanges import LiteralRequest, LiteralResponse
-from rashomon.harness.systems.recordings.names import looks_random, noun_of
+from rashomon.harness.systems.har.exchanges import LiteralRequest, LiteralResponse
+from rashomon.harness.systems.har.names import looks_random, noun_of
 
 URL_START = re.compile(r"(?:https?:)?//[^/?#]*|(?=/)")
 _MAX_JSON_DEPTH = 100

@@ -7,7 +7,7 @@ from collections import defaultdict
 from dataclasses import dataclass, field, replace
 
 from rashomon.harness.history.flow_trials import READING_METHODS
-from rashomon.harness.systems.recordings.cookies import (
+from rashomon.harness.systems.har.cookies import (
     SESSION_COOKIE,
     decode_cookie,
     live_cookies,
@@ -15,16 +15,16 @@ from rashomon.harness.systems.recordings.cookies import (
     sent_cookies,
     with_cookies,
 )
-from rashomon.harness.systems.recordings.divergence import asks_for_login, difference
-from rashomon.harness.systems.recordings.exchanges import LiteralRequest, LiteralResponse, RecordedRequest, Recording
-from rashomon.harness.systems.recordings.fields import (
+from rashomon.harness.systems.har.divergence import asks_for_login, difference
+from rashomon.harness.systems.har.exchanges import LiteralRequest, LiteralResponse, RecordedRequest, Recording
+from rashomon.harness.systems.har.fields import (
     HttpField,
     owner_of,
     request_fields,
     response_fields,
     rewrite_request,
 )
-from rashomon.harness.systems.recordings.names import (
+from rashomon.harness.systems.har.names import (
     CSRF_NAME,
     entity_of,
     is_id_name,
@@ -33,13 +33,13 @@ from rashomon.harness.systems.recordings.names import (
     looks_random,
     words_of,
 )
-from rashomon.harness.systems.recordings.routes import printable
-from rashomon.harness.systems.recordings.secrets import (
+from rashomon.harness.systems.har.routes import printable
+from rashomon.harness.systems.har.secrets import (
     access_token,
     is_token_name,
     learn_response_secrets,
 )
-from rashomon.harness.systems.recordings.values import ResponseMatcher, ValueMap
+from rashomon.harness.systems.har.values import ResponseMatcher, ValueMap
 from rashomon.harness.systems.redact import redact
 
 _MIN_SESSION_LENGTH = 16

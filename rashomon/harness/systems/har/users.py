@@ -6,11 +6,11 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from rashomon.harness.systems.recordings.cookies import SESSION_COOKIE, received_cookies, sent_cookies
-from rashomon.harness.systems.recordings.fields import request_fields, response_fields
-from rashomon.harness.systems.recordings.har_file import HarEntry
-from rashomon.harness.systems.recordings.names import is_password_name, looks_random
-from rashomon.harness.systems.recordings.secrets import access_token, has_password, is_credential_header, is_token_name
+from rashomon.harness.systems.har.cookies import SESSION_COOKIE, received_cookies, sent_cookies
+from rashomon.harness.systems.har.fields import request_fields, response_fields
+from rashomon.harness.systems.har.har_file import HarEntry
+from rashomon.harness.systems.har.names import is_password_name, looks_random
+from rashomon.harness.systems.har.secrets import access_token, has_password, is_credential_header, is_token_name
 
 _ACCOUNT_FIELD = re.compile(r"(?i)(e-?mail|user|name|login|identifier|identity)\]?$")
 _USER_NAME = re.compile(r"(?i)(x-)?(remote-|forwarded-)?(user|customer)([-_]?(id|name))?|uid")

@@ -8,9 +8,9 @@ from string import punctuation
 from urllib.parse import quote, unquote
 
 from rashomon.harness.history.flow_trials import READING_METHODS
-from rashomon.harness.systems.recordings.exchanges import LiteralRequest
-from rashomon.harness.systems.recordings.fields import parse_json, request_fields
-from rashomon.harness.systems.recordings.names import looks_random, words_of
+from rashomon.harness.systems.har.exchanges import LiteralRequest
+from rashomon.harness.systems.har.fields import parse_json, request_fields
+from rashomon.harness.systems.har.names import looks_random, words_of
 from rashomon.harness.text import shorten
 
 _MAX_LENGTH = 120
