@@ -5,30 +5,47 @@ VENV := .venv
 BIN := $(VENV)/bin
 # The commit that chooses the tests of `make test-sample`. A copy without git always gets the first share.
 COMMIT ?= $(shell git rev-parse --short HEAD 2>/dev/null || echo 0000000)
-FAST_TIER := -q -n auto --maxprocesses 4 --dist worksteal -m "not slow and not long and not docker"
+# The selections of tests. `make test`, `make test-rest`, `make test-long` and `make lint` together run each test once.
+UNIT := not (slow or long or docker or lint)
+QUICK := smoke or $(UNIT)
+FULL := not (long or lint)
+FAST_TIER := -q -n auto --maxprocesses 4 --dist worksteal -m "$(UNIT)"
+# Tests start thousands of processes. Without stored bytecode, each of them would compile its modules again.
+unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: demo test-fast test test-sample test-long coverage update-snapshots test-soundness test-fuzz test-false-alarms test-systems lint docs reference bench images clean help
+.PHONY: demo test-fast test test-full test-rest test-sample test-long coverage update-snapshots test-soundness test-fuzz test-false-alarms test-systems lint docs reference bench images clean help
 
 help:  ## list the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 18
 
-# Two stamps: the base install is enough to run campaigns; the development install adds tests, linters and database drivers.
+# The base install is enough to run campaigns. The test install adds pytest, and the development install linters and database drivers.
 $(VENV)/.base: pyproject.toml constraints.txt scripts/setup
 	@PYTHON="$(PYTHON)" scripts/setup $(VENV) .
 	@touch $@
 
+$(VENV)/.test: pyproject.toml constraints.txt scripts/setup
+	@PYTHON="$(PYTHON)" scripts/setup $(VENV) '.[test]' --no-compile
+	@touch $@ $(VENV)/.base
+
 $(VENV)/.dev: pyproject.toml constraints.txt scripts/setup
 	@PYTHON="$(PYTHON)" scripts/setup $(VENV) '.[dev]'
-	@touch $@ $(VENV)/.base
+	@touch $@ $(VENV)/.test $(VENV)/.base
 
 demo: $(VENV)/.base  ## show how a write is lost or kept: first in the simulator, then on real processes
 	@$(BIN)/rashomon demo
 
-test-fast: $(VENV)/.dev  ## unit tests
+test-fast: $(VENV)/.test  ## unit tests
 	@$(BIN)/pytest $(FAST_TIER) --durations 10
 
-test: $(VENV)/.dev  ## unit tests, and tests with real processes, a browser and containers
-	@scripts/test -m "not long"
+# The script installs the packages itself, so that it can build the images at the same time.
+test:  ## unit tests, and smoke tests on real processes and in containers: under five minutes
+	@scripts/test --quick -m "$(QUICK)"
+
+test-full: $(VENV)/.dev  ## also the slower tests, with real servers, a browser and Compose projects
+	@scripts/test -m "$(FULL)"
+
+test-rest: $(VENV)/.dev  ## the part of test-full that `make test` does not run
+	@scripts/test -m "$(FULL) and not ($(QUICK))"
 
 test-sample: $(VENV)/.dev  ## the part of test-long that CI runs for this commit, or for COMMIT=HASH
 	@scripts/test --sample $(COMMIT)
@@ -61,11 +78,12 @@ test-systems: $(VENV)/.dev  ## all built-in system descriptions, as root on Debi
 	@RASHOMON_ALL_SYSTEMS=1 $(BIN)/pytest -q tests/end_to_end/test_database_*.py tests/end_to_end/test_row_checkpoints.py \
 		tests/end_to_end/test_recording_search.py -k mariadb
 
-lint: $(VENV)/.dev docs  ## ruff, mypy, the layers of packages, and the build of the manual
+lint: $(VENV)/.dev docs  ## ruff, mypy, the structure of the source, and the build of the manual
 	@$(BIN)/ruff check .
 	@$(BIN)/ruff format --check .
 	@$(BIN)/mypy
 	@$(BIN)/lint-imports --no-logo --no-cache
+	@$(BIN)/pytest -q -m lint tests/test_*.py
 
 docs: $(VENV)/.dev  ## build the manual as a searchable site in site/; a broken link is an error
 	@NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict --quiet

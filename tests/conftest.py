@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import os
+import random
 import re
 import signal
 import sys
@@ -19,6 +20,8 @@ from tests.support import long_sample
 settings.register_profile("rashomon", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("rashomon")
 
+SHUFFLE_SEED = os.environ.get("RASHOMON_SHUFFLE")
+
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--containers", choices=["only", "none"], help="run only the tests with containers, or all others")
@@ -29,7 +32,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
     """Record the requirement of each test that skipped with the reason `needs REQUIREMENT` or `needs REQUIREMENT: DETAILS`.
 
-    `scripts/test` runs pytest twice, and prints the requirements of both runs in its last line.
+    `scripts/test` runs pytest twice, and prints the requirements of both runs in one line.
     """
     if config.option.missing_requirements is None:
         return
@@ -40,11 +43,14 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: p
                 print(match[1], file=file)
 
 
-def pytest_report_header(config: pytest.Config) -> list[str]:
-    if (commit := config.option.sample) is None:
-        return []
-    share = f"share {long_sample.share_of(commit) + 1} of {long_sample.SHARES}"
-    return [f"long tests: {share}; to repeat: make test-sample COMMIT={commit}"]
+def pytest_sessionstart(session: pytest.Session) -> None:
+    """Say how to repeat the selection and the order. A report header would be omitted with `--quiet`."""
+    reporter = session.config.pluginmanager.get_plugin("terminalreporter")
+    if (commit := session.config.option.sample) is not None:
+        share = f"share {long_sample.share_of(commit) + 1} of {long_sample.SHARES}"
+        reporter.write_line(f"long tests: {share}; to repeat: make test-sample COMMIT={commit}")
+    if SHUFFLE_SEED:
+        reporter.write_line(f"the tests are shuffled; to repeat their order: RASHOMON_SHUFFLE={SHUFFLE_SEED}")
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
@@ -63,6 +69,14 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         wanted = config.option.containers == "only"
         config.hook.pytest_deselected(items=[item for item in items if uses_containers(item) != wanted])
         items[:] = [item for item in items if uses_containers(item) == wanted]
+    if SHUFFLE_SEED:
+        items.sort(key=shuffled_position)
+
+
+def shuffled_position(item: pytest.Item) -> tuple[float, float]:
+    """Order the files at random, and the tests within each file. A file's tests stay together, since they share fixtures."""
+    file = item.nodeid.partition("::")[0]
+    return random.Random(SHUFFLE_SEED + file).random(), random.Random(SHUFFLE_SEED + item.nodeid).random()
 
 
 def uses_containers(item: pytest.Item) -> bool:

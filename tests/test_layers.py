@@ -55,7 +55,7 @@ def named_classes() -> list[tuple[str, str]]:
     return found
 
 
-@pytest.mark.slow
+@pytest.mark.lint
 def test_registries_name_only_classes_of_their_own_or_a_lower_layer() -> None:
     heights = layers()
     names = named_classes()

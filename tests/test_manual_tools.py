@@ -16,7 +16,7 @@ from rashomon.harness.fault_catalog import FAULTS
 from rashomon.harness.report.markdown import markdown_table
 
 
-@pytest.mark.slow
+@pytest.mark.lint
 def test_the_reference_is_current() -> None:
     outdated = [path.name for path, text in reference.pages().items() if path.read_text("utf-8") != text]
     assert outdated == [], "run `make reference`"

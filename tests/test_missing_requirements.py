@@ -1,4 +1,4 @@
-"""`make test` ends with a line that lists the requirements of the skipped tests."""
+"""`make test` prints a line that lists the requirements of the skipped tests."""
 
 from __future__ import annotations
 

@@ -9,7 +9,7 @@ import pytest
 
 from tests.support import structure
 
-pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("structure")]  # the tests share the parsed source
+pytestmark = pytest.mark.lint
 
 # The number of lines of generic code that test for a specific part, by kind of part and file.
 SPECIAL_CASES = {

@@ -5,7 +5,7 @@ on:
     branches: [main]
   pull_request:
   # The nightly run and a manual run include the whole long tier. The nightly run also ignores constraints.txt, so
-  # that it notices when a new version of a dependency breaks something.
+  # that it notices when a new version of a dependency breaks something, and shuffles the order of the tests.
   schedule:
     - cron: "17 3 * * *"
   workflow_dispatch:
@@ -19,6 +19,7 @@ concurrency:
 
 env:
   RASHOMON_UNPINNED: ${{ github.event_name == 'schedule' && '1' || '0' }}
+  RASHOMON_SHUFFLE: ${{ github.event_name == 'schedule' && github.run_id || '' }}
 
 jobs:
   fast:
@@ -67,4 +68,15 @@ jobs:
       - name: Lint and test
         env:
           OPTION: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '--all' || '' }}
-        run: sudo --set-home --preserve-env=RASHOMON_UNPINNED,TOXIPROXY_IMAGE,TOXIPROXY_URL .ci/run ${OPTION:+"$OPTION"}
+        run: >-
+          sudo --set-home --preserve-env=RASHOMON_SHUFFLE,RASHOMON_UNPINNED,TOXIPROXY_IMAGE,TOXIPROXY_URL
+          .ci/run ${OPTION:+"$OPTION"}
+
+      # The results of many runs show how often each test fails.
+      - name: Keep the JUnit files
+        if: ${{ !cancelled() }}
+        uses: actions/upload-artifact@v6
+        with:
+          name: junit-${{ github.run_attempt }}
+          path: .ci/junit/
+          include-hidden-files: true

@@ -129,6 +129,7 @@ def test_a_name_leaves_out_what_is_not_done_and_each_warning_has_its_line(tmp_pa
     )
 
 
+@pytest.mark.slow
 def test_a_stored_run_keeps_the_meaning_that_its_options_had(tmp_path: Path) -> None:
     stored = load(**SIMULATED, faults={"partition": ONCE}).model_dump(mode="json")
     choice = stored["nemesis"]["streams"][0]["choices"][0]
@@ -140,6 +141,7 @@ def test_a_stored_run_keeps_the_meaning_that_its_options_had(tmp_path: Path) -> 
     assert descriptions == [descriptions[0]] * 3 and descriptions[0].startswith("random-halves")
 
 
+@pytest.mark.slow
 def test_a_simulated_trigger_hits_the_stated_target(caplog) -> None:
     def kills(**trigger: str) -> set[str]:
         fault = {"target": "n3", "for_seconds": 0.1, "trigger": {"event": "deliver", **trigger}}

@@ -121,6 +121,7 @@ class Undeclared(Model):
         return [state]
 
 
+@pytest.mark.slow
 def test_each_function_of_a_model_without_declarations_must_succeed_once():
     assert check(history(("poke", 1, None), ("peek", None, FAILS)), Undeclared).verdict == "unknown"
     result = check(history(("peek", None, FAILS), ("poke", 1, None), ("peek", None, 1)), Undeclared)

@@ -188,6 +188,7 @@ def unknown_adds(deltas: list[int], total: int) -> list[dict[str, Any]]:
     return [*rows, {"f": "read", "result": total, "call": 1, "return": 2, "final": True}]
 
 
+@pytest.mark.slow
 def test_thousands_of_unknown_adds_are_checked_exactly() -> None:
     deltas = [-10, 4, 6] * 700
     verdicts = [check(unknown_adds(deltas, total), "eventual-counter").verdict for total in (-6996, -6998, 11, 7002)]

@@ -262,6 +262,7 @@ def test_what_weakens_a_verdict_is_printed_by_default(capsys: pytest.CaptureFixt
 """)
 
 
+@pytest.mark.slow
 def test_a_long_proof_is_cut_unless_verbose(capsys: pytest.CaptureFixture[str]) -> None:
     Path("report.html").touch()
 

@@ -13,8 +13,6 @@ from tests.support.snapshots import wording
 from tests.support.trial import Trial
 from tests.support.wired import require_networks
 
-pytestmark = pytest.mark.long
-
 PROGRAMS = Path(__file__).parents[1] / "programs" / "flows"
 POSTGRESQL = str(PROGRAMS / "postgresql.yaml")
 COUPONS = {
@@ -60,6 +58,7 @@ def run_with_sqlite(trial, fixed=False, replicas=1, **changes):
     return trial.outcome()
 
 
+@pytest.mark.long
 def test_a_race_is_found_saved_and_repeated_and_its_campaign_passes_after_the_fix(trial, databases):
     code, output = execute(
         trial, "explore", {"systems": POSTGRESQL, "workloads": {"flows": {"flow": "coupons"}}, "faults": "none"}
@@ -88,6 +87,7 @@ def test_a_race_is_found_saved_and_repeated_and_its_campaign_passes_after_the_fi
     assert trial.run("check", str(trial.run_directory()))[0] == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("flow", "anomaly", "window"),
     [
@@ -103,33 +103,39 @@ def test_each_bug_has_one_finding_and_its_fix_is_valid(trial, databases, flow, a
     assert fixed["verdict"] == "valid", fixed["reason"]
 
 
+@pytest.mark.long
 def test_a_hold_does_not_break_a_lease(trial, databases):
     outcome = run_flow(trial, "leases")
     assert outcome["verdict"] == "valid", outcome["reason"]
 
 
+@pytest.mark.long
 def test_a_job_that_follows_the_response_is_awaited(trial, databases):
     outcome = run_flow(trial, "late jobs", fixed=True)
     assert outcome["verdict"] == "valid", outcome["reason"]
     assert "coupon.uses" not in outcome["checks"][0]["statistics"]["ignored_fields"]["late jobs"]
 
 
+@pytest.mark.long
 def test_a_state_that_repairs_itself_is_not_a_wrong_state(trial, databases):
     assert "wrong state" not in run_flow(trial, "repairs")["anomalies"]
 
 
+@pytest.mark.long
 def test_a_deadlock_is_only_a_note(trial, databases):
     outcome = run_flow(trial, "transfers")
     assert outcome["verdict"] == "valid", outcome["reason"]
     assert any("got 500" in note for note in outcome["checks"][0]["statistics"]["note"])
 
 
+@pytest.mark.long
 def test_a_request_of_500_statements_is_held_at_a_few_of_them(trial, databases):
     outcome = run_flow(trial, "recounts")
     assert outcome["verdict"] == "valid", outcome["reason"]
     assert snapshot("495 holds left out because the statement is in a loop") in outcome["reason"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("keys", "options", "reason"),
     [
@@ -142,12 +148,15 @@ def test_a_pair_that_never_overlapped_is_unknown(trial, databases, keys, options
     assert (outcome["verdict"], reason in outcome["reason"]) == ("unknown", True), outcome["reason"]
 
 
+@pytest.mark.slow
+@pytest.mark.smoke
 @pytest.mark.parametrize(("fixed", "verdict"), [(False, "violation"), (True, "valid")])
 def test_without_messages_to_hold_the_requests_are_sent_at_once(trial, fixed, verdict):
     outcome = run_with_sqlite(trial, fixed)
     assert (outcome["verdict"], "sent at once" in outcome["reason"]) == (verdict, True), outcome["reason"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("changes", "reason"),
     [
@@ -168,6 +177,7 @@ def test_a_flow_that_cannot_show_a_race_is_unknown(trial, changes, reason):
     assert (outcome["verdict"], reason in outcome["reason"]) == ("unknown", True), outcome["reason"]
 
 
+@pytest.mark.long
 def test_a_command_gets_values_as_variables_and_its_token_is_not_stored(trial):
     setup = [
         {"run": 'echo "it\'s \\$(false) $unique"', "save": {"note": ""}},

@@ -322,6 +322,7 @@ def test_a_run_in_which_no_final_read_succeeds_is_unknown(tmp_path, workload, is
     assert "cannot read" in result.sentence
 
 
+@pytest.mark.slow
 def test_a_write_that_only_a_replica_had_which_then_stopped_responding_may_be_lost(tmp_path):
     spec = spec_for(tmp_path, LoadsItsDataLate, "list-append", options="{seconds: 1000}")
     whole = Run(spec)
@@ -337,6 +338,7 @@ def test_a_write_that_only_a_replica_had_which_then_stopped_responding_may_be_lo
     assert snapshot("n2 had the write and then stopped responding") in wording(result.sentence)
 
 
+@pytest.mark.slow
 def test_the_finding_names_the_replicas_that_could_not_be_read(tmp_path):
     spec = spec_for(tmp_path, LoadsItsDataLate, "list-append", options="{seconds: 1000}")
     events = Run(spec).events

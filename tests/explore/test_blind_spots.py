@@ -202,6 +202,7 @@ def test_a_stale_response_arrives_while_a_pending_request_has_its_number() -> No
     assert first_finding(registers(ReusesTaskNumbers), 60)
 
 
+@pytest.mark.slow
 def test_sizes_of_a_built_in_protocol_are_generated() -> None:
     assert first_finding(promise_of(FullBatches), 20)
 
@@ -246,6 +247,7 @@ def test_explore_names_the_attribute_that_changes_this() -> None:
     ) in wording(sentence)
 
 
+@pytest.mark.slow
 def test_options_that_contradict_each_other_are_left_out_and_said_once() -> None:
     case = promise_of(Halves)
     problem = "keep must be smaller than size"

@@ -56,12 +56,14 @@ def test_an_endless_call_is_ended() -> None:
     assert results == {6: 12, 7: snapshot("it did not end within 1 s"), 8: 16}
 
 
+@pytest.mark.slow
 def test_an_exception_is_described_by_its_traceback() -> None:
     text = carry_out(tasks.timeout_error, range(1), max_workers=1)[0]
     assert isinstance(text, str)
     assert "in timeout_error" in text and wording(text).endswith(snapshot("TimeoutError: of the function itself\n"))
 
 
+@pytest.mark.slow
 def test_leaving_the_block_ends_processes_that_are_busy() -> None:
     with LocalExecutor(1, 60.0, tasks.own_pid) as executor:
         pid = executor.submit(tasks.own_pid).result(60)

@@ -206,6 +206,7 @@ def test_options_of_the_protocol_are_chosen_from_the_values_in_the_campaign() ->
     assert all(generated_spec.bugs == ["sync-skipped"] for generated_spec in generated)
 
 
+@pytest.mark.slow
 def test_the_network_is_randomized_unless_the_campaign_sets_it() -> None:
     generated = [generate_run(case_with(), seed).simulation for seed in SWARM_SEEDS]
     for field in ("lost", "duplicated", "late", "overtaking", "clock_drift"):

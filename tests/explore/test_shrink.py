@@ -367,6 +367,7 @@ def test_every_message_has_a_format(protocol: str) -> None:
 # Seeded bugs
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "bug",
     [

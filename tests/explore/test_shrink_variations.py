@@ -47,6 +47,7 @@ CALM = spec(1, nemesis=NemesisSpec(), simulation=SimulationSpec(liveness_seconds
 # Similar runs
 
 
+@pytest.mark.slow
 def test_a_similar_run_is_small_and_has_nothing_new() -> None:
     large = spec(7, replicas=5)
     pool = {(choice.fault, str(choice.options)) for stream in large.nemesis.streams for choice in stream.choices}
@@ -113,6 +114,7 @@ SCRIPT = ScenarioSpec(
 )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fewer_faults", [False, True])
 def test_a_perturbed_scenario_has_fewer_items_and_no_new_ones(fewer_faults: bool) -> None:
     whole = spec(1, nemesis={"name": "scenario"}, scenario=SCRIPT)

@@ -84,6 +84,7 @@ def test_targets_that_the_campaign_sets_stay() -> None:
             assert options.get("shape") == "ring" or options["target"] == "follower"
 
 
+@pytest.mark.slow
 def test_a_campaign_may_give_the_triggers_or_none() -> None:
     assert not triggered_streams(case_with("kill", explore={"triggers": {}}))
     given = triggered_streams(case_with("kill", "pause", explore={"triggers": {"kill": ["send accept", "append"]}}))

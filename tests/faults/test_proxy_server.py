@@ -173,6 +173,7 @@ class TestProcess:
             with ProxyProcess(port) as process:
                 assert process.api.do("GET", "/version")
 
+    @pytest.mark.slow
     def test_the_proxies_of_a_configuration_file_exist_from_the_start(self, tmp_path: Path) -> None:
         config = tmp_path / "proxies.json"
         config.write_text(json.dumps([{"name": "a", "listen": "127.0.0.1:0", "upstream": "127.0.0.1:1"}]), "utf-8-sig")

@@ -610,6 +610,7 @@ def test_json_values_survive_edn(value: Any) -> None:
     assert edn.loads(edn.dumps(value)) == value
 
 
+@pytest.mark.slow
 @settings(max_examples=40)
 @given(JSON_VALUES)
 def test_json_values_survive_a_cell(value: Any) -> None:

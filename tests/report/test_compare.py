@@ -131,6 +131,7 @@ def test_variants_with_different_numeric_options_have_different_titles(tmp_path)
     assert printed.startswith("quorum(read_quorum=2) quorum(read_quorum=3)")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kept", [slice(0), slice(150), slice(150, None)], ids=["empty", "no end", "no start"])
 def test_a_partial_trace_changes_neither_the_difference_nor_the_faults(lost_write, tmp_path, kept):
     trace = shutil.copytree(lost_write[0], tmp_path / "run") / "trace.jsonl"

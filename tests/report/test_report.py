@@ -92,6 +92,7 @@ def test_errors_of_the_client_are_counted_and_its_bugs_come_first(violation: Pat
     assert "TimeoutError" not in read_page(directory).text
 
 
+@pytest.mark.slow
 def test_the_verdict_the_findings_and_the_command_are_shown(violation: Path) -> None:
     page = read_page(violation)
     finding = json.loads((violation / "results.json").read_text("utf-8"))["checks"][0]["findings"][0]

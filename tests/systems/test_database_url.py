@@ -76,8 +76,11 @@ def test_special_characters_in_a_password_work_with_and_without_encoding(passwor
         assert (str(url), url.secrets["password"]) == ("postgresql://app@db:5432/shop?sslmode=require", password)
 
 
+@pytest.mark.slow
 def test_every_parameter_of_libpq_is_accepted():
-    for option in pytest.importorskip("psycopg").pq.Conninfo.get_defaults():
+    import psycopg
+
+    for option in psycopg.pq.Conninfo.get_defaults():
         name = option.keyword.decode()
         url = parse_url(f"postgresql://db/shop?{name}=1")
         assert "1" in (url.user, url.parameters.get(name), url.secrets.get(name))

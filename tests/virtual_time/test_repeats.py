@@ -15,11 +15,16 @@ from rashomon.harness.simulator.run import simulate
 from tests.support.programs import BROADCAST_NODES, program
 
 SEEDS = range(1, 1 + int(os.environ.get("RASHOMON_REPEAT_SEEDS", "1")))
+# Building the nodes in Java and Rust takes about a minute.
+NODES = [
+    pytest.param(name, marks=pytest.mark.long) if name.startswith(("java/", "rust/")) else name
+    for name in BROADCAST_NODES
+]
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
-@pytest.mark.parametrize("name", BROADCAST_NODES)
+@pytest.mark.parametrize("name", NODES)
 def test_a_run_repeats_to_the_byte(name: str, seed: int) -> None:
     campaign = {
         "systems": {"maelstrom": {"bin": program(name)[0], "clock": "virtual"}},

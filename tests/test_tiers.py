@@ -1,0 +1,55 @@
+"""The `make` targets that CI calls together select every test, and none twice."""
+
+from __future__ import annotations
+
+import re
+import shlex
+import subprocess
+import sys
+from collections import Counter
+from functools import cache
+
+import pytest
+
+from tests.support import ROOT
+
+pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("tiers")]  # the tests share the collections
+
+TARGETS_OF_CI = ["lint", "test", "test-rest", "test-long"]
+
+
+@cache
+def collect(*arguments):
+    command = [sys.executable, "-m", "pytest", "--collect-only", "--quiet", *arguments]
+    output = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True).stdout
+    return Counter(line for line in output.splitlines() if line.startswith("tests/"))
+
+
+def selected_by(target):
+    """Collect the tests of a target with the arguments that the Makefile gives to pytest."""
+    recipe = subprocess.run(["make", "--dry-run", target], cwd=ROOT, capture_output=True, text=True, check=True).stdout
+    (arguments,) = re.findall(r"(?:pytest|scripts/test) .*?(-m .*)", recipe)
+    option, expression, *patterns = shlex.split(arguments)
+    return collect(option, expression, *(str(path) for pattern in patterns for path in ROOT.glob(pattern)))
+
+
+def test_ci_calls_the_targets():
+    script = re.sub(r"#.*", "", (ROOT / ".ci" / "run").read_text("utf-8"))
+    assert set(re.findall(r"(?:make |long_tests=)([a-z][a-z-]+)", script)) >= set(TARGETS_OF_CI)
+
+
+def test_the_targets_of_ci_select_each_test_once():
+    assert sum(map(selected_by, TARGETS_OF_CI), Counter()) == collect()
+
+
+def test_the_full_target_is_the_quick_one_and_the_rest():
+    assert selected_by("test-full") == selected_by("test") + selected_by("test-rest")
+
+
+def test_each_test_runs_either_with_containers_or_without():
+    assert collect("--containers", "only") + collect("--containers", "none") == collect()
+
+
+def test_make_test_has_tests_from_every_directory():
+    directories = {path.parent.name for path in ROOT.glob("tests/*/test_*.py")}
+    assert {name.split("/")[1] for name in selected_by("test")} >= directories
