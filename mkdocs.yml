@@ -35,7 +35,6 @@ nav:
       - tutorial/read-a-report.md
       - tutorial/test-your-service.md
       - tutorial/find-and-shrink.md
-      - tutorial/run-in-ci.md
       - tutorial/write-a-node.md
       - tutorial/test-an-application.md
   - How-to guides:

@@ -87,11 +87,9 @@ def test_only_the_hard_limit_of_open_files_counts(monkeypatch: pytest.MonkeyPatc
     assert (done.exit_code, "limits.conf" in done.output) == (code, bool(code))
 
 
-@pytest.mark.parametrize("page", ["how-to/use-in-ci.md", "tutorial/run-in-ci.md"])
-def test_the_fix_for_ubuntu_is_printed_once_and_is_in_the_workflow(monkeypatch: pytest.MonkeyPatch, page: str) -> None:
-    workflow = yaml.safe_load(
-        re.search(r"```yaml\n(name: Fault.*?)```", (ROOT / "docs" / page).read_text(), re.DOTALL)[1]
-    )
+def test_the_fix_for_ubuntu_is_printed_once_and_is_in_the_workflow(monkeypatch: pytest.MonkeyPatch) -> None:
+    page = (ROOT / "docs/how-to/use-in-ci.md").read_text()
+    workflow = yaml.safe_load(re.search(r"```yaml\n(name: Fault.*?)```", page, re.DOTALL)[1])
     commands = [step.get("run", "") for step in workflow["jobs"]["rashomon"]["steps"]]
     (fix,) = [command for command in commands if "sysctl" in command]
     ubuntu, read_text = {"/proc/sys/kernel/apparmor_restrict_unprivileged_userns": "1\n"}, Path.read_text
