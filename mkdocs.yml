@@ -83,7 +83,6 @@ nav:
       - concepts/anomalies.md
       - concepts/comparing-states.md
       - concepts/consistency-models.md
-      - concepts/fault-evidence.md
       - concepts/clusters.md
       - concepts/simulation.md
       - concepts/checker-limits.md
