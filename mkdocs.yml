@@ -55,7 +55,6 @@ nav:
       - how-to/find-races-in-a-recording.md
       - how-to/find-races.md
       - how-to/observe-a-database.md
-      - how-to/test-a-running-cluster.md
       - how-to/test-a-maelstrom-program.md
       - how-to/test-crash-recovery.md
       - how-to/check-a-history.md
