@@ -54,7 +54,6 @@ nav:
       - how-to/use-the-runner.md
       - how-to/find-races-in-a-recording.md
       - how-to/find-races.md
-      - how-to/observe-a-database.md
       - how-to/test-a-maelstrom-program.md
       - how-to/test-crash-recovery.md
       - how-to/check-a-history.md
