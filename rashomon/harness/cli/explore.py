@@ -29,7 +29,6 @@ from rashomon.harness.cli.options import (
     executor_and_jobs,
     executor_option,
     interruptible,
-    jobs_option,
     keep_data_option,
     only_option,
     results_option,
@@ -104,7 +103,8 @@ _LABELS_BY_EVENT = {
 @click.option("--cluster", type=click.Choice(["simulated"]),
               help="Run the servers of an external system in virtual time, where each finding can be replayed and "
               "shrunk.")  # fmt: skip
-@jobs_option
+@click.option("--jobs", type=click.IntRange(1, 1024), metavar="N",
+              help="The number of runs at a time. Default: one per core in virtual time, and 1 in real time.")  # fmt: skip
 @executor_option
 @click.option("--seed", type=click.IntRange(min=0), metavar="N",
               help="Ignore earlier explorations, and start with this seed. Later simulated runs use N+1, N+2, "
@@ -134,35 +134,31 @@ def explore_command(
 
     CAMPAIGN is a campaign file, the name of a built-in campaign, or a system description.
 
-    Protocols are simulated, at hundreds of runs per minute. The seed of each run determines which of the case's faults
-    occur, their targets and rates, the network delays, the cluster size, and more. A case stops at its first run with a
-    finding. For each kind of finding, the first run is saved with a report, and the command that repeats it is printed.
+    \b
+    System              Time     What the search varies
+    protocol            virtual  faults, delays, options and the cluster's size
+    Maelstrom program   virtual  faults, delays, load and the cluster's size
+    external system     real     workloads, fault patterns and their triggers
+      with --cluster    virtual  workloads and fault patterns
+    application         real     also a fault at each step of a request
+    flows, recording    real     overlapping and interrupted requests
 
-    A program that speaks Maelstrom's protocol is explored in the same way, in virtual time. Pass the campaign.yaml that
-    `rashomon maelstrom test` saves. Kills, duplicated messages and clock faults occur only if the campaign names them.
-
-    An external system is explored on real replicas, with every workload that its client supports. Some faults are
-    triggered by log lines and file changes that earlier runs revealed. In an application, a fault is also tried at
-    every step of a request. Each finding is reproduced, reduced, and saved as a campaign. One cluster runs at a time,
-    unless you pass --jobs. With --cluster simulated, its servers run in virtual time instead, and each finding is saved
-    as a run that repeats exactly.
-
-    If the description has `flows`, their requests are overlapped to find races, and interrupted at each message to
-    find half-done requests. The results are compared with those of the same requests, sent one at a time.
-
-    Unless you pass --seed, the seeds that failed in earlier explorations with the same --results run first. The search
-    then resumes with new seeds, or starts again if the campaign or the system's files have changed.
+    Each kind of finding is saved with the command that repeats it: in virtual time as a run that repeats exactly, and in
+    real time as a reduced campaign. Unless you pass --seed, the search resumes: it first tries the seeds that failed
+    before, and then new seeds.
 
     Examples:
 
     \b
-    # Explore all built-in protocols. The campaign is also called "explore".
-    rashomon explore explore --minutes 5
+    # Search your own system, on real processes or in virtual time.
+    rashomon explore my-store.yaml --minutes 30
+    rashomon explore my-store.yaml --cluster simulated
+    # Search a program, with the campaign that `rashomon maelstrom test` saved.
+    rashomon explore results/maelstrom-lin-kv/campaign.yaml
+    # Explore a built-in protocol. The campaign is also called "explore".
     rashomon explore explore --only raft --runs 10000 --keep-going
     # Repeat the run with one particular seed.
     rashomon explore explore --only raft --seed 1742 --runs 1
-    # Search your own system in virtual time.
-    rashomon explore my-store.yaml --cluster simulated
     # Find seeded bugs.
     rashomon explore explore-bugs --runs 500 --json
 

@@ -24,16 +24,17 @@ from rashomon.harness.history.values import visible
 from rashomon.node.registry import renamed, unknown_name
 
 COMMANDS: Mapping[str, tuple[str, str]] = {
+    "demo": ("demo:demo_command", "Show how asynchronous replication loses a write that Paxos keeps."),
+    "init": ("init:init_command", "Create the files for testing your own system."),
+    "doctor": ("doctor:doctor_command", "Show which kinds of test work on this machine."),
     "run": ("run:run_command", "Run a campaign: start clusters, inject faults, and check the histories."),
     "explore": ("explore:explore_command", "Search for violations in many randomized runs, simulated or real."),
     "shrink": ("shrink:shrink_command", "Reduce a simulated run to a minimal one with the same violation."),
     "replay": ("replay:replay_command", "Repeat a run, on the same or another kind of cluster."),
-    "init": ("init:init_command", "Create the files for testing your own system."),
     "check-client": ("check_client:check_client_command", "Look for bugs in the client of an external system."),
     "isolation": ("isolation:isolation_command", "Test which anomalies each isolation level of a database prevents."),
     "maelstrom": ("maelstrom.commands:maelstrom_command", "Test a program that speaks Maelstrom's protocol."),
     "selftest": ("selftest:selftest_command", "Test Rashomon itself: enable each seeded bug, and see if it is found."),
-    "doctor": ("doctor:doctor_command", "Show which kinds of test work on this machine."),
     "serve": ("report:serve_command", "Browse, search and compare all results in a web browser."),
     "report": ("report:report_command", "Regenerate the HTML report of a run."),
     "compare": ("compare:compare_command", "Show two runs side by side, and mark where they diverge."),
@@ -46,7 +47,6 @@ COMMANDS: Mapping[str, tuple[str, str]] = {
     "exec": ("cluster:exec_command", "Run a command in the network and directory of a replica."),
     "logs": ("cluster:logs_command", "Print the output of the replicas."),
     "down": ("cluster:down_command", "Stop the running cluster."),
-    "demo": ("demo:demo_command", "Show how asynchronous replication loses a write that Paxos keeps."),
     "list": ("catalog:list_command", "List campaigns, systems, faults, workloads and more, with their options."),
     "cost": ("cost:cost_command", "Measure the messages and latency of a write and a read in each protocol."),
     "availability": ("availability:availability_command", "Estimate each protocol's availability from MTTF and MTTR."),
@@ -54,14 +54,13 @@ COMMANDS: Mapping[str, tuple[str, str]] = {
 """For each command, its `module:function` path within this package, and its summary in `rashomon --help`."""
 
 COMMAND_GROUPS: Mapping[str, tuple[str, ...]] = {
-    "Run tests": (
-        "run", "explore", "shrink", "replay", "init", "check-client", "isolation", "maelstrom", "selftest", "doctor",
-    ),
+    "Get started": ("demo", "init", "doctor"),
+    "Run tests": ("run", "explore", "shrink", "replay", "check-client", "isolation", "maelstrom", "selftest"),
     "Read results": ("serve", "report", "compare"),
     "Check histories": ("check", "convert"),
     "Clusters by hand": ("up", "status", "fault", "heal", "exec", "logs", "down"),
-    "Learn": ("demo", "list", "cost", "availability"),
-}  # fmt: skip
+    "Learn": ("list", "cost", "availability"),
+}
 """The headings of `rashomon --help` and of the command reference, each with the names of the commands below it."""
 
 
@@ -190,8 +189,9 @@ def main(context: click.Context) -> None:
     rashomon demo
     # Run a built-in campaign on three local clusters.
     rashomon run quickstart
-    # Search thousands of simulated runs, each with different faults.
-    rashomon explore explore --minutes 5
+    # Describe your own system, and search it for bugs.
+    rashomon init --name store
+    rashomon explore store.yaml --minutes 5
 
     Exit codes: 0 as expected, 1 an unexpected violation (or an expected one was not found), 2 unknown, 3 bad input, 4
     the run failed, 130 interrupted.
