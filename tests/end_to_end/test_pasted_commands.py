@@ -69,5 +69,8 @@ def test_the_commands_work_and_print_what_the_pages_show(
         for step in steps_of(text)
     ]
     assert len(steps) >= 5
-    problems = [result.problem for result in execute(steps, clone, new_shell) if result.problem]
+    results = execute(steps, clone, new_shell)
+    problems = [result.problem for result in results if result.problem]
     assert not problems, "\n\n".join(problems)
+    # Other commands with expected output may show a violation, but the demo has to succeed.
+    assert not [result.output for result in results if "make demo" in result.step.commands and result.exit_code]
