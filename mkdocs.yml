@@ -35,7 +35,6 @@ nav:
       - tutorial/read-a-report.md
       - tutorial/test-your-service.md
       - tutorial/find-and-shrink.md
-      - tutorial/run-in-ci.md
       - tutorial/write-a-node.md
       - tutorial/test-an-application.md
   - How-to guides:
@@ -55,8 +54,6 @@ nav:
       - how-to/use-the-runner.md
       - how-to/find-races-in-a-recording.md
       - how-to/find-races.md
-      - how-to/observe-a-database.md
-      - how-to/test-a-running-cluster.md
       - how-to/test-a-maelstrom-program.md
       - how-to/test-crash-recovery.md
       - how-to/check-a-history.md
@@ -84,7 +81,6 @@ nav:
       - concepts/anomalies.md
       - concepts/comparing-states.md
       - concepts/consistency-models.md
-      - concepts/fault-evidence.md
       - concepts/clusters.md
       - concepts/simulation.md
       - concepts/checker-limits.md
