@@ -86,7 +86,7 @@ lint: $(VENV)/.dev docs  ## ruff, mypy, the structure of the source, and the bui
 	@$(BIN)/pytest -q -m lint tests/test_*.py
 
 docs: $(VENV)/.dev  ## build the manual as a searchable site in site/; a broken link is an error
-	@NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict --quiet
+	@NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict  # with --quiet, warnings would not count
 
 reference: $(VENV)/.dev  ## regenerate the pages in docs/reference/ from the code
 	@$(BIN)/python -m docs.tools.reference
