@@ -26,6 +26,89 @@ SPECIAL_CASES = {
     ("system", "harness/clusters/capabilities.py"): 1,  # sets `RunContext.is_described` for users' faults
     # Commands that exist only for systems that are described in YAML.
     ("system", "harness/cli/check_client.py"): 1,
+    # Programs that speak Maelstrom's protocol.
+    ("programs", "faults/real_disks.py"): 1,
+    ("programs", "faults/responses.py"): 1,
+    ("programs", "faults/restarts.py"): 1,
+    ("programs", "harness/campaign/checks.py"): 2,
+    ("programs", "harness/cli/case.py"): 1,
+    ("programs", "harness/cli/explore.py"): 2,
+    ("programs", "harness/cli/run.py"): 1,
+    ("programs", "harness/cli/shrink.py"): 2,
+    ("programs", "harness/explore/generate/programs.py"): 2,
+    ("programs", "harness/explore/generate/run.py"): 3,
+    ("programs", "harness/explore/generate/targeted_faults.py"): 4,
+    ("programs", "harness/explore/real/plan.py"): 1,
+    ("programs", "harness/explore/shrink/passes.py"): 7,
+    ("programs", "harness/explore/shrink/plans.py"): 1,
+    ("programs", "harness/explore/shrink/shrink.py"): 5,
+    ("programs", "harness/explore/shrink/variations.py"): 1,
+    ("programs", "harness/explore/simulate_and_check.py"): 1,
+    ("programs", "harness/runs/run.py"): 3,
+    ("programs", "harness/simulator/programs/clock_choice.py"): 3,
+    # Servers in virtual time.
+    ("servers", "faults/messages.py"): 1,
+    ("servers", "harness/campaign/checks.py"): 1,
+    ("servers", "harness/campaign/defaults.py"): 2,
+    ("servers", "harness/campaign/requirements.py"): 1,
+    ("servers", "harness/campaign/validate.py"): 2,
+    ("servers", "harness/cli/explore.py"): 5,
+    ("servers", "harness/cli/explore_servers.py"): 1,
+    ("servers", "harness/cli/replay.py"): 2,
+    ("servers", "harness/cli/run.py"): 1,
+    ("servers", "harness/cli/shrink.py"): 5,
+    ("servers", "harness/explore/dask_executor.py"): 1,
+    ("servers", "harness/explore/generate/run.py"): 1,
+    ("servers", "harness/explore/shrink/shrink.py"): 3,
+    ("servers", "harness/explore/shrink/to_scenario.py"): 2,
+    ("servers", "harness/explore/simulate_and_check.py"): 2,
+    ("servers", "harness/report/run_directory.py"): 1,
+    ("servers", "harness/runs/client_check.py"): 8,
+    ("servers", "harness/runs/ordering_from_simulation.py"): 1,
+    ("servers", "harness/runs/replay.py"): 2,
+    ("servers", "harness/runs/results.py"): 1,
+    ("servers", "harness/runs/run.py"): 1,
+    ("servers", "harness/simulator/run.py"): 1,
+    ("servers", "harness/simulator/simulation.py"): 1,
+    # Programs or servers, as opposed to a protocol class.
+    ("executables", "faults/processes.py"): 1,
+    ("executables", "harness/campaign/checks.py"): 2,
+    ("executables", "harness/campaign/validate.py"): 1,
+    ("executables", "harness/cli/explore.py"): 1,
+    ("executables", "harness/cli/shrink.py"): 4,
+    ("executables", "harness/engine/phases.py"): 4,
+    ("executables", "harness/explore/exploration.py"): 2,
+    ("executables", "harness/explore/shrink/attempts.py"): 2,
+    ("executables", "harness/explore/shrink/shrink.py"): 1,
+    ("executables", "harness/explore/shrink/to_scenario.py"): 1,
+    ("executables", "harness/explore/shrink/variations.py"): 1,
+    ("executables", "harness/explore/simulate_and_check.py"): 1,
+    ("executables", "harness/runs/results.py"): 1,
+    ("executables", "harness/simulator/run.py"): 1,
+    # Flows.
+    ("flows", "faults/links.py"): 1,
+    ("flows", "harness/api/cluster.py"): 1,
+    ("flows", "harness/campaign/cases.py"): 1,
+    ("flows", "harness/campaign/ignored_settings.py"): 2,
+    ("flows", "harness/campaign/requirements.py"): 1,
+    ("flows", "harness/campaign/validate.py"): 4,
+    ("flows", "harness/cli/check_client.py"): 1,
+    ("flows", "harness/cli/output/real_findings.py"): 1,
+    ("flows", "harness/cli/run.py"): 1,
+    ("flows", "harness/engine/phases.py"): 1,
+    ("flows", "harness/engine/scenario.py"): 1,
+    ("flows", "harness/runs/client_check.py"): 2,
+    ("flows", "harness/runs/real.py"): 2,
+    # Compose projects.
+    ("compose", "faults/corruption.py"): 1,
+    ("compose", "faults/disks.py"): 1,
+    ("compose", "faults/processes.py"): 1,
+    ("compose", "harness/api/machine.py"): 1,
+    ("compose", "harness/campaign/validate.py"): 1,
+    ("compose", "harness/cli/explore_real.py"): 1,
+    ("compose", "harness/clusters/capabilities.py"): 5,
+    ("compose", "harness/explore/real/trigger_events.py"): 1,
+    ("compose", "harness/runner/choice.py"): 1,
 }
 
 LONG_FILES = {
@@ -92,10 +175,27 @@ def test_there_is_no_import_cycle() -> None:
         ("workload", "spec.workload.name in ('log', 'set')"),
         ("workload", "_RECORDS = 'records'\n_RECORDS in subject.workloads"),
         ("fault", "('kill', 'wipe')"),
+        ("programs", "spec.cluster_kind.runs_programs"),
+        ("servers", "spec.cluster_kind.runs_servers"),
+        ("executables", "spec.cluster_kind.simulates_executables"),
+        ("flows", "WORKLOADS[name].runs_flows"),
+        ("compose", "system.needs_docker\nspec.cluster_kind.needs_docker"),
     ],
 )
 def test_each_kind_of_special_case_is_recognized(kind: str, source: str) -> None:
     assert [case.kind for case in structure.special_cases_in("harness/checkers/new.py", source)] == [kind]
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        "self._is_slow = kind.runs_servers\nself._is_slow",
+        "count, is_slow = 0, any(kind.runs_servers for kind in kinds)\nis_slow",
+        "def is_fast(kind): return not kind.runs_servers\nis_fast(kind)",
+    ],
+)
+def test_an_alias_of_a_flag_is_recognized(source: str) -> None:
+    assert sorted(case.line for case in structure.special_cases_in("harness/checkers/new.py", source)) == [1, 2]
 
 
 @pytest.mark.parametrize(

@@ -30,10 +30,23 @@ PROTOCOL_NAMES = set(PROTOCOLS.paths) - {"causal"}
 FAULT_USERS = tuple(
     f"harness/{name}" for name in ("campaign", "checkers", "engine", "explore", "fault_catalog", "runs", "spec")
 )
+# Flags that look like traits, although each identifies a feature. Some only pass on the value of another flag.
+FEATURE_BY_FLAG = {
+    "runs_programs": "programs",
+    "is_maelstrom_program": "programs",
+    "runs_servers": "servers",
+    "simulates_executables": "executables",  # programs or servers
+    "simulates_protocol": "executables",
+    "runs_flows": "flows",
+    "chooses_links": "flows",
+    "needs_docker": "compose",
+    "has_containers": "compose",
+}
+FLAG_DEFINITIONS = "faults/cluster_kinds.py"
 
 
 class SpecialCase(NamedTuple):
-    """A line of generic code that tests for a specific model, system, cluster, protocol, workload or fault."""
+    """A line of generic code that tests for a specific model, system, cluster, protocol, workload, fault or feature."""
 
     kind: str
     path: str
@@ -66,6 +79,8 @@ def _special_nodes(path: str, source: str) -> Iterator[tuple[str, ast.expr]]:
     is_generic_checker = path.startswith("harness/checkers/") and not path.startswith("harness/checkers/models/")
     models = _imported_models(nodes) if is_generic_checker else set()
     constants = _string_constants(source)
+    if path != FLAG_DEFINITIONS and any(flag in source for flag in FEATURE_BY_FLAG):
+        yield from _feature_tests(nodes)
     for node in nodes:
         if not path.startswith("harness/workloads/") and _tests_for_workload(node, constants):
             yield "workload", node
@@ -88,6 +103,45 @@ def _special_nodes(path: str, source: str) -> Iterator[tuple[str, ast.expr]]:
                 yield "fault", name
             elif name.value in MODELS.paths and isinstance(node, ast.Compare) and "model" in ast.unparse(node.left):
                 yield "model", name
+
+
+def _feature_tests(nodes: list[ast.AST]) -> Iterator[tuple[str, ast.expr]]:
+    """The expressions that read a feature's flag, or a variable or function of the same module that stands for the flag."""
+    feature_by_name = dict(FEATURE_BY_FLAG)
+    for node in nodes:
+        for name, value in _definitions(node):
+            if feature := _feature_of(value, FEATURE_BY_FLAG):
+                feature_by_name.setdefault(name, feature)
+    for node in nodes:
+        if isinstance(node, ast.Name | ast.Attribute) and (feature := _feature_of(node, feature_by_name)):
+            yield feature, node
+
+
+def _definitions(node: ast.AST) -> Iterator[tuple[str, ast.expr]]:
+    """The names that an assignment defines with their values, or a function that only returns a value."""
+    match node:
+        case ast.Assign(targets=[ast.Tuple(elts=targets)], value=ast.Tuple(elts=values)):
+            yield from zip(map(_last_name, targets), values, strict=False)
+        case ast.Assign(targets=[target]) | ast.AnnAssign(target=target) | ast.NamedExpr(target=target) if node.value:
+            yield _last_name(target), node.value
+        case ast.FunctionDef(body=[ast.Return() as result] | [ast.Expr(), ast.Return() as result]) if result.value:
+            yield node.name, result.value
+
+
+def _feature_of(node: ast.expr, feature_by_name: dict[str, str]) -> str | None:
+    """The feature that an expression tests for, if the expression is a flag, its negation, or `any` or `all` of flags."""
+    match node:
+        case ast.UnaryOp(operand=flag) | ast.Call(func=ast.Name(id="any" | "all"), args=[ast.GeneratorExp(elt=flag)]):
+            return _feature_of(flag, feature_by_name)
+        case ast.Attribute(attr="needs_docker") if "system" not in ast.unparse(node.value):
+            return None  # a kind of cluster has a capability of the same name
+        case ast.Name(id=name, ctx=ast.Load()) | ast.Attribute(attr=name, ctx=ast.Load()):
+            return feature_by_name.get(name) or feature_by_name.get(name.lstrip("_"))
+    return None
+
+
+def _last_name(node: ast.expr) -> str:
+    return getattr(node, "attr", None) or getattr(node, "id", "")
 
 
 def _imported_models(nodes: list[ast.AST]) -> set[str]:
@@ -188,4 +242,4 @@ def import_graph() -> dict[str, set[str]]:
 
 if __name__ == "__main__":
     for case in special_cases():
-        print(f"{case.kind:9}{case.path}:{case.line}: {sources()[case.path].splitlines()[case.line - 1].strip()}")
+        print(f"{case.kind:12}{case.path}:{case.line}: {sources()[case.path].splitlines()[case.line - 1].strip()}")
