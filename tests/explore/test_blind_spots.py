@@ -11,7 +11,8 @@ from pydantic import Field, model_validator
 
 from rashomon.harness.explore.exploration import Exploration, ExplorationBudget
 from rashomon.harness.explore.generate.option_values import describe_unrandomized_options, free_options
-from rashomon.harness.explore.generate.run import describe_contradictions, generate_run
+from rashomon.harness.explore.generate.protocol_runs import describe_contradictions
+from rashomon.harness.explore.generate.run import generate_run
 from rashomon.harness.explore.selftest.cases import cases
 from rashomon.harness.explore.simulate_and_check import explore_run
 from rashomon.harness.spec.run import RunSpec

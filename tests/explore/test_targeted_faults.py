@@ -8,7 +8,8 @@ import pytest
 from pydantic import ValidationError
 
 from rashomon.faults.schedule import PlannedInjection, plan_injections
-from rashomon.harness.explore.generate.run import MIN_SECONDS, generate_run
+from rashomon.harness.explore.generate.run import generate_run
+from rashomon.harness.explore.generate.settings import MIN_SECONDS
 from rashomon.harness.explore.generate.triggered_faults import possible_triggers
 from rashomon.harness.explore.selftest.cases import promised_cases
 from rashomon.harness.explore.shrink.to_scenario import as_scenario

@@ -55,12 +55,14 @@ from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.coverage import Coverage
 from rashomon.harness.explore.exploration import CaseResult, DistinctFinding, Exploration, ExplorationBudget
 from rashomon.harness.explore.generate.option_values import describe_unrandomized_options
-from rashomon.harness.explore.generate.programs import describe_program_search, learn_from_trial
-from rashomon.harness.explore.generate.run import describe_contradictions, generate_run
+from rashomon.harness.explore.generate.programs import describe_program_search
+from rashomon.harness.explore.generate.protocol_runs import describe_contradictions
+from rashomon.harness.explore.generate.run import generate_run
 from rashomon.harness.explore.generate.servers import ExploredServers, describe_server_search
 from rashomon.harness.explore.resume import find_starts
 from rashomon.harness.explore.save import SAVE_SECONDS, at_most_every, replay_command, save_run, shrink_command
 from rashomon.harness.explore.selftest.cases import promised_keys
+from rashomon.harness.explore.subject_kinds import subject_kind
 from rashomon.harness.explore.summary import as_json, write
 from rashomon.harness.files import locked
 from rashomon.harness.runs.directories import make_results_directory
@@ -220,7 +222,7 @@ def _cases_in_virtual_time(
             if reason := why_no_virtual_time():
                 raise NeedsRealTime(reason)
             return None
-        return cases if dry_run else [learn_from_trial(case) for case in cases]
+        return cases if dry_run else [subject_kind(case).prepare(case) for case in cases]
     except NeedsRealTime as error:
         console().print(f"Exploring in real time, because {error.reason}.", markup=False, soft_wrap=True)
         return None

@@ -8,6 +8,7 @@ findings.
 The modules:
 
     exploration         hands seeds to worker processes (`executor`), collects findings, and decides when a case is done
+    subject_kinds       the steps that differ between protocols, programs and servers
     generate/           generates the run for a seed: faults, network, clients, cluster size and options
     simulate_and_check  simulates a run and returns its findings; `coverage` counts what happened in the run
     save, summary       save a run that has a finding as an ordinary run directory, and write `explore.json`

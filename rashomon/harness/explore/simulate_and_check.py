@@ -16,11 +16,10 @@ from rashomon.harness.checkers.run.conditions import causes_first
 from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.coverage import Coverage, count_configuration, count_events
-from rashomon.harness.explore.generate.run import generate_run
+from rashomon.harness.explore.subject_kinds import subject_kind
 from rashomon.harness.history.validate import validate
 from rashomon.harness.outcome import SetAside, check_set_aside, settings_of
-from rashomon.harness.runs.real_time_checks import confirm_in_real_time, rule_out_crash, rule_out_delays
-from rashomon.harness.simulator.programs.clock_choice import NeedsRealTime
+from rashomon.harness.runs.real_time_checks import rule_out_delays
 from rashomon.harness.simulator.programs.mistakes import ProgramMistake
 from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec.run import RunSpec
@@ -116,28 +115,21 @@ class ExploredRun:
 def explore_run(case: RunSpec, seed: int) -> ExploredRun:
     """Generate, simulate and check the run for one seed. Any exception indicates a bug in Rashomon or in the protocol."""
     began = time.monotonic()
-    spec = generate_run(case, seed)
+    subject = subject_kind(case)
+    spec = subject.generate_run(case, seed)
     coverage = Coverage()
     count_configuration(coverage, spec)
     settings = settings_of(spec, case.explore.options if case.explore else ())
     try:
-        simulated = simulate(spec)
-        if spec.cluster_kind.runs_programs:
-            rule_out_delays(spec, simulated)
-            rule_out_crash(spec, simulated)
-        elif spec.cluster_kind.runs_servers:
-            rule_out_delays(spec, simulated)
-            simulated.events += confirm_in_real_time(spec, simulated.events)
+        simulated = subject.simulate(spec)
     except RunFailed as error:
-        reason = str(error)
-        if isinstance(error, NeedsRealTime) and spec.cluster_kind.runs_servers:
-            reason = f"virtual time can't be used, because {error.reason}: explore without `--cluster simulated`"
-        return ExploredRun(undecided=(reason,), coverage=coverage, seconds=time.monotonic() - began, settings=settings)
+        seconds = time.monotonic() - began
+        return ExploredRun(undecided=(str(error),), coverage=coverage, seconds=seconds, settings=settings)
     count_events(coverage, simulated)
     results = _run_checkers(spec, simulated, None)
     findings, undecided = _summarize(simulated, results)
     seconds = time.monotonic() - began
-    recording = simulated if findings and spec.cluster_kind.simulates_executables else None
+    recording = simulated if findings and subject.may_not_repeat else None
     anomalies = tuple(anomalies_of(results, spec.expected_anomalies))
     run = ExploredRun(
         findings, undecided, coverage, simulated.virtual_seconds, seconds, anomalies, recording, settings=settings

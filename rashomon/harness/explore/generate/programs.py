@@ -36,20 +36,20 @@ def implied_faults(case: RunSpec) -> list[str]:
     They take the place of the random message problems that protocols get, so `explore: {network: false}` disables them.
     """
     has_partitions = any(fault_traits(name).isolation is not None for name in case.allowed_faults)
-    if not (case.cluster_kind.runs_programs and has_partitions and (case.explore or ExploreSpec()).network):
+    if not (has_partitions and (case.explore or ExploreSpec()).network):
         return []
     defaults = make_system(case.system.name).explored_faults or ()
     return [name for name in defaults if fault_traits(name).category == "message" and name not in case.allowed_faults]
 
 
 def learn_from_trial(case: RunSpec) -> RunSpec:
-    """Complete the case's key `explore` with what a trial run shows. Cases of protocols are returned unchanged.
+    """Complete the case's key `explore` with what a trial run shows.
 
     Raises `NeedsRealTime` if the program does not work in virtual time. Other errors are left to the explored runs.
     """
-    if not case.cluster_kind.runs_programs:
-        return case
-    allowed, trial, result = case.explore or ExploreSpec(), _trial_run(case), None
+    allowed = case.explore or ExploreSpec()
+    trial = _trial_run(case)
+    result = None
     try:
         result = simulate(trial, trace=True, statuses=False, until_ns=round(trial.duration_seconds * SECOND))
     except NeedsRealTime:

@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Sequence
+from dataclasses import dataclass
 
 from rashomon.faults.fault import RunContext
 from rashomon.harness.explore.generate.option_values import (
@@ -24,11 +25,9 @@ from rashomon.harness.explore.generate.option_values import (
     log_uniform,
     run_rng,
 )
-from rashomon.harness.explore.generate.program_settings import TIME_SCALES
 from rashomon.harness.explore.generate.triggered_faults import (
     discovering_streams,
     message_events,
-    possible_triggers,
     requested_streams,
 )
 from rashomon.harness.fault_catalog import FAULTS, ISOLATE_LEADER, fault_problem, fault_traits
@@ -49,28 +48,35 @@ _CRASH_SECONDS = (0.01, 0.3)
 _STAGGER_SECONDS = (1.0, 3.0)
 
 
+@dataclass(frozen=True)
+class FaultSpace:
+    """The faults that a run may use, and what is known about its system for aiming them."""
+
+    context: RunContext
+    pool: Sequence[FaultChoice]
+    """All faults that the campaign allows."""
+    aimable: Sequence[FaultChoice]
+    """The faults from which targeted faults are made."""
+    timers: Sequence[float]
+    """The system's timeouts in seconds, which some outages outlast."""
+    declared_events: Sequence[str] = ()
+    """The trigger events that the system declares, such as `send vote`."""
+    time_scale: float = 1.0
+    """A factor for the duration of faults at the triggers that the campaign lists."""
+
+
 def is_aimed(allowed: ExploreSpec, seed: int) -> bool:
     """Return whether the run of this seed aims at rare events."""
     return allowed.triggers is None and run_rng(seed, "rare events").random() < SHARE_WITH_TRIGGERED_FAULTS
 
 
 def add_targeted_faults(
-    random_faults: Sequence[FaultStream],
-    faults: Sequence[FaultChoice],
-    allowed: ExploreSpec,
-    timers: Sequence[float],
-    context: RunContext,
-    seed: int,
+    random_faults: Sequence[FaultStream], space: FaultSpace, allowed: ExploreSpec, seed: int
 ) -> list[FaultStream]:
-    """Return the fault streams of a run. In some runs, targeted faults are added to the random ones or replace them.
-
-    random_faults    the streams that were generated for this run, with faults at random times
-    faults           all faults of the campaign
-    timers           the system's timeouts in seconds, which some outages outlast
-    """
+    """Return the fault streams of a run. In some runs, targeted faults are added to the `random_faults` or replace them."""
     triggers = allowed.triggers
-    if context.cluster_kind.runs_programs:
-        faults = [_free_if_random(fault) for fault in faults if not fault_problem(fault.fault, fault.options, context)]
+    faults = space.aimable
+    context = space.context
     # The names of the random streams must not change, or seeds would generate different runs.
     rng = run_rng(seed, "aim")
     without_random_faults = rng.random() < SHARE_WITHOUT_RANDOM_FAULTS
@@ -78,7 +84,7 @@ def add_targeted_faults(
     isolation, triggered = [], []
     is_isolation_requested = any(ISOLATE_LEADER in events for events in (triggers or {}).values())
     if is_aimed(allowed, seed) or (triggers and triggers_sample < SHARE_IF_REQUESTED):
-        triggered = _generate_triggered_faults(faults, allowed, timers, context, seed)
+        triggered = _generate_triggered_faults(space, allowed, seed)
     if triggered and triggers is None:
         return (
             triggered if without_random_faults else [*rng.sample(random_faults, min(1, len(random_faults))), *triggered]
@@ -95,11 +101,11 @@ def add_targeted_faults(
 
 def aimable_outages(faults: Sequence[FaultChoice]) -> list[FaultChoice]:
     """Return the faults that separate a program's node from its peers, and that may be aimed at any node."""
-    outages = (_free_if_random(fault) for fault in faults if fault_traits(fault.fault).outage_phrase)
+    outages = (free_if_random(fault) for fault in faults if fault_traits(fault.fault).outage_phrase)
     return [fault for fault in outages if fault_traits(fault.fault).trigger_seconds and _has_free_target(fault)]
 
 
-def _free_if_random(fault: FaultChoice) -> FaultChoice:
+def free_if_random(fault: FaultChoice) -> FaultChoice:
     """Allow aiming a fault that the campaign directs at one random replica, as the campaigns of `--nemesis` do."""
     placement = fault_traits(fault.fault).options_for_replica("one")
     if any(fault.options.get(name) != value for name, value in placement.items()):
@@ -115,22 +121,19 @@ def _lengthen(stream: FaultStream, factor: float) -> FaultStream:
     return stream.model_copy(update={"choices": choices})
 
 
-def _generate_triggered_faults(
-    faults: Sequence[FaultChoice], allowed: ExploreSpec, timers: Sequence[float], context: RunContext, seed: int
-) -> list[FaultStream]:
+def _generate_triggered_faults(space: FaultSpace, allowed: ExploreSpec, seed: int) -> list[FaultStream]:
     usable = [
         fault
-        for fault in faults
+        for fault in space.aimable
         if fault_traits(fault.fault).trigger_seconds
         and _has_free_target(fault)
-        and not fault_problem(fault.fault, fault.options, context)
+        and not fault_problem(fault.fault, fault.options, space.context)
     ]
-    rng, runs_programs = run_rng(seed, "strikes"), context.cluster_kind.runs_programs
+    rng = run_rng(seed, "strikes")
     if allowed.triggers is None:
-        hints = message_events(allowed.message_types) or ([] if runs_programs else possible_triggers(context.system))
-        return list(discovering_streams(usable, hints, timers, context, rng))
-    factor = run_rng(seed, "time scale").choice(TIME_SCALES) if runs_programs else 1.0
-    return [_lengthen(stream, factor) for stream in requested_streams(usable, allowed.triggers, rng)]
+        hints = message_events(allowed.message_types) or space.declared_events
+        return list(discovering_streams(usable, hints, space.timers, space.context, rng))
+    return [_lengthen(stream, space.time_scale) for stream in requested_streams(usable, allowed.triggers, rng)]
 
 
 def _generate_leader_isolation(

@@ -22,6 +22,9 @@ from rashomon.harness.fault_catalog import FAULTS, ISOLATE_LEADER, fault_traits
 from rashomon.harness.spec.run import FaultChoice, FaultStream, Named, Trigger, TriggerEvent
 from rashomon.node.protocols import protocol_traits
 
+RUN_PER_UNKNOWN_TIMER = 5
+"""A timer that the system does not declare is assumed to fit into a run this many times."""
+
 _MIN_DELAY_MS = 0.001  # from the event to the fault
 _MAX_DELAY_MS = 30.0
 _COOLDOWN_SECONDS = (0.02, 3.0)

@@ -13,7 +13,7 @@ from itertools import count
 
 from rashomon.harness.explore.generate.failover_plans import with_failover_plan
 from rashomon.harness.explore.generate.programs import learn_from_trial
-from rashomon.harness.explore.generate.run import MIN_REPLICAS
+from rashomon.harness.explore.generate.settings import MIN_REPLICAS
 from rashomon.harness.explore.shrink.attempts import BudgetUsedUp
 from rashomon.harness.explore.shrink.budget import ShrinkBudget
 from rashomon.harness.explore.shrink.size import MAX_PROGRAM_STEPS

@@ -21,7 +21,7 @@ from typing import Any, TypeVar
 
 from rashomon.faults.schedule import MIN_INJECTION_SECONDS, subseed
 from rashomon.harness.campaign.case_names import without_seed
-from rashomon.harness.explore.generate.run import MIN_REPLICAS
+from rashomon.harness.explore.generate.settings import MIN_REPLICAS
 from rashomon.harness.explore.shrink.scenario_edits import change_times, likely_operations, sent_seconds
 from rashomon.harness.explore.simulate_and_check import RunFinding
 from rashomon.harness.spec.run import (
