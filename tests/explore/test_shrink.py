@@ -28,7 +28,7 @@ from rashomon.harness.errors import RunFailed
 from rashomon.harness.explore.shrink import shrink as shrink_module
 from rashomon.harness.explore.shrink.budget import ShrinkBudget
 from rashomon.harness.explore.shrink.ddmin import minimize
-from rashomon.harness.explore.shrink.passes import Shrinker
+from rashomon.harness.explore.shrink.protocols import ProtocolShrinker
 from rashomon.harness.explore.shrink.shrink import NotReproduced, RunSize, ShrinkResult, shrink
 from rashomon.harness.explore.shrink.to_scenario import as_scenario
 from rashomon.harness.explore.simulate_and_check import FindingKind, check_run
@@ -442,7 +442,7 @@ def test_passes_end_at_once_when_the_budget_is_used_up(monkeypatch: pytest.Monke
     """For a scenario with thousands of operations, continuing to prepare attempts would take minutes."""
     original, _ = first_finding("majority-off-by-one", seeds=60)
     script = as_scenario(original, simulate(original, trace=True))
-    shrinker = Shrinker(script, check_run(script, simulate(script))[0][0], ShrinkBudget(600, 0, lambda: False))
+    shrinker = ProtocolShrinker(script, check_run(script, simulate(script))[0][0], ShrinkBudget(600, 0, lambda: False))
     prepared = []
     attempt = shrinker._try
     monkeypatch.setattr(shrinker, "_try", lambda **changes: prepared.append(changes) or attempt(**changes))
@@ -507,14 +507,14 @@ def test_the_first_sigterm_ends_the_command_and_it_shows_its_progress_until_then
 def test_what_an_interrupted_search_has_found_is_saved_whole(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     original, _ = first_finding("majority-off-by-one", seeds=60)
     kind = save_with_results(tmp_path / "run", original, 56_692)
-    attempt, calls = Shrinker._try, itertools.count()
+    attempt, calls = ProtocolShrinker._try, itertools.count()
 
-    def interrupted(shrinker: Shrinker, **changes: object) -> bool:
+    def interrupted(shrinker: ProtocolShrinker, **changes: object) -> bool:
         if next(calls) == 5:
             os.kill(os.getpid(), signal.SIGINT)
         return attempt(shrinker, **changes)
 
-    monkeypatch.setattr(Shrinker, "_try", interrupted)
+    monkeypatch.setattr(ProtocolShrinker, "_try", interrupted)
     outcome = CliRunner().invoke(main, ["shrink", str(tmp_path / "run"), "--results", str(tmp_path)])
     assert outcome.exit_code == 130 and snapshot("tried; ended early") in wording(outcome.output), outcome.output
     (shrunk,) = tmp_path.glob("test/*-shrunk")

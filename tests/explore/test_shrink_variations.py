@@ -15,13 +15,10 @@ from rashomon.harness.cli.shrink import print_sizes
 from rashomon.harness.explore.shrink import shrink as shrink_module
 from rashomon.harness.explore.shrink import size
 from rashomon.harness.explore.shrink.budget import ShrinkBudget
-from rashomon.harness.explore.shrink.passes import (
-    MAX_SMALL_FAULTS,
-    MAX_SMALL_OPERATIONS,
-    Shrinker,
-)
+from rashomon.harness.explore.shrink.protocols import ProtocolShrinker
 from rashomon.harness.explore.shrink.scenario_edits import keep_replicas, start_at, swap_replicas
 from rashomon.harness.explore.shrink.shrink import NotReproduced, RunSize, ShrinkResult, shrink
+from rashomon.harness.explore.shrink.size import MAX_SMALL_FAULTS, MAX_SMALL_OPERATIONS
 from rashomon.harness.explore.shrink.to_scenario import as_scenario
 from rashomon.harness.explore.shrink.variations import generate_similar_run, perturb
 from rashomon.harness.explore.simulate_and_check import FindingKind, RunFinding, check_run, has_finding
@@ -47,6 +44,10 @@ CALM = spec(1, nemesis=NemesisSpec(), simulation=SimulationSpec(liveness_seconds
 # Similar runs
 
 
+def similar_run(original: RunSpec, number: int, min_replicas: int = 1) -> RunSpec:
+    return generate_similar_run(original, number, ProtocolShrinker.similar_run_seconds, min_replicas)
+
+
 def test_a_similar_run_is_small_and_has_nothing_new() -> None:
     large = spec(7, replicas=5)
     pool = {(choice.fault, str(choice.options)) for stream in large.nemesis.streams for choice in stream.choices}
@@ -54,7 +55,7 @@ def test_a_similar_run_is_small_and_has_nothing_new() -> None:
         choice.fault: choice.for_seconds for stream in large.nemesis.streams for choice in stream.choices
     }
     for number in range(300):
-        small = generate_similar_run(large, number)
+        small = similar_run(large, number)
         RunSpec.model_validate(small.model_dump())
         choices = [choice for stream in small.nemesis.streams for choice in stream.choices]
         assert {(choice.fault, str(choice.options)) for choice in choices} <= pool, number
@@ -71,27 +72,27 @@ def test_a_similar_run_is_small_and_has_nothing_new() -> None:
 
 def test_a_similar_run_depends_on_the_run_and_a_number_alone() -> None:
     large = spec(7)
-    assert generate_similar_run(large, 3) == generate_similar_run(large, 3) != generate_similar_run(large, 4)
-    assert generate_similar_run(large, 3).seed != generate_similar_run(spec(8), 3).seed
+    assert similar_run(large, 3) == similar_run(large, 3) != similar_run(large, 4)
+    assert similar_run(large, 3).seed != similar_run(spec(8), 3).seed
 
 
 def test_a_similar_run_has_at_least_the_requested_replicas() -> None:
-    assert {generate_similar_run(spec(7, replicas=5), number, min_replicas=4).replicas for number in range(50)} == {
+    assert {similar_run(spec(7, replicas=5), number, min_replicas=4).replicas for number in range(50)} == {
         4,
         5,
     }
-    assert {generate_similar_run(spec(7, replicas=2), number).replicas for number in range(50)} == {2}
+    assert {similar_run(spec(7, replicas=2), number).replicas for number in range(50)} == {2}
 
 
 def test_a_similar_run_has_the_replica_that_all_clients_use() -> None:
     named = spec(7, replicas=5, clients=ClientsSpec(concurrency=6, mode="n4"))
-    assert {generate_similar_run(named, number).replicas for number in range(50)} == {4, 5}
+    assert {similar_run(named, number).replicas for number in range(50)} == {4, 5}
 
 
 def test_every_replica_has_a_client_if_clients_are_pinned() -> None:
     pinned = spec(7, replicas=5, clients=ClientsSpec(concurrency=6, rate_per_second=50, mode="pinned"))
     for number in range(50):
-        small = generate_similar_run(pinned, number)
+        small = similar_run(pinned, number)
         assert small.clients.concurrency >= small.replicas
 
 
@@ -178,7 +179,7 @@ def test_a_run_begins_later_with_another_leader_if_the_finding_stays(monkeypatch
         duration_seconds=6.0,
     )
     found = next(result for result in check_run(both, simulate(both))[0] if result.kind.checker == "linearizable")
-    shrinker = Shrinker(both, found, ShrinkBudget(600, 60, lambda: False))
+    shrinker = ProtocolShrinker(both, found, ShrinkBudget(600, 60, lambda: False))
     shrinker._begin_at_event()
     script = shrinker.smallest.scenario
     assert script is not None and script.faults[-1].options == {"shape": "isolate", "target": "n1"}
@@ -281,7 +282,7 @@ def test_a_budget_is_used_up_by_attempts_and_in_shares() -> None:
 def test_perturbing_never_loses_the_finding() -> None:
     original = spec(1, "majority-off-by-one")
     shrunk = shrink(original, limit_seconds=600, max_attempts=25)
-    shrinker = Shrinker(shrunk.spec, shrunk.finding, ShrinkBudget(600, 40, lambda: False))
+    shrinker = ProtocolShrinker(shrunk.spec, shrunk.finding, ShrinkBudget(600, 40, lambda: False))
     while not shrinker._is_used_up():
         before = shrinker.smallest
         assert shrinker.perturb() == (shrinker.smallest is not before)

@@ -7,7 +7,9 @@ The modules:
     to_scenario       lists all operations, faults and messages of a run, so that each can be removed individually
     attempts          tries one change, and keeps the smallest run so far
     passes            removes one thing after another, as long as the run still has the finding
-    servers           the passes for the servers of a system description, whose runs take seconds
+    protocols         the passes and limits for a protocol class
+    programs          the passes and limits for a Maelstrom program; `executables` has what programs and servers share
+    servers           the passes and limits for the servers of a system description, whose runs take seconds
     scenario_edits    the edits that the passes try; `ddmin` finds the items of a list that are needed
     size              measures a run
     variations        generates similar runs and excerpts of a program's run, and shifts times at random

@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-import hashlib
-import math
 import random
 from typing import Any
 
 from rashomon.harness.explore.shrink.budget import ShrinkBudget
-from rashomon.harness.explore.shrink.scenario_edits import (
-    clip_faults,
-)
+from rashomon.harness.explore.shrink.scenario_edits import clip_faults
 from rashomon.harness.explore.shrink.size import Progress, RunSize
 from rashomon.harness.explore.simulate_and_check import RunFinding, findings_of
 from rashomon.harness.spec.run import RunSpec, ScenarioSpec
@@ -18,10 +14,6 @@ from rashomon.harness.spec.run import RunSpec, ScenarioSpec
 
 class BudgetUsedUp(Exception):
     """Raised to abort the current shrinking pass when the budget is used up."""
-
-
-class PassPostponed(Exception):
-    """Raised to end a pass whose attempts keep failing, so that other passes get a turn."""
 
 
 class ShrinkAttempts:
@@ -45,13 +37,6 @@ class ShrinkAttempts:
         self._share = 1.0
         self._progress = progress
         self._min_replicas = min_replicas
-        self._has_begun = False
-        self._runs_programs = spec.cluster_kind.simulates_executables
-        self._rejected: set[bytes] = set()
-        """The digests of the runs of a program that lacked the finding. Such runs are too slow to try twice."""
-        self._failures = 0
-        self._patience = math.inf
-        """The number of consecutive `_failures` after which the current pass is postponed."""
         self._rng = random.Random(f"{spec.seed}/shaken")
         self._stop_at_violation = finding.kind.checker == "invariants" and bool(self._reproduce(spec, True))
         """Whether attempts may stop at the first violation of an invariant, which saves time."""
@@ -67,22 +52,19 @@ class ShrinkAttempts:
         if self._is_used_up():
             raise BudgetUsedUp
         candidate = clip_faults(self.smallest.model_copy(update=changes))
-        digest = hashlib.sha256(repr(candidate).encode()).digest() if self._runs_programs else None
-        if candidate == self.smallest or digest in self._rejected:
+        if candidate == self.smallest:
             return False
         if self.finding.keeps_operations and RunSize.from_spec(candidate).operations < len(self._scenario.operations):
             return False
-        if self._failures >= self._patience:
-            raise PassPostponed
+        return self._attempt(candidate)
+
+    def _attempt(self, candidate: RunSpec) -> bool:
+        """Simulate a run, and keep it if it has the finding. Return whether it has."""
         self._budget.attempts += 1
         finding = self._reproduce(candidate, self._stop_at_violation)
         self._progress(RunSize.from_spec(self.smallest), self._budget.attempts)
         if finding is not None:
             self.smallest, self._latest_finding = candidate, finding
-            self._failures = 0
-        elif digest is not None and not self._is_used_up():
-            self._rejected.add(digest)
-            self._failures += 1
         return finding is not None
 
     def _reproduce(self, spec: RunSpec, stop_at_violation: bool) -> RunFinding | None:

@@ -7,20 +7,18 @@ simulated run, which is checked like any other.
 
 from __future__ import annotations
 
-import math
-from collections.abc import Callable, Sequence
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from itertools import combinations
+from typing import Any, ClassVar
 
-from rashomon.harness.explore.shrink.attempts import BudgetUsedUp, PassPostponed, ShrinkAttempts
+from rashomon.harness.explore.shrink.attempts import BudgetUsedUp, ShrinkAttempts
 from rashomon.harness.explore.shrink.ddmin import minimize
 from rashomon.harness.explore.shrink.scenario_edits import (
     change_times,
-    default_sizes,
-    default_timeouts,
     join_faults,
     keep_replicas,
-    likely_operations,
     message_type,
     minimize_by_group,
     processes_in_order,
@@ -31,41 +29,46 @@ from rashomon.harness.explore.shrink.scenario_edits import (
     start_at,
     swap_replicas,
 )
-from rashomon.harness.explore.shrink.size import (
-    MAX_PROGRAM_STEPS,
-    MAX_SMALL_FAULTS,
-    MAX_SMALL_OPERATIONS,
-    RunSize,
-)
-from rashomon.harness.explore.shrink.to_scenario import delays_as_messages
-from rashomon.harness.explore.shrink.variations import (
-    SMALL_SIZES,
-    perturb,
-    random_excerpt,
-    snapshot_options_of,
-    with_option,
-)
+from rashomon.harness.explore.shrink.size import MAX_SMALL_FAULTS, MAX_SMALL_OPERATIONS, RunSize
+from rashomon.harness.explore.shrink.variations import perturb
 from rashomon.harness.fault_catalog import fault_traits
-from rashomon.harness.simulator.run import simulate
-from rashomon.harness.spec.run import ClientsSpec, ScenarioFault, ScenarioSpec, SimulationSpec
-from rashomon.harness.workloads import WORKLOADS
+from rashomon.harness.spec.run import RunSpec, ScenarioFault, ScenarioSpec, SimulationSpec
 
-_PATIENCE = 6  # the number of consecutive failures after which a coarse pass over a program's run is postponed
-_THINNED_SHARES = (0.1, 0.3, 0.1, 0.5) * 3  # the fractions of unrelated operations that successive attempts keep
-_EXCERPTS_PER_ROUND = 15
-_STARTUP_FACTOR = 1.2  # with another seed, the first election may take longer
-_SKIPPED_SHARES = (0.8, 0.5, 0.25)  # fractions of the run's duration to remove from its beginning
 _MAX_PAUSES_SECONDS = (0.2, 0.5, 1.0, 2.0)  # the limits that are tried for idle periods
-_SECONDS_AFTER_LAST_OPERATION = (0.1, 0.5, 2.0)
+SECONDS_AFTER_LAST_OPERATION = (0.1, 0.5, 2.0)
 _SECONDS_BEFORE_FIRST_EVENT = 0.2
 _MAX_BEGINNINGS = 24  # `_begin_at_event` skips a run whose events have more distinct times than this
 _FAULT_SHARES = (0.1, 0.25, 0.5)  # fractions of its duration to which a fault is shortened
 _MIN_FAULT_SECONDS = 0.2  # shorter faults, except crashes, have no effect on real replicas
 _PARTITION_MARGIN_SECONDS = 0.02  # around the lost messages that a partition replaces
 
+END_OF_ORIGINAL_RUN = 0.4
+"""The fraction of the budget after which a search usually turns to similar runs."""
 
-class Shrinker(ShrinkAttempts):
-    """Shrinks one run."""
+Pass = Callable[[], object]
+
+
+class Shrinker(ShrinkAttempts, ABC):
+    """Shrinks one run. Each kind of subject has a subclass, which selects the passes and sets the limits of the search."""
+
+    original_run_share: ClassVar[float]
+    """The fraction of the budget in which the original run must show its finding, and is shrunk if there are no plans."""
+    final_run_share: ClassVar[float]
+    """The extra time for simulating the smallest run once more, as a fraction of the time limit."""
+    similar_run_seconds: ClassVar[tuple[float, ...]]
+    """The possible durations of similar runs. If there are none, only the original run is shrunk."""
+    tests_conversion: ClassVar[bool] = True
+    """Whether a run that was converted to a scenario is simulated before it is shrunk, to confirm its finding."""
+
+    @staticmethod
+    def is_small_enough(size: RunSize) -> bool:
+        """Return whether a run is so small that no similar run needs to be tried."""
+        return size.is_small
+
+    @staticmethod
+    def planned_runs(spec: RunSpec, first_number: int, min_replicas: int) -> Iterator[RunSpec]:
+        """Return the similar runs that have a failover plan. They are preferred to other similar runs."""
+        return iter(())
 
     def shrink(self, share: float = 1.0) -> None:
         """Repeat the passes until none makes progress or the fraction `share` of the budget is spent. Can be called again."""
@@ -73,18 +76,12 @@ class Shrinker(ShrinkAttempts):
             return
         self._share = share
         with suppress(BudgetUsedUp):
-            if not self._has_begun and not self._runs_programs:
-                self._has_begun = True
-                self._skip_liveness_check()
-                self._cut_after_finding()
-                if not self.kind.is_about_performance:
-                    self._remove_groups()
-            if self._runs_programs and not (self.kind.is_stall or self.kind.is_about_performance):
-                self._shrink_coarsely()
+            self._begin()
+            passes = self._performance_passes() if self.kind.is_about_performance else self._passes()
             before = None
             while before != self.smallest:
                 before = self.smallest
-                for run_pass in self._passes():
+                for run_pass in passes:
                     run_pass()
             self.minimal = not self._is_used_up()
 
@@ -100,161 +97,31 @@ class Shrinker(ShrinkAttempts):
         self.minimal = self.minimal and not helped
         return helped
 
-    def _passes(self) -> Sequence[Callable[[], object]]:
-        if self.kind.is_about_performance:  # with fewer replicas or other timeouts, any system could be slow
-            return self._end_earlier, self._fewer_operations, self._fewer_faults, self._shorter_faults
-        if self._runs_programs:  # few attempts fit into the budget, so the passes that remove the most come first
-            return (
-                self._cut_after_finding,
-                self._guess_operations,
-                self._remove_message_types,
-                self._fewer_faults,
-                self._fewer_operations,
-                self._end_earlier,
-                self._join_faults,
-                self._begin_at_event,
-                self._partition_for_messages,
-                self._fewer_messages,
-                self._simpler_faults,
-                self._single_targets,
-                self._fewer_replicas,
-                self._shorter_pauses,
-                self._shorter_faults,
-                self._calmer_network,
-                self._fewer_processes,
-            )
-        return (
-            self._end_earlier,
-            self._fewer_operations,
-            self._end_earlier,
-            self._fewer_faults,
-            self._join_faults,
-            self._partition_for_messages,
-            self._fewer_messages,
-            self._begin_at_event,
-            self._fewer_replicas,
-            self._fewer_operations,
-            self._single_targets,
-            self._shorter_faults,
-            self._simpler_faults,
-            self._calmer_network,
-            self._delays_as_messages,
-            self._default_options,
-            self._default_clients,
-            self._shorter_pauses,
-            self._fewer_processes,
-        )
+    @abstractmethod
+    def _begin(self) -> None:
+        """Run the coarse passes, which precede the repeated ones in each call of `shrink`."""
 
-    # Coarse passes that run only once, while the run is still large and every attempt is slow
+    @abstractmethod
+    def _passes(self) -> Sequence[Pass]:
+        """Return the passes that are repeated, in their order."""
 
-    def _shrink_coarsely(self) -> None:
-        """Alternate between removals and excerpts, until a program's run is small or no removal is left to try."""
-        has_more = True
-        while has_more:
-            before, has_more = self.smallest, False
-            for run_pass, patience in (
-                (self._cut_after_finding, _PATIENCE),
-                (self._guess_operations, _PATIENCE),
-                (self._thin_out_operations, math.inf),
-                (self._fewer_operations, _PATIENCE),
-                (self._try_excerpts, math.inf),
-                (self._fewer_faults, _PATIENCE),
-            ):
-                if RunSize.from_spec(self.smallest).steps <= MAX_PROGRAM_STEPS:
-                    return
-                self._patience, self._failures = patience, 0
-                try:
-                    run_pass()
-                except PassPostponed:
-                    has_more = True
-                finally:
-                    self._patience = math.inf
-            has_more = has_more or before != self.smallest
+    def _performance_passes(self) -> Sequence[Pass]:
+        """Return the passes for a finding about speed. With fewer replicas or other timeouts, any system could be slow."""
+        return self._end_earlier, self._fewer_operations, self._fewer_faults, self._shorter_faults
 
-    def _thin_out_operations(self) -> None:
-        """Try random subsets of the operations that include the proof. Each subset gives the elections another chance."""
-        is_read = WORKLOADS[self.smallest.workload.name].is_read
-        for share in _THINNED_SHARES:
-            if RunSize.from_spec(self.smallest).steps <= MAX_PROGRAM_STEPS:
-                return
-            needed = self._rng.choice(likely_operations(self._scenario, self._latest_finding.proof, is_read)[:2])
-            operations = self._scenario.operations
-            kept = [operation for operation in operations if operation in needed or self._rng.random() < share]
-            self._try_scenario(operations=kept)
+    def _try_ending_at(self, end_seconds: float, **scenario_changes: Any) -> None:
+        """Try to remove the operations after `end_seconds`, and to end the run shortly after that time."""
+        earlier = [operation for operation in self._scenario.operations if operation.at_seconds <= end_seconds]
+        scenario = self._scenario.model_copy(update={"operations": earlier, **scenario_changes})
+        self._try(scenario=scenario, duration_seconds=round(end_seconds + SECONDS_AFTER_LAST_OPERATION[0], 3))
 
-    def _try_excerpts(self) -> None:
-        startup_seconds = _STARTUP_FACTOR * self.finding.first_success_ns / 1e9
-        for _ in range(_EXCERPTS_PER_ROUND if self._scenario.faults else 0):
-            changes = random_excerpt(self.smallest, self._latest_finding, startup_seconds, self._rng)
-            steps = RunSize.from_spec(self.smallest).steps
-            if steps > max(MAX_PROGRAM_STEPS, RunSize.from_spec(self.smallest.model_copy(update=changes)).steps):
-                self._try(**changes)
-
-    def _skip_liveness_check(self) -> None:
-        """Try to disable the liveness check at the end of the run, unless the finding is a lack of progress."""
-        if not self.kind.is_stall and self.smallest.simulation.liveness_seconds:
-            self._try_simulation(liveness_seconds=0.0)
-
-    def _cut_after_finding(self) -> None:
-        """Try to remove everything after the last event that proves the finding."""
-        time_ns = (self._latest_finding if self._runs_programs else self.finding).time_ns
-        if time_ns is None or self.kind.is_stall:
-            return
-        end = time_ns / 1e9
-        if self._runs_programs and end + _SECONDS_AFTER_LAST_OPERATION[0] >= self.smallest.duration_seconds:
-            return
-        earlier = [operation for operation in self._scenario.operations if operation.at_seconds <= end]
-        scenario = self._scenario.model_copy(update={"operations": earlier})
-        if self._runs_programs:
-            messages = {name: fate for name, fate in scenario.messages.items() if (sent_seconds(name) or 0.0) <= end}
-            scenario = scenario.model_copy(update={"messages": messages})
-        self._try(scenario=scenario, duration_seconds=round(end + _SECONDS_AFTER_LAST_OPERATION[0], 3))
-
-    def _remove_groups(self) -> None:
-        """Try coarse reductions: skip the start of the run, shorten idle periods, and remove whole keys, kinds of
-        faults, message types, replicas and client processes.
-        """
-        self._try_scenario(messages={})
-        self._skip_beginning()
-        self._shorter_pauses()
-        self._more_snapshots()
-        operations = self._scenario.operations
-        minimize_by_group(operations, lambda operation: operation.key, lambda kept: self._try_scenario(operations=kept))
-        self._end_earlier()
-        faults = self._scenario.faults
-        minimize_by_group(faults, lambda fault: fault.fault, lambda kept: self._try_scenario(faults=kept))
-        self._remove_message_types()
-        self._partition_for_messages()
-        self._fewer_replicas()
-        operations = self._scenario.operations
-        minimize_by_group(
-            operations, lambda operation: operation.process, lambda kept: self._try_scenario(operations=kept)
-        )
+    # The passes that several kinds of subject use
 
     def _remove_message_types(self) -> None:
         messages = list(self._scenario.messages.items())
         minimize_by_group(
             messages, lambda message: message_type(message[0]), lambda kept: self._try_scenario(messages=dict(kept))
         )
-
-    def _skip_beginning(self) -> None:
-        """Try to remove the first 80%, 50% or 25% of the run."""
-        if self.kind.is_stall:
-            return
-        for share in _SKIPPED_SHARES:
-            begin = round(self.smallest.duration_seconds * share, 3)
-            duration = round(self.smallest.duration_seconds - begin, 3)
-            if duration > 0 and self._try(scenario=start_at(self._scenario, begin), duration_seconds=duration):
-                return
-
-    def _more_snapshots(self) -> None:
-        """Try to make the protocol take a snapshot after a few operations instead of hundreds."""
-        for name in snapshot_options_of(self.smallest):
-            for value in SMALL_SIZES:
-                if self._try(system=with_option(self.smallest, name, value).system):
-                    break
-
-    # Passes that are repeated
 
     def _begin_at_event(self) -> None:
         """Try to start the run just before one of its operations or faults, beginning with the last.
@@ -276,14 +143,6 @@ class Shrinker(ShrinkAttempts):
             candidates = (rest, *(swap_replicas(rest, *swap) for swap in swaps))
             if any(self._try(scenario=candidate, duration_seconds=duration) for candidate in candidates):
                 return
-
-    def _guess_operations(self) -> None:
-        """Try to keep little more than the operations that prove the finding, and to deliver all messages."""
-        is_read = WORKLOADS[self.smallest.workload.name].is_read
-        for operations in likely_operations(self._scenario, self._latest_finding.proof, is_read):
-            if self._try_scenario(operations=operations):
-                break
-        self._try_scenario(messages={})
 
     def _fewer_operations(self) -> None:
         minimize(self._scenario.operations, lambda kept: self._try_scenario(operations=kept))
@@ -326,7 +185,7 @@ class Shrinker(ShrinkAttempts):
         if self.kind.is_stall and self._scenario.operations:
             return
         last = max((operation.at_seconds for operation in self._scenario.operations), default=0.0)
-        for seconds in _SECONDS_AFTER_LAST_OPERATION:
+        for seconds in SECONDS_AFTER_LAST_OPERATION:
             if last + seconds < self.smallest.duration_seconds and self._try(duration_seconds=round(last + seconds, 3)):
                 return
 
@@ -341,15 +200,11 @@ class Shrinker(ShrinkAttempts):
                 return
 
     def _try_replicas(self, scenario: ScenarioSpec, count: int) -> bool:
+        return self._try(**self._changes_for_replicas(scenario, count))
+
+    def _changes_for_replicas(self, scenario: ScenarioSpec, count: int) -> dict[str, Any]:
         scenario = keep_replicas(scenario, self.smallest.replica_names[:count])
-        changes = {"replicas": count, "names": self.smallest.names[:count], "scenario": scenario}
-        is_unspecific = self.kind.is_stall or (self.kind.is_crash and not self.finding.crash_signature)
-        if self._runs_programs and is_unspecific and RunSize.from_spec(self.smallest).steps:
-            # A program may not work at all in so small a cluster, which would be a different bug.
-            empty = scenario.model_copy(update={"operations": [], "faults": [], "messages": {}})
-            if self._reproduce(self.smallest.model_copy(update={**changes, "scenario": empty}), False):
-                return False
-        return self._try(**changes)
+        return {"replicas": count, "names": self.smallest.names[:count], "scenario": scenario}
 
     def _single_targets(self) -> None:
         """Try to aim each fault at one named replica, instead of at several replicas or a role."""
@@ -394,31 +249,6 @@ class Shrinker(ShrinkAttempts):
                 self._try_simulation(**{name: default})
         if self.smallest.simulation.jitter_ms:
             self._try_simulation(jitter_ms=0.0)
-
-    def _delays_as_messages(self) -> None:
-        """Try to pin the delay of every message, so that removing one message does not change the delays of later ones."""
-        if (
-            self.smallest.simulation.jitter_ms
-            and not RunSize.from_spec(self.smallest).is_small
-            and not self._is_used_up()
-        ):
-            simulated = simulate(self.smallest, trace=True, interrupt=self._budget.interrupt(self._share))
-            fixed = delays_as_messages(self.smallest, simulated)
-            if self._try(simulation=fixed.simulation, scenario=fixed.scenario):
-                self._remove_message_types()
-
-    def _default_options(self) -> None:
-        """Try to reset the protocol's randomized timeouts and sizes to their defaults."""
-        for changes in default_timeouts(self.smallest):
-            if self._try(**changes):
-                break
-        for name, default in default_sizes(self.smallest):
-            self._try(system=with_option(self.smallest, name, default).system)
-
-    def _default_clients(self) -> None:
-        """Try to disable client retries, and to reset the client timeout to its default."""
-        for changes in ({"attempts": 1}, {"timeout_seconds": ClientsSpec().timeout_seconds}):
-            self._try(clients=self.smallest.clients.model_copy(update=changes))
 
     def _shorter_pauses(self) -> None:
         """Try to shorten the idle periods between events."""

@@ -129,7 +129,7 @@ class PlanShrinker:
 
 def similar_planned_runs(spec: RunSpec, first_number: int, min_replicas: int) -> Iterator[RunSpec]:
     """Yield runs with random plans that use the run's kinds of faults. There are none if the program has no leader."""
-    if not (spec.cluster_kind.runs_programs and spec.allowed_faults) or spec.replicas < MIN_REPLICAS:
+    if not spec.allowed_faults or spec.replicas < MIN_REPLICAS:
         return
     faults = [choice for stream in spec.nemesis.streams for choice in stream.choices]
     # Options that the campaign does not state were chosen at random.

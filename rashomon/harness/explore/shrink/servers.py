@@ -5,10 +5,11 @@ The replicas, the network and the system's options stay as they are. With other 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
 from rashomon.harness.explore.shrink.ddmin import minimize
-from rashomon.harness.explore.shrink.passes import Shrinker
+from rashomon.harness.explore.shrink.executables import ExecutableShrinker
+from rashomon.harness.explore.shrink.passes import Pass
 from rashomon.harness.explore.shrink.scenario_edits import likely_operations
 from rashomon.harness.explore.shrink.size import MAX_SMALL_OPERATIONS
 from rashomon.harness.spec.run import ScenarioOperation
@@ -20,7 +21,10 @@ _LATER_READS = 3
 _THINNED_SHARES = (0.3, 0.3, 0.5, 0.5, 0.5, 0.7, 0.7, 0.7)
 
 
-class ServerShrinker(Shrinker):
+class ServerShrinker(ExecutableShrinker):
+    similar_run_seconds = ()  # trying similar runs would take too long
+    tests_conversion = False  # the test would take as long as several attempts
+
     def _shrink_coarsely(self) -> None:
         if len(self._scenario.operations) <= MAX_SMALL_OPERATIONS:
             return
@@ -82,9 +86,7 @@ class ServerShrinker(Shrinker):
             lambda kept: (bool(kept) or not needs_operation) and self._try_scenario(operations=kept),
         )
 
-    def _passes(self) -> Sequence[Callable[[], object]]:
-        if self.kind.is_about_performance:
-            return super()._passes()
+    def _passes(self) -> Sequence[Pass]:
         return (
             self._cut_after_finding,
             self._fewer_faults,

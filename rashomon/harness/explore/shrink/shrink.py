@@ -9,7 +9,7 @@ must not replace the original bug with such a known limit. The smaller run there
 faults, and keeps the options that the campaign sets. A live replica may be suspected dead only if that also happened in
 the original run.
 
-`rashomon.harness.explore.shrink.passes` shrinks a single run. If the result is still too large to read, similar runs
+The `Shrinker` for the run's kind of subject shrinks a single run. If the result is still too large to read, similar runs
 with the same finding are shrunk instead.
 
 Every simulation and check stops when the time is up or the user interrupts.
@@ -27,10 +27,12 @@ from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.executor import POLL_SECONDS, RemoteExecutor, as_rashomon_error
 from rashomon.harness.explore.shrink.assertions import keep_one_assertion
 from rashomon.harness.explore.shrink.budget import EXTRA_SECONDS, ShrinkBudget
-from rashomon.harness.explore.shrink.passes import Shrinker
-from rashomon.harness.explore.shrink.plans import PlanShrinker, similar_planned_runs
+from rashomon.harness.explore.shrink.passes import END_OF_ORIGINAL_RUN, Shrinker
+from rashomon.harness.explore.shrink.plans import PlanShrinker
+from rashomon.harness.explore.shrink.programs import ProgramShrinker
+from rashomon.harness.explore.shrink.protocols import ProtocolShrinker
 from rashomon.harness.explore.shrink.servers import ServerShrinker
-from rashomon.harness.explore.shrink.size import MAX_PROGRAM_STEPS, Progress, RunSize
+from rashomon.harness.explore.shrink.size import Progress, RunSize
 from rashomon.harness.explore.shrink.to_scenario import as_scenario
 from rashomon.harness.explore.shrink.variations import generate_similar_run
 from rashomon.harness.explore.simulate_and_check import (
@@ -39,11 +41,17 @@ from rashomon.harness.explore.simulate_and_check import (
     same_finding,
     simulate_and_check,
 )
+from rashomon.harness.explore.subject_kinds import PROGRAM_KIND, PROTOCOL_KIND, SERVER_KIND, SubjectKind, subject_kind
 from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec.run import RunSpec
 
+_SHRINKER_BY_KIND: dict[SubjectKind, type[Shrinker]] = {
+    PROTOCOL_KIND: ProtocolShrinker,
+    PROGRAM_KIND: ProgramShrinker,
+    SERVER_KIND: ServerShrinker,
+}
+
 # The fractions of the budget at which the search changes strategy; see `_ShrinkSearch.run`.
-_END_OF_ORIGINAL_RUN = 0.4
 _END_OF_SIMILAR_RUNS = 0.8
 _END_OF_PLANS = 0.9  # leaves time to shrink the scenario of the smallest plan
 _AFTER_FINDING_NS = 100_000_000  # simulated time after the finding, so that pending operations can complete
@@ -100,15 +108,15 @@ def shrink(
     if spec.scenario is not None and spec.scenario.point is not None:  # it refers to steps that shrinking removes
         spec = spec.model_copy(update={"scenario": spec.scenario.model_copy(update={"point": None})})
     budget = ShrinkBudget(limit_seconds, max_attempts, cancelled)
-    runs_programs = spec.cluster_kind.simulates_executables
-    deadline = budget.interrupt(1.0 if runs_programs else _END_OF_ORIGINAL_RUN, EXTRA_SECONDS)
+    subject = subject_kind(spec)
+    shrinker_class = _SHRINKER_BY_KIND[subject]
+    deadline = budget.interrupt(shrinker_class.original_run_share, EXTRA_SECONDS)
     simulated, finding = _simulate_until_found(spec, kind, found_at_ns, deadline)
-    search = _ShrinkSearch(spec, finding, budget, progress, min_replicas, search_number)
+    search = _ShrinkSearch(shrinker_class, spec, finding, budget, progress, min_replicas, search_number)
     scenario_run = spec if spec.scenario is not None else as_scenario(spec, simulated, finding.kind)
     is_converted = scenario_run is not spec
     scenario_run, keeps_operations = keep_one_assertion(scenario_run, simulated, finding.kind, deadline)
-    # For servers, testing the converted run would take as long as several attempts.
-    is_trusted = not is_converted or spec.cluster_kind.runs_servers
+    is_trusted = not (is_converted and shrinker_class.tests_conversion)
     kept = finding if is_trusted and finding.sentence else same_finding(scenario_run, finding, deadline)
     kept = kept and replace(kept, keeps_operations=keeps_operations)
     was_in_time = not deadline.is_set()
@@ -119,12 +127,13 @@ def shrink(
         if not was_in_time:
             raise out_of_time_error(cancelled(), "before a smaller run with this finding was found")
         raise _lost_in_conversion(finding.kind)
-    final_deadline = ShrinkBudget(EXTRA_SECONDS + limit_seconds * runs_programs, None, lambda: False).interrupt()
+    final_seconds = EXTRA_SECONDS + limit_seconds * shrinker_class.final_run_share
+    final_deadline = ShrinkBudget(final_seconds, None, lambda: False).interrupt()
     simulated, findings = simulate_and_check(best.smallest, final_deadline)
     if final_deadline.is_set():
         operations = RunSize.from_spec(best.smallest).operations
         raise out_of_time_error(cancelled(), f"when the run still had {operations:,} operations, too many to be shown")
-    if runs_programs and not any(candidate.kind == best.kind for candidate in findings):
+    if subject.may_not_repeat and not any(candidate.kind == best.kind for candidate in findings):
         if is_trusted and is_converted and best.smallest is scenario_run:
             raise _lost_in_conversion(finding.kind)
         raise NotReproduced(
@@ -154,7 +163,8 @@ def shrink_in_parallel(
     called several times per second. If no search has a result, the first search error is raised, or `KeyboardInterrupt`
     after cancellation.
     """
-    numbers = range(searches if spec.scenario is None and not _keeps_setup(spec, kind) else 1)
+    keeps_setup = _keeps_setup(_SHRINKER_BY_KIND[subject_kind(spec)], kind)
+    numbers = range(searches if spec.scenario is None and not keeps_setup else 1)
     search = partial(shrink, spec, kind, limit_seconds, min_replicas=min_replicas, found_at_ns=found_at_ns)
     executor.check_programs([spec])
     executor.timeout_seconds = limit_seconds + _MAX_SECONDS_AFTER_LIMIT
@@ -210,6 +220,7 @@ class _ShrinkSearch:
 
     def __init__(
         self,
+        shrinker_class: type[Shrinker],
         spec: RunSpec,
         finding: RunFinding,
         budget: ShrinkBudget,
@@ -219,17 +230,17 @@ class _ShrinkSearch:
     ) -> None:
         self.has_used_similar_run = False
         """Whether the smallest run was made from a similar run."""
+        self._shrinker_class = shrinker_class
         self._spec = spec
         self._finding = finding
         self._budget = budget
         self._progress = progress
         self._min_replicas = min_replicas
         self._similar_runs = search_number * _SIMILAR_RUNS_PER_SEARCH
-        self._planned_runs = similar_planned_runs(spec, self._similar_runs, min_replicas)
+        self._planned_runs = shrinker_class.planned_runs(spec, self._similar_runs, min_replicas)
 
     def shrinker(self, spec: RunSpec, finding: RunFinding) -> Shrinker:
-        shrinker_class = ServerShrinker if spec.cluster_kind.runs_servers else Shrinker
-        return shrinker_class(spec, finding, self._budget, self._progress, self._min_replicas)
+        return self._shrinker_class(spec, finding, self._budget, self._progress, self._min_replicas)
 
     def run(self, original: Shrinker | None, size: RunSize) -> Shrinker | None:
         """Return the shrinker that holds the smallest run, or None if no run has the finding.
@@ -240,15 +251,15 @@ class _ShrinkSearch:
             0 %                       40 %                                   80 %                                     100 %
             shrink the original run   generate similar runs and shrink each  perturb the smallest run and shrink it again
         """
-        keeps_setup = _keeps_setup(self._spec, self._finding.kind)
+        keeps_setup = _keeps_setup(self._shrinker_class, self._finding.kind)
         use_similar_runs = self._spec.scenario is None and not keeps_setup
         best = original
         if best is not None and self._spec.failover_plan is not None:
             best = self._shrinker_for(self._spec, self._finding, size) or best
         if best is not None:
-            best.shrink(_END_OF_ORIGINAL_RUN if use_similar_runs else 1.0)
-            if self._spec.cluster_kind.runs_programs and not (self._is_done(best) or next(self._planned_runs, None)):
-                best.shrink()  # without plans, a similar run of a program rarely has the finding
+            best.shrink(END_OF_ORIGINAL_RUN if use_similar_runs else 1.0)
+            if not (self._is_done(best) or next(self._planned_runs, None)):
+                best.shrink(best.original_run_share)  # without plans, the original run gets its whole share
         while not self._is_done(best):
             try_similar = use_similar_runs and (best is None or not self._budget.is_used_up(_END_OF_SIMILAR_RUNS))
             if try_similar:
@@ -273,8 +284,7 @@ class _ShrinkSearch:
         """Return whether the budget is used up, or the smallest run is small enough."""
         if best is None or self._budget.is_used_up():
             return self._budget.is_used_up()
-        size = RunSize.from_spec(best.smallest)
-        return size.steps <= MAX_PROGRAM_STEPS if self._spec.cluster_kind.runs_programs else size.is_small
+        return best.is_small_enough(RunSize.from_spec(best.smallest))
 
     def _shrink_if_smaller(self, best: Shrinker | None, other: Shrinker | None) -> Shrinker | None:
         """Shrink `other` unless it is None, and return whichever of the two shrinkers has the smaller run."""
@@ -293,7 +303,7 @@ class _ShrinkSearch:
         self._similar_runs += 1
         self._budget.attempts += 1
         spec = next(self._planned_runs, None) or generate_similar_run(
-            self._spec, self._similar_runs, self._min_replicas
+            self._spec, self._similar_runs, self._shrinker_class.similar_run_seconds, self._min_replicas
         )
         finding = same_finding(spec, self._finding, self._budget.interrupt())
         return None if finding is None else self._shrinker_for(spec, finding, size)
@@ -313,9 +323,9 @@ class _ShrinkSearch:
         return None if kept is None else self.shrinker(scenario_run, kept)
 
 
-def _keeps_setup(spec: RunSpec, kind: FindingKind) -> bool:
-    """Return whether only the run itself may be shrunk. For servers, trying similar runs would take too long."""
-    return kind.is_stall or kind.is_about_performance or spec.cluster_kind.runs_servers
+def _keeps_setup(shrinker_class: type[Shrinker], kind: FindingKind) -> bool:
+    """Return whether only the run itself may be shrunk."""
+    return kind.is_stall or kind.is_about_performance or not shrinker_class.similar_run_seconds
 
 
 def _weight(size: RunSize) -> tuple[bool, int]:

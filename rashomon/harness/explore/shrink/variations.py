@@ -3,8 +3,8 @@
 For example, a finding may need a message that is in flight just when its sender is partitioned. Removing anything else
 from the run shifts all later times and destroys the coincidence. Two kinds of variation can bring it back:
 
-    generate_similar_run(spec, 7)   a new run of a few seconds, with the same protocol and workload and some of the faults
-    perturb(spec, rng, True)        the same scenario without one or two faults, and with slightly shifted times
+    generate_similar_run   a new run of a few seconds, with the same protocol and workload and some of the faults
+    perturb                the same scenario without one or two faults, and with slightly shifted times
 
 Removing one request changes a program's later random numbers, and with them the winner of every later election. Most
 removals from a long run therefore lose the finding by chance. `random_excerpt` keeps only a few consecutive faults, so the
@@ -17,6 +17,7 @@ run is fast enough to be tried with many seeds, until the elections end as they 
 from __future__ import annotations
 
 import random
+from collections.abc import Sequence
 from typing import Any, TypeVar
 
 from rashomon.faults.schedule import MIN_INJECTION_SECONDS, subseed
@@ -42,8 +43,6 @@ SNAPSHOT_OPTIONS = ("snapshot_every", "compact_every")
 SMALL_SIZES = (1, 2, 4, 8)
 """Small values for the `SNAPSHOT_OPTIONS`, so that even a run with only a few operations takes a snapshot."""
 
-_DURATIONS_SECONDS = (1.6, 2.5, 4.0)
-_PROGRAM_DURATIONS_SECONDS = (2.5, 5.0, 10.0)  # programs have unknown timeouts, and start without a leader
 _OPERATION_COUNTS = (3, 5, 8, 12, 20)
 _FAULT_COUNTS = (0, 1, 1, 2, 2, 3, 4)
 _FAULT_SECONDS = (0.1, 0.4, 1.0)
@@ -56,13 +55,13 @@ _MARGIN_SECONDS = 0.3
 _SQUEEZE = 0.05  # the factor by which the time between the proof's operations outside the excerpt is shortened
 
 
-def generate_similar_run(spec: RunSpec, number: int, min_replicas: int = 1) -> RunSpec:
+def generate_similar_run(spec: RunSpec, number: int, durations: Sequence[float], min_replicas: int = 1) -> RunSpec:
     """Generate a small random run that resembles `spec`, with no scenario and no new kinds of faults. `number` selects
-    the run.
+    the run, which lasts for one of the `durations` in seconds.
     """
     rng = random.Random(f"{spec.seed}/alike/{number}")
     seed = subseed(spec.seed, "alike", number)
-    duration = rng.choice(_PROGRAM_DURATIONS_SECONDS if spec.cluster_kind.runs_programs else _DURATIONS_SECONDS)
+    duration = rng.choice(durations)
     operations = rng.choice(_OPERATION_COUNTS)
     concurrency = min(rng.choice((2, 2, 3, 4)), spec.clients.concurrency)
     min_size = max(MIN_REPLICAS, min_replicas, spec.clients.min_replicas)
