@@ -13,7 +13,7 @@ from itertools import count
 
 from rashomon.harness.explore.generate.failover_plans import with_failover_plan
 from rashomon.harness.explore.generate.programs import learn_from_trial
-from rashomon.harness.explore.generate.run import MIN_REPLICAS
+from rashomon.harness.explore.generate.settings import MIN_REPLICAS
 from rashomon.harness.explore.shrink.attempts import BudgetUsedUp
 from rashomon.harness.explore.shrink.budget import ShrinkBudget
 from rashomon.harness.explore.shrink.size import MAX_PROGRAM_STEPS
@@ -129,7 +129,7 @@ class PlanShrinker:
 
 def similar_planned_runs(spec: RunSpec, first_number: int, min_replicas: int) -> Iterator[RunSpec]:
     """Yield runs with random plans that use the run's kinds of faults. There are none if the program has no leader."""
-    if not (spec.cluster_kind.runs_programs and spec.allowed_faults) or spec.replicas < MIN_REPLICAS:
+    if not spec.allowed_faults or spec.replicas < MIN_REPLICAS:
         return
     faults = [choice for stream in spec.nemesis.streams for choice in stream.choices]
     # Options that the campaign does not state were chosen at random.
