@@ -76,7 +76,9 @@ def test_the_example_of_the_manual_does_what_it_says(capsys: pytest.CaptureFixtu
         code = text[text.rfind("\n", 0, start) + 1 :]
         code = textwrap.dedent(re.split(r"\n```|\Z", code, maxsplit=1)[0].rstrip().removesuffix('"""'))
         exec(compile(code, "example", "exec"), {})
-        assert wording(capsys.readouterr().out).startswith(snapshot("violation\nstale read A read returned ")), code
+        output = capsys.readouterr().out
+        assert output.splitlines()[0] == "violation", code
+        assert wording(output).startswith(snapshot("violation\nstale read A read returned ")), code
 
 
 def test_an_empty_history_is_unknown(tmp_path: Path) -> None:

@@ -636,6 +636,7 @@ def test_a_failed_write_that_was_seen_comes_with_its_error_and_the_question(mode
 def test_the_errors_of_several_failed_writes_are_each_named_once() -> None:
     adds = [("add", 1, None, error) for error in ("timeout", "status 504", "timeout")]
     (finding,) = check(events_of(*adds, ("read", None, 3, None)), "counter").findings
+    assert finding.anomaly == "failed write seen"
     assert wording(finding.sentence).endswith(
         snapshot(
             'If the client is untested, check that "timeout" and "status 504" always mean that the operation had '

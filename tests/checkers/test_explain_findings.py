@@ -137,7 +137,7 @@ def test_a_write_that_failed_must_not_be_seen() -> None:
     rejected = at(1, "write", 99, None, 1, 2)
     rejected.type = "fail"
     finding = only_finding(at(2, "read", None, 99, 3, 4), failed=[rejected])
-    assert finding.anomaly == snapshot("failed write seen")
+    assert finding.anomaly == "failed write seen"
     assert snapshot("p1's write of 99 (n1) began at 1.000 s and failed, so it must not take effect.") in wording(
         finding.sentence
     )
@@ -145,7 +145,7 @@ def test_a_write_that_failed_must_not_be_seen() -> None:
 
 def test_value_from_the_future() -> None:
     finding = only_finding(at(1, "read", None, 5, 1, 2), at(2, "write", 5, None, 3, 4))
-    assert finding.anomaly == snapshot("value from the future")
+    assert finding.anomaly == "value from the future"
     assert finding.sentence == snapshot(
         "A read returned a value before it was written.\n"
         "p1 read 5 (n1) between 1.000 s and 2.000 s.\n"
@@ -157,7 +157,7 @@ def test_two_cas_from_one_value() -> None:
     finding = only_finding(
         at(1, "write", 5, None, 1, 2), at(2, "cas", [5, 6], True, 3, 5), at(3, "cas", [5, 7], True, 4, 6)
     )
-    assert finding.anomaly == snapshot("two CAS from one value")
+    assert finding.anomaly == "two CAS from one value"
     assert finding.sentence == (
         snapshot(
             "Two compare-and-sets both replaced the same value.\n"
@@ -172,7 +172,7 @@ def test_two_cas_from_one_value_of_unknown_outcome() -> None:
     finding = only_finding(
         at(1, "cas", [None, 6], None, 1, None), at(2, "cas", [None, 7], True, 1, 2), at(3, "read", None, 6, 3, 4)
     )
-    assert finding.anomaly == snapshot("two CAS from one value")
+    assert finding.anomaly == "two CAS from one value"
     assert snapshot(
         "Two compare-and-sets both replaced the same value.\n"
         "p1's cas null -> 6 (n1) began at 1.000 s, with unknown outcome.\n"
@@ -186,7 +186,7 @@ def test_cas_on_a_stale_value() -> None:
     finding = only_finding(
         at(1, "write", 5, None, 1, 2), at(2, "write", 6, None, 3, 4), at(3, "cas", [5, 7], True, 5, 6)
     )
-    assert finding.anomaly == snapshot("cas on a stale value")
+    assert finding.anomaly == "cas on a stale value"
     assert wording(finding.sentence).startswith(
         snapshot(
             "A compare-and-set succeeded on a value that had already been overwritten.\n"
@@ -209,7 +209,7 @@ def test_the_second_violation_of_a_chain_is_proved_without_the_first() -> None:
     found = [
         (finding.anomaly, len(finding.operations)) for finding in run_check(set_positions_by_time(history)).findings
     ]
-    assert found == [(snapshot("cas on a stale value"), 3), (snapshot("cas on a stale value"), 4)]
+    assert found == [("cas on a stale value", 3), ("cas on a stale value", 4)]
 
 
 def test_cas_rejected_wrongly() -> None:
@@ -248,7 +248,7 @@ def test_order_reversed() -> None:
 
 def test_cas_operations_that_form_a_cycle() -> None:
     finding = only_finding(at(1, "cas", [5, 6], True, 1, 5), at(2, "cas", [6, 5], True, 1, 5))
-    assert finding.anomaly == snapshot("cas in a circle")
+    assert finding.anomaly == "cas in a circle"
 
 
 def test_a_value_derived_from_an_overwritten_value() -> None:

@@ -281,7 +281,7 @@ def test_a_wrongly_rejected_acquire_is_explained_with_the_release() -> None:
         ("release", "b", None, 8, None),
     ]
     (finding, *_) = findings("lock", *rows)
-    assert finding.anomaly == snapshot("acquire refused wrongly")
+    assert finding.anomaly == "acquire refused wrongly"
 
 
 def test_the_same_finding_is_not_reported_twice() -> None:

@@ -151,14 +151,18 @@ def test_reaching_a_limit_exits_with_2(tmp_path: Path) -> None:
 
 
 def test_the_well_known_level_comes_first_and_the_demand_is_named() -> None:
-    assert check(events(SKEW)).sentence == (
+    result = check(events(SKEW))
+    assert result.verdict == "valid"
+    assert result.sentence == (
         snapshot(
             "snapshot isolation, not serializable: all 2 transactions satisfy strong-snapshot-isolation "
             "(PostgreSQL's REPEATABLE READ, Oracle's SERIALIZABLE); required: read-committed and no lost write, "
             "because no level was specified"
         )
     )
-    assert wording(check(events("+x1 | x= | x=1", overlapping=False)).sentence).startswith(
+    result = check(events("+x1 | x= | x=1", overlapping=False))
+    assert result.verdict == "valid"
+    assert wording(result.sentence).startswith(
         snapshot(
             "serializable, not strict serializable: all 3 transactions satisfy strong-session-serializable and "
             "strong-read-committed, not strong-read-atomic;"
@@ -168,8 +172,10 @@ def test_the_well_known_level_comes_first_and_the_demand_is_named() -> None:
 
 def test_other_names_of_a_level_follow_that_level() -> None:
     history = events("x= +y1 | y= +x2") + [{**event, "process": 2} for event in events("x=")]
+    result = check(history)
+    assert result.verdict == "unknown"  # the last read misses a write
     assert snapshot("snapshot-isolation (PostgreSQL's REPEATABLE READ, Oracle's SERIALIZABLE) and strong-") in wording(
-        check(history).sentence
+        result.sentence
     )
 
 

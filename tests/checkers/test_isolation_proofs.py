@@ -43,6 +43,7 @@ def test_a_proof_shows_the_transactions_that_fix_an_order(text: str, model: str,
 
 def test_a_witness_is_introduced_with_what_it_did() -> None:
     finding = only_finding(events("+x1 +x2 | x=2,1"), "read-committed")
+    assert finding.anomaly == "appends out of order"
     assert wording(finding.sentence).endswith(snapshot("This also depends on T2 (event 4), which read [2, 1] in x."))
 
 

@@ -53,13 +53,19 @@ def text_of(result: CheckResult) -> list[str]:
     return f"{finding.anomaly}: {finding.sentence}".split("\n")
 
 
-def explanation(*calls: Call) -> list[str]:
-    return text_of(check(events_of(*calls)))
+def explanation(*calls: Call, anomaly: str) -> list[str]:
+    """Assert that the calls show this anomaly, and return the lines of the finding."""
+    result = check(events_of(*calls))
+    assert result.verdict == "violation"
+    assert [finding.anomaly for finding in result.findings] == [anomaly]
+    return text_of(result)
 
 
 def test_gaps_short_polls_and_late_messages_are_valid() -> None:
     calls = [send(7, 1000), send(8, 1005), poll(0), poll(0, [1000, 7]), poll(1001), poll(1001, [1005, 8])]
-    assert check(events_of(*calls)).sentence == snapshot(
+    result = check(events_of(*calls))
+    assert result.verdict == "valid"
+    assert result.sentence == snapshot(
         "2 acknowledged messages in 1 log; none was lost, repeated, reordered or skipped"
     )
 
@@ -89,7 +95,7 @@ def test_final_polls_wait_for_a_message_only_if_a_log_may_lag(logs: list[list[An
 
 
 def test_two_messages_at_one_offset() -> None:
-    assert explanation(send(7, 0), send(8, 0, 4), poll_all([0, 8])) == snapshot(
+    assert explanation(send(7, 0), send(8, 0, 4), poll_all([0, 8]), anomaly="log position taken twice") == snapshot(
         [
             'log position taken twice: Two messages have offset 0 in log "a".',
             "p0 sent 7 and was given offset 0 between 1.000 s and 2.000 s.",
@@ -99,7 +105,7 @@ def test_two_messages_at_one_offset() -> None:
 
 
 def test_one_message_at_two_offsets() -> None:
-    assert explanation(send(7, 0), poll(0, [0, 7], [1, 7])) == snapshot(
+    assert explanation(send(7, 0), poll(0, [0, 7], [1, 7]), anomaly="appended twice") == snapshot(
         [
             'appended twice: The message 7 of log "a" was sent once, but has offsets 0 and 1.',
             "p0 sent 7 and was given offset 0 between 1.000 s and 2.000 s.",
@@ -109,7 +115,9 @@ def test_one_message_at_two_offsets() -> None:
 
 
 def test_a_message_whose_send_failed() -> None:
-    assert explanation(send(7, None, type="fail", error="error 11"), poll(0, [0, 7])) == snapshot(
+    assert explanation(
+        send(7, None, type="fail", error="error 11"), poll(0, [0, 7]), anomaly="failed write seen"
+    ) == snapshot(
         [
             'failed write seen: The message 7 of log "a" was polled, although its send had failed.',
             "p0 failed to send 7 between 1.000 s and 2.000 s.",
@@ -120,13 +128,13 @@ def test_a_message_whose_send_failed() -> None:
 
 
 def test_messages_that_were_not_sent_yet() -> None:
-    assert explanation(send(1, 0), poll(0, [0, 1], [1, True])) == snapshot(
+    assert explanation(send(1, 0), poll(0, [0, 1], [1, True]), anomaly="value from nowhere") == snapshot(
         [
             'value from nowhere: The message true of log "a" was polled, but never sent.',
             "p1 polled true at offset 1 between 3.000 s and 4.000 s.",
         ]
     )
-    assert explanation(poll(0, [0, 7]), send(7, 0)) == snapshot(
+    assert explanation(poll(0, [0, 7]), send(7, 0), anomaly="value from the future") == snapshot(
         [
             'value from the future: The message 7 of log "a" was polled before it was sent.',
             "p1 polled 7 at offset 0 between 1.000 s and 2.000 s.",
@@ -137,7 +145,7 @@ def test_messages_that_were_not_sent_yet() -> None:
 
 def test_a_poll_that_skips_a_message() -> None:
     sends, final = [send(7, 0), send(8, 1), send(9, 2)], poll_all([0, 7], [1, 8], [2, 9])
-    assert explanation(*sends, poll(0, [0, 7]), poll(1, [2, 9]), final) == snapshot(
+    assert explanation(*sends, poll(0, [0, 7]), poll(1, [2, 9]), final, anomaly="skipped entry") == snapshot(
         [
             'skipped entry: A poll of log "a" skipped offset 1, which holds a message.',
             "p0 sent 8 and was given offset 1 between 3.000 s and 4.000 s.",
@@ -145,10 +153,10 @@ def test_a_poll_that_skips_a_message() -> None:
             "A poll may stop early, but must not return offset 2 without offset 1.",
         ]
     )
-    assert explanation(*sends, poll(0, [1, 8]), final)[-1] == snapshot(
+    assert explanation(*sends, poll(0, [1, 8]), final, anomaly="skipped entry")[-1] == snapshot(
         "The violation is real, but Maelstrom would let this pass: it compares a poll only with the same client's previous poll, and not with the requested offset."
     )
-    assert explanation(*sends, poll(0, [0, 7], [2, 9])) == snapshot(
+    assert explanation(*sends, poll(0, [0, 7], [2, 9]), anomaly="lost entry") == snapshot(
         [
             'lost entry: The message 8 of log "a" was lost.',
             "p0 sent 8 and was given offset 1 between 3.000 s and 4.000 s.",
@@ -160,13 +168,13 @@ def test_a_poll_that_skips_a_message() -> None:
 
 def test_a_poll_that_goes_back() -> None:
     sends = [send(7, 0), send(8, 1)]
-    assert explanation(*sends, poll(0, [0, 7]), poll(1, [0, 7], [1, 8])) == snapshot(
+    assert explanation(*sends, poll(0, [0, 7]), poll(1, [0, 7], [1, 8]), anomaly="offset went back") == snapshot(
         [
             'offset went back: A poll of log "a" returned offset 0, but had to start at 1.',
             "p1 polled from offset 1 and received [[0, 7], [1, 8]] between 7.000 s and 8.000 s.",
         ]
     )
-    assert explanation(*sends, poll(0, [1, 8], [0, 7])) == snapshot(
+    assert explanation(*sends, poll(0, [1, 8], [0, 7]), anomaly="offset went back") == snapshot(
         [
             'offset went back: A poll of log "a" returned offset 0 after offset 1.',
             "p1 polled from offset 0 and received [[1, 8], [0, 7]] between 5.000 s and 6.000 s.",
@@ -178,13 +186,15 @@ def test_a_poll_that_goes_back() -> None:
 def test_a_long_response_is_shortened_to_the_wrong_part() -> None:
     pairs = [[number, number] for number in range(100)]
     calls = [*(send(*pair) for pair in pairs), poll(0, *pairs), poll(0, *pairs[:50], *pairs[51:])]
-    assert explanation(*calls)[2] == snapshot(
+    assert explanation(*calls, anomaly="skipped entry")[2] == snapshot(
         "p1 polled from offset 0 and received [..., [48, 48], [49, 49], [51, 51], [52, 52], [53, 53], ...] between 203.000 s and 204.000 s."
     )
 
 
 def test_a_sender_whose_offsets_go_back() -> None:
-    assert explanation(send(7, 1), assign({"b": 0}, 0), send(8, 0), poll_all([0, 8], [1, 7])) == snapshot(
+    assert explanation(
+        send(7, 1), assign({"b": 0}, 0), send(8, 0), poll_all([0, 8], [1, 7]), anomaly="offset went back"
+    ) == snapshot(
         [
             'offset went back: A client\'s messages are in the wrong order in log "a".',
             "p0 sent 7 and was given offset 1 between 1.000 s and 2.000 s.",
@@ -198,7 +208,7 @@ def test_a_sender_whose_offsets_go_back() -> None:
 
 def test_a_committed_offset_that_nobody_reached() -> None:
     calls, final = [send(7, 0), send(8, 1), send(9, 2), poll(0, [0, 7])], poll_all([0, 7], [1, 8], [2, 9])
-    assert explanation(*calls, assign({"a": 2}), final) == snapshot(
+    assert explanation(*calls, assign({"a": 2}), final, anomaly="committed offset too high") == snapshot(
         [
             'committed offset too high: Log "a" has the committed offset 2, which no client committed.',
             "p0 sent 8 and was given offset 1 between 3.000 s and 4.000 s.",
@@ -212,7 +222,7 @@ def test_a_committed_offset_that_nobody_reached() -> None:
 
 
 def test_a_message_that_the_final_polls_miss() -> None:
-    assert explanation(send(7, 0), poll(0, [0, 7]), poll_all()) == snapshot(
+    assert explanation(send(7, 0), poll(0, [0, 7]), poll_all(), anomaly="lost entry") == snapshot(
         [
             'lost entry: The message 7 of log "a" was lost.',
             "p0 sent 7 and was given offset 0 between 1.000 s and 2.000 s.",

@@ -65,9 +65,9 @@ def test_failed_operations_are_named_next_to_the_linearized_operations() -> None
         return {"index": index, "time": index, "type": kind, "process": 0, "f": "write", "key": "x", "value": value}
 
     history = [event(0, "invoke", 1), event(1, "ok", 1), event(2, "invoke", 2), event(3, "fail", 2)]
-    assert run_checker(Linearizable(), history, OPTIONS).sentence == (
-        snapshot("the only operation on 1 key is linearizable; 1 more failed")
-    )
+    result = run_checker(Linearizable(), history, OPTIONS)
+    assert result.verdict == "valid"
+    assert result.sentence == (snapshot("the only operation on 1 key is linearizable; 1 more failed"))
 
 
 def test_positions_decide_where_times_are_equal() -> None:
@@ -142,11 +142,12 @@ def test_operations_of_unknown_outcome_are_named_where_a_search_ends() -> None:
     for op in history:
         if op.f == "write":
             op.type, op.return_ns, op.ended = "info", None, None
-    sentence = check(history, Limits(time_seconds=0.3)).sentence
+    result = check(history, Limits(time_seconds=0.3))
+    assert result.verdict == "unknown"
     assert snapshot(
         "and 31 operations with an unknown outcome (starting with p1's write of 1 at 0.000 s) were pending"
-    ) in wording(sentence)
-    assert snapshot("rotate keys sooner") in wording(sentence)
+    ) in wording(result.sentence)
+    assert snapshot("rotate keys sooner") in wording(result.sentence)
 
 
 @pytest.mark.long

@@ -34,7 +34,9 @@ def test_older_records_and_lists_before_the_end_are_ignored() -> None:
     events = events_of(steps, [listed(["old", "old", "a"], 2), listed(["a", None], 3)])
     for event in events:
         event["replica"] = "n2" if event.get("replica") == "n1" else event.get("replica")
-    assert check_events(events).sentence == snapshot(
+    result = check_events(events)
+    assert result.verdict == "valid"
+    assert result.sentence == snapshot(
         "the final lists of both nodes contain every acknowledged record (1 in all) exactly once"
     )
 
@@ -63,20 +65,19 @@ def test_a_duplicate_says_who_repeated_the_request(attempts: int, line: str) -> 
 
 def test_a_lost_record() -> None:
     (finding,) = check_events(events_of([create("a"), create("b")], [listed(["b"])])).findings
-    assert (finding.anomaly, finding.sentence.splitlines()) == snapshot(
-        (
-            "lost element",
-            [
-                'The acknowledged record "a" was lost.',
-                'p1\'s create of "a" (n1) was acknowledged at 1.000 s.',
-                "The final list of n1 began at 5.000 s, and did not contain it.",
-            ],
-        )
+    assert finding.anomaly == "lost element"
+    assert finding.sentence.splitlines() == snapshot(
+        [
+            'The acknowledged record "a" was lost.',
+            'p1\'s create of "a" (n1) was acknowledged at 1.000 s.',
+            "The final list of n1 began at 5.000 s, and did not contain it.",
+        ]
     )
 
 
 def test_a_record_that_one_replica_lacks() -> None:
     (finding,) = check_events(events_of([create("a")], [listed(["a"]), listed(None, 2)])).findings
+    assert finding.anomaly == "lost element"
     assert finding.sentence.splitlines() == snapshot(
         [
             'The acknowledged record "a" is still missing on n2.',
@@ -91,9 +92,8 @@ def test_a_refused_record_must_not_exist() -> None:
     events = events_of([create("a"), create("b")], [listed(["a", "b"])])
     events[1] |= {"type": "fail", "error": "status 409"}
     (finding,) = check_events(events).findings
-    assert (finding.anomaly, finding.sentence.splitlines()[0]) == snapshot(
-        ("failed write seen", 'The record "a" exists, although creating it failed.')
-    )
+    assert finding.anomaly == "failed write seen"
+    assert finding.sentence.splitlines()[0] == snapshot('The record "a" exists, although creating it failed.')
 
 
 @pytest.mark.parametrize("size", [1, 7, 24])
@@ -164,11 +164,9 @@ def test_only_a_standby_needs_no_final_list(outcome: str, error: str, has_listed
 
 def test_a_list_of_the_wrong_field_is_not_blamed_on_the_system() -> None:
     result = check_events(events_of([listed([]), *map(create, "abc")], [listed([1, 2, 3])]))
-    assert (result.verdict, result.sentence) == snapshot(
-        (
-            "unknown",
-            '`list` returned values such as 1, but never a value that was created, such as "a": make its result the array of the created values',
-        )
+    assert result.verdict == "unknown"
+    assert result.sentence == snapshot(
+        '`list` returned values such as 1, but never a value that was created, such as "a": make its result the array of the created values'
     )
 
 

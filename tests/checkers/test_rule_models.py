@@ -84,6 +84,7 @@ def test_only_maelstrom_programs_get_the_remark_and_only_if_maelstrom_would_pass
 
 def test_unexpected_elements_are_explained() -> None:
     result = check_run("eventual-set", [read(0, [2]), add(0, 1), add(0, 2), read(0, ["1"])], [read(0, [1, 2])])
+    assert [finding.anomaly for finding in result.findings] == ["value from the future", "phantom element"]
     assert [(finding.anomaly, finding.sentence) for finding in result.findings] == snapshot(
         [
             (
@@ -108,10 +109,13 @@ p0 added 1, which is a different JSON value.\
 
 def test_an_unacknowledged_element_is_required_once_it_was_read() -> None:
     final = [read(0, [7]), read(1, [])]
-    assert check_run("eventual-set", [add(2, 7, TIMEOUT)], [*final, read(2, [])]).sentence == snapshot(
+    result = check_run("eventual-set", [add(2, 7, TIMEOUT)], [*final, read(2, [])])
+    assert result.verdict == "unknown"
+    assert result.sentence == snapshot(
         "the final reads differ, but only in updates that had not been acknowledged and may still be on their way: wait longer before the final reads"
     )
     result = check_run("eventual-set", [add(2, 7, TIMEOUT), read(0, [7])], final)
+    assert result.findings[0].anomaly == "lost element"
     assert result.findings[0].sentence == snapshot("""\
 n1 still lacks the element 7 in its final read.
 p2 tried to add 7 (n2) at 0.000 s, with unknown outcome.
@@ -176,6 +180,7 @@ The violation is real, but Maelstrom would let this pass: it checks only the fin
 
 def test_a_counter_that_only_grows_keeps_an_unacknowledged_add_that_was_read() -> None:
     result = check_run("eventual-counter", [add(1, 2, TIMEOUT), read(0, 2)], [read(0, 0)])
+    assert result.findings[0].anomaly == "counter too low"
     assert result.findings[0].sentence == snapshot("""\
 The final read of n0 is too low: 0.
 p0 read 2 (n0) by 3.000 s, and no add is negative.
@@ -243,8 +248,9 @@ p0 read [-2, 12] (n0) by 5.000 s, a total of 10. Transfers cannot change that to
 @pytest.mark.parametrize("checker", ["linearizable", "sequential", "consistency"])
 def test_a_rule_model_is_never_searched_for_an_order(checker: str) -> None:
     result = check_run(checker, [(0, "echo", 1, 2)], model=MODELS["echo"]())
-    assert (result.verdict, result.sentence) == snapshot(
-        ("unknown", "the model echo has its own rules instead of a sequential specification: remove this checker")
+    assert result.verdict == "unknown"
+    assert result.sentence == snapshot(
+        "the model echo has its own rules instead of a sequential specification: remove this checker"
     )
     with pytest.raises(BadInput, check=message_matches(snapshot("remove --consistency"))):
         check(events_of([(0, "echo", 1, 2)]), consistency="sequential")
@@ -326,12 +332,9 @@ def test_a_correct_broadcast_is_not_accused_wherever_its_file_ends(tmp_path: Pat
 
 def test_the_history_of_a_run_stays_linearizable_by_default() -> None:
     result = check(events_of([add(0, 7), read(0, 0)], [read(0, 7)]))
-    assert (result.checker, result.verdict, result.statistics["warning"]) == snapshot(
-        (
-            "linearizable",
-            "violation",
-            "the last reads are all correct: use --model eventual-counter if stale reads are allowed",
-        )
+    assert (result.checker, result.verdict) == ("linearizable", "violation")
+    assert result.statistics["warning"] == snapshot(
+        "the last reads are all correct: use --model eventual-counter if stale reads are allowed"
     )
 
 

@@ -106,6 +106,7 @@ def test_a_token_belongs_to_one_incarnation_of_a_replica() -> None:
     checker.killed("n1")
     observe_all(checker, ("n1", Exclusive(INVARIANT, "ballot 3")))
     assert sentences(checker) == [snapshot("n1 reused ballot 3 after a restart.")]
+    assert [violation.invariant for violation in checker.violations] == [INVARIANT]
 
 
 def test_a_new_leader_knows_all_requests_acknowledged_before_its_candidacy() -> None:
@@ -133,6 +134,7 @@ def test_a_new_leader_knows_all_clients() -> None:
     acknowledge(checker, "n1", "c", 4)
     observe_all(checker, ("n2", Exclusive(INVARIANT, "ballot 3")), ("n2", BecomesLeader(INVARIANT, "ballot 3", {})))
     assert wording(sentences(checker)[0]).endswith(snapshot("knew no request of this client."))
+    assert [violation.invariant for violation in checker.violations] == [INVARIANT]
 
 
 @pytest.mark.parametrize("first", ["the belief", "the other's word"])

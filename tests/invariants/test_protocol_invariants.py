@@ -117,7 +117,9 @@ def test_the_promise_of_a_replica_that_was_replaced_still_counts() -> None:
 def test_a_leader_needs_the_promises_of_a_majority() -> None:
     cluster = multi_paxos().append("n3", type="promise", ballot=(2, 3))
     cluster.send("n3", "n2", "accept", ballot=(2, 3), entries=[[1, B]], commit=0)
-    assert snapshot("Replicas that had promised this ballot: n3.") in wording(next(iter(cluster.violated.values())))
+    assert snapshot("Replicas that had promised this ballot: n3.") in wording(
+        cluster.violated["a decree is proposed only if no other can be chosen under a lower ballot"]
+    )
 
 
 def test_a_promise_never_decreases_even_after_a_snapshot() -> None:
@@ -144,37 +146,41 @@ It went back from ballot 5.1 to ballot 4.2.\
 )
 def test_an_acceptor_reports_only_state_that_is_on_its_disk(report: tuple[str, dict[str, Any]]) -> None:
     cluster = accept(multi_paxos(), "n2", 1, A).send("n2", "n3", report[0], **report[1])
-    assert list(cluster.violated) == [snapshot("what an acceptor tells is what it has on disk")]
+    assert list(cluster.violated) == ["what an acceptor tells is what it has on disk"]
 
 
 def test_an_accepted_decree_stays_when_the_journal_is_replaced() -> None:
     cluster = accept(multi_paxos(), "n2", 1, A)
     compacted = {"type": "snapshot", "applied": 0, "machine": {}, "clients": {}}
     cluster.compact("n2", compacted, {"type": "promise", "ballot": (1, 1)})
-    assert list(cluster.violated) == [snapshot("what an acceptor tells is what it has on disk")]
+    assert list(cluster.violated) == ["what an acceptor tells is what it has on disk"]
 
 
 def test_a_decided_decree_was_accepted_by_a_majority() -> None:
     cluster = accept(multi_paxos(), "n1", 1, A).send("n1", "n2", "commit", ballot=(1, 1), commit=1)
-    assert snapshot("It was accepted by n1 under ballot 1.1.") in wording(next(iter(cluster.violated.values())))
+    assert snapshot("It was accepted by n1 under ballot 1.1.") in wording(
+        cluster.violated["a slot holds one decree, which a majority has accepted under one ballot"]
+    )
 
 
 def test_a_ballot_belongs_to_one_incarnation() -> None:
     cluster = multi_paxos().send("n1", "n2", "prepare", ballot=(1, 1))
     cluster.monitor.start(0, "n1", [{"type": "promise", "ballot": (1, 1)}])
     cluster.send("n1", "n2", "prepare", ballot=(1, 1))
-    assert list(cluster.violated) == [snapshot("a ballot belongs to one incarnation of one replica")]
+    assert list(cluster.violated) == ["a ballot belongs to one incarnation of one replica"]
 
 
 def test_responses_match_executing_the_log_in_order() -> None:
     cluster = accept(multi_paxos(), "n1 n2", 1, A)
     cluster.respond("n1", cluster.send_request("n1", 1, f="write"), result=7)
     assert snapshot("Executed in log order, the request returns nothing.") in wording(
-        next(iter(cluster.violated.values()))
+        cluster.violated["what is acknowledged was executed, with that result"]
     )
     cluster = accept(multi_paxos(), "n1", 1, A)
     cluster.respond("n1", cluster.send_request("n1", 1, f="write"))
-    assert snapshot("c before it was committed.") in wording(next(iter(cluster.violated.values())))
+    assert snapshot("c before it was committed.") in wording(
+        cluster.violated["what is acknowledged was executed, with that result"]
+    )
 
 
 def test_a_snapshot_matches_the_log() -> None:
@@ -225,8 +231,8 @@ def test_a_replica_has_one_vote_in_a_term() -> None:
 
 
 def test_a_leader_has_the_votes_of_a_majority_and_is_the_only_leader() -> None:
-    assert snapshot("a leader has the votes of a majority") in wording(elect(raft(), "n3", 2, "n3").violated)
-    assert snapshot("a term has one leader, in one incarnation") in wording(elect(raft(), "n3", 1, "").violated)
+    assert "a leader has the votes of a majority" in elect(raft(), "n3", 2, "n3").violated
+    assert "a term has one leader, in one incarnation" in elect(raft(), "n3", 1, "").violated
 
 
 def test_a_vote_is_given_only_to_a_log_that_is_up_to_date() -> None:
@@ -234,7 +240,7 @@ def test_a_vote_is_given_only_to_a_log_that_is_up_to_date() -> None:
     cluster.append("n3 n2", type="term", term=2, voted="n3")
     cluster.send("n3", "n2", "vote", term=2, last_index=1, last_term=1)
     cluster.send("n2", "n3", "voted", term=2, granted=True)
-    assert list(cluster.violated) == [snapshot("a vote is given only to a log that is at least as up to date")]
+    assert list(cluster.violated) == ["a vote is given only to a log that is at least as up to date"]
 
 
 def test_a_new_leader_has_every_committed_entry() -> None:
@@ -254,7 +260,9 @@ def test_entries_of_an_earlier_term_are_not_committed_by_counting() -> None:
 def test_a_committed_entry_is_never_replaced() -> None:
     cluster = raft().append("n1 n2", type="entries", first=2, entries=[[1, ["c", 1, write(1)]]])
     cluster.append("n2", type="term", term=2, voted=None).append("n2", type="entries", first=2, entries=[[2, None]])
-    assert snapshot("overwrote a committed entry.\nEntry 2 was") in wording("".join(cluster.violated.values()))
+    assert snapshot("overwrote a committed entry.\nEntry 2 was") in wording(
+        cluster.violated["an index holds one entry, which a majority has"]
+    )
 
 
 def test_entries_that_a_follower_acknowledges_match_the_log_of_the_leader() -> None:
@@ -262,10 +270,13 @@ def test_entries_that_a_follower_acknowledges_match_the_log_of_the_leader() -> N
     elect(cluster, "n3", 2, "n3 n1").append("n2", type="term", term=2, voted=None)
     cluster.append("n3", type="entries", first=2, entries=[[2, None]])
     assert snapshot("wrongly reported that its log matches the log of n3 in term 2") in wording(
-        "".join(cluster.send("n2", "n3", "appended", term=2, match=2, round=1).violated.values())
+        cluster.send("n2", "n3", "appended", term=2, match=2, round=1).violated[
+            "entries of the same index and term follow the same entry"
+        ]
     )
-    assert snapshot("what a replica tells of its log is on its disk") in wording(
-        raft().send("n2", "n1", "appended", term=1, match=9).violated
+    assert (
+        "what a replica tells of its log is on its disk"
+        in raft().send("n2", "n1", "appended", term=1, match=9).violated
     )
 
 
@@ -310,14 +321,14 @@ def test_a_majority_is_counted_among_the_members_in_the_log() -> None:
     cluster = raft().append("n1 n2", type="entries", first=2, entries=[[1, members("n1", "n2")]])
     cluster.append("n1 n3", type="entries", first=3, entries=[[1, None]])
     assert snapshot("treated entry 3 as committed") in wording(
-        "".join(
-            cluster.send(
-                "n1", "n2", "append", term=1, prev=3, prev_term=1, entries=[], commit=3, round=1
-            ).violated.values()
-        )
+        cluster.send("n1", "n2", "append", term=1, prev=3, prev_term=1, entries=[], commit=3, round=1).violated[
+            "an index holds one entry, which a majority has"
+        ]
     )
     cluster = raft().append("n1 n2", type="entries", first=2, entries=[[1, members("n1", "n2")]])
-    assert snapshot("vote for it on disk: n2.") in wording("".join(elect(cluster, "n2", 2, "n2 n3").violated.values()))
+    assert snapshot("vote for it on disk: n2.") in wording(
+        elect(cluster, "n2", 2, "n2 n3").violated["a leader has the votes of a majority"]
+    )
 
 
 def test_a_replica_that_lost_its_disk_is_a_new_replica() -> None:
@@ -325,7 +336,9 @@ def test_a_replica_that_lost_its_disk_is_a_new_replica() -> None:
     cluster.monitor.wiped(0, "n3", True)
     cluster.monitor.start(0, "n3", [])
     cluster.append("n3", type="disk", number=7)
-    assert snapshot("vote for it on disk: n2.") in wording("".join(elect(cluster, "n2", 2, "n2 n3").violated.values()))
+    assert snapshot("vote for it on disk: n2.") in wording(
+        elect(cluster, "n2", 2, "n2 n3").violated["a leader has the votes of a majority"]
+    )
 
 
 def test_a_new_member_has_caught_up_and_snapshots_list_the_members() -> None:
@@ -339,7 +352,9 @@ def test_a_new_member_has_caught_up_and_snapshots_list_the_members() -> None:
     cluster = raft().append("n1 n2", type="entries", first=2, entries=[[1, members("n1", "n2")]])
     compacted = {"type": "snapshot", "index": 2, "index_term": 1, "machine": {}, "clients": {}}
     assert snapshot("lists nobody, but the log lists n1 n2.") in wording(
-        "".join(cluster.compact("n1", compacted).violated.values())
+        cluster.compact("n1", compacted).violated[
+            "a snapshot has the state and the clients' last requests that the log gives"
+        ]
     )
 
 

@@ -170,6 +170,7 @@ def test_recorded_actions_are_checked(tmp_path: Path, monkeypatch: pytest.Monkey
     log.close()
     monkeypatch.setattr(UserRaft, "invariants_class", OneVote)
     (violation,) = check_recorded_actions(SPEC, UserRaft, files, 2**63).violations
+    assert violation.invariant == "one vote in a term"
     assert violation.sentence == snapshot("n1 votes for n2 and n3")
     monkeypatch.setattr(UserRaft, "invariants_class", ExtendsRaft)
     with pytest.raises(InvariantsBug):
