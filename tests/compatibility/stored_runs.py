@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import platform
 import shutil
 import subprocess
@@ -11,19 +12,27 @@ import tempfile
 from io import BytesIO
 from pathlib import Path
 
+from tests.support.database_services import shop_image
+
 INPUTS = Path(__file__).with_name("inputs")
 ARCHIVES = Path(__file__).with_name("runs")
 _PROJECT = b"/path/to/project"
 """The path that stands for the directory in which the runs were recorded."""
 
 
+def image_variables() -> dict[str, str]:
+    """Return the variables that select this machine's images in `inputs/tickets-compose.yaml`."""
+    official_by_variable = {"PYTHON_IMAGE": "python:3.12-slim", "POSTGRES_IMAGE": "postgres:15"}
+    return {variable: shop_image(variable, official) for variable, official in official_by_variable.items()}
+
+
 def record_runs(archive: Path) -> None:
-    """Run `inputs/campaign.yaml` with the current code, and pack the inputs and the runs."""
+    """Run `inputs/campaign.yaml` with the current code, and pack the inputs and the runs. The recordings need Docker."""
     with tempfile.TemporaryDirectory() as temporary:
         project = Path(temporary).resolve() / "project"
         shutil.copytree(INPUTS, project)
         command = [sys.executable, "-m", "rashomon", "run", "campaign.yaml"]
-        subprocess.run(command, cwd=project, check=True)
+        subprocess.run(command, cwd=project, env=os.environ | image_variables(), check=True)
         pack(project, archive)
 
 

@@ -1,7 +1,7 @@
 """The runs of earlier releases can be checked, reported and replayed, as docs/reference/compatibility.md promises.
 
 Each archive in `runs/` was written by the code of its version. `format-1.tar.xz` is from commit 0e0cac6, and `0.1.0.tar.xz`
-from commit 251f9e2.
+from commit 251f9e2. The runs of recordings need containers to be repeated: see `tests/end_to_end/test_stored_recordings.py`.
 """
 
 from __future__ import annotations
@@ -20,6 +20,8 @@ from tests.support.wired import require_networks
 
 pytestmark = pytest.mark.long
 
+WITHOUT_RECORDINGS = ("format-1.tar.xz", "0.1.0.tar.xz", "0.2.0.tar.xz")
+
 
 @dataclass(frozen=True)
 class StoredRun:
@@ -28,6 +30,7 @@ class StoredRun:
     verdict: str
     is_simulated: bool
     is_replayable: bool
+    is_recording: bool
 
     def __str__(self) -> str:
         return f"{self.archive.name.removesuffix('.tar.xz')}/{self.directory.name}"
@@ -41,8 +44,13 @@ def runs_in(archive: Path) -> list[StoredRun]:
         results = json.loads(content_by_path[directory / "results.json"])
         is_simulated = spec["cluster"] == "simulated"
         is_replayable = "format" in spec or bool(spec.get("script"))  # `script` is the scenario of format 1
-        runs.append(StoredRun(archive, directory, results["verdict"], is_simulated, is_replayable))
+        system_files = [content for path, content in content_by_path.items() if path.parent == directory / "system"]
+        is_recording = any(b" recording: " in content for content in system_files)
+        runs.append(StoredRun(archive, directory, results["verdict"], is_simulated, is_replayable, is_recording))
     assert runs, f"{archive} has no runs"
+    if archive.name not in WITHOUT_RECORDINGS:
+        verdicts = {run.verdict for run in runs if run.is_recording}
+        assert verdicts == {"valid", "violation"}, f"{archive} lacks a run of a recording"
     return runs
 
 
@@ -88,7 +96,7 @@ def test_a_simulation_is_replayed_exactly(run):
     assert replayed_verdict(run) == run.verdict
 
 
-@pytest.mark.parametrize("run", [run for run in REPLAYABLE if not run.is_simulated], ids=str)
+@pytest.mark.parametrize("run", [run for run in REPLAYABLE if not (run.is_simulated or run.is_recording)], ids=str)
 def test_a_run_on_real_processes_is_repeated(run):
     require_networks()
     assert replayed_verdict(run) == run.verdict

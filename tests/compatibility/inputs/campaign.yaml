@@ -1,4 +1,4 @@
-# The runs that are stored at each release.
+# The runs that are stored at each release. The last two cases search recordings, and need Docker.
 name: stored
 replicas: 3
 seeds: [1]
@@ -30,3 +30,12 @@ cases:
     workloads: flows
     faults: none
     expect: {violation: wrong state}
+  - &recording
+    systems: sell.yaml
+    replicas: 1
+    workloads: flows
+    faults: none
+    expect: {violation: wrong state}
+  - <<: *recording
+    systems: refund.yaml
+    expect: valid

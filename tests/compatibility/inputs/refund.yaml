@@ -1,0 +1,5 @@
+compose: tickets-compose.yaml
+replicas: [api]
+http:
+  port: 8000
+  recording: refund.har
