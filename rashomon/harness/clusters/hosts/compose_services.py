@@ -21,6 +21,7 @@ from typing import Any
 from rashomon.faults.cluster import ClusterError, ReplicaState, WipeResult
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.disks.local import LocalDisks
+from rashomon.harness.clusters.hosts.docker.build_failures import BuildError
 from rashomon.harness.clusters.hosts.docker.compose import run_compose
 from rashomon.harness.clusters.hosts.docker.compose_project import NETWORK_SUFFIX, Seed
 from rashomon.harness.clusters.hosts.docker.directory_copies import copy_directory
@@ -210,6 +211,8 @@ class Services(Host):
             # The environment mark lets the guard process stop compose too if the harness is killed.
             variables = {**self._generated.variables, **self._children.record.mark}
             run_compose(self._file, self._project, arguments, variables, _UP_SECONDS)
+        except BuildError:
+            raise
         except ClusterError as error:
             if "overlap" in str(error):
                 others = [record.folder for record in records() if _has_other_project(record, self._project)]

@@ -13,6 +13,7 @@ import yaml
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.cluster_kinds import MAX_DOCKER_REPLICAS
+from rashomon.harness.clusters.hosts.docker.build_failures import BuildError, is_failed_build
 from rashomon.harness.clusters.hosts.docker.context import engine_address
 from rashomon.harness.files import PACKAGE_DIRECTORY
 from rashomon.harness.systems.compose.command import compose_command as compose_command
@@ -79,6 +80,11 @@ def _compose(
     """Run a compose command on Rashomon's own compose file. Raises `ClusterError` with the reason and advice."""
     try:
         return run_compose(compose_file(services), project, arguments, environment, timeout_seconds)
+    except BuildError as error:
+        raise ClusterError(
+            f"cannot build the image of the replicas: {error}. Run `make images` in a clone of the Rashomon repository, "
+            "which also works without a registry"
+        ) from error
     except ClusterError as error:
         raise ClusterError(_with_advice(str(error))) from error
 
@@ -87,7 +93,7 @@ def run_compose(
     file: Path, project: str, arguments: Sequence[str], environment: Mapping[str, str], timeout_seconds: float
 ) -> str:
     """Run a compose command on `file` and return its output. Raises `ClusterError` with compose's error message on
-    failure.
+    failure, or its subclass `BuildError` if an image could not be built.
 
     If `project` is empty, compose chooses the project name.
     """
@@ -117,6 +123,8 @@ def run_compose(
             os.killpg(process.pid, signal.SIGKILL)
             process.communicate()
     if process.returncode != 0:
+        if arguments[0] == "build" or is_failed_build(error_output):
+            raise BuildError(output, error_output)
         raise ClusterError(f"docker compose {arguments[0]} failed: {compose_error(error_output)}")
     return output
 

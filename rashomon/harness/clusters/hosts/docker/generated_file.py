@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
 from rashomon.faults.cluster import ClusterError
+from rashomon.harness.clusters.hosts.docker.build_failures import BuildError
 from rashomon.harness.clusters.hosts.docker.compose_project import (
     NETWORK_SUFFIX,
     Seed,
@@ -76,8 +77,8 @@ class GeneratedFile:
             if variable := file.config.get(kind, {}).get(name, {}).get("environment"):
                 self.variables[variable] = content
         self._save()
-        if built := [key for key, service in services.items() if "build" in service]:
-            self.compose("build", *built)
+        if built := [name for name, key in keys.items() if "build" in services[key]]:
+            self._build(built)
         if missing := [key for key, service in services.items() if self.engine.image_config(service["image"]) is None]:
             self.compose("pull", *missing)
         for name, key in keys.items():
@@ -87,6 +88,20 @@ class GeneratedFile:
             holder = holders[key + NETWORK_SUFFIX] if self.instances[name].networks else None
             self.interceptors.adapt(name, services[key], holder, image)
         self._save()
+
+    def _build(self, names: Sequence[str]) -> None:
+        """Build the images of these containers. An error names the service as the user's file does."""
+        name_by_key = {self.instances[name].key: name for name in names}
+        try:
+            self.compose("build", *name_by_key)
+        except BuildError as error:
+            if failed := names[0] if len(names) == 1 else name_by_key.get(error.service):
+                advice = error.advice(self.service(failed)["build"])
+                service = self.instances[failed].service
+                raise ClusterError(f"cannot build the service {service}: {error}. {advice}") from error
+            # Parallel builds mix their output, and may not name the one that failed. Finished steps are in the cache.
+            for name in names:
+                self._build([name])
 
     def _save(self) -> None:
         project = with_engine_paths(self._project, self.engine.own_mounts) if is_in_runner() else self._project
