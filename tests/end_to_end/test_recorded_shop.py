@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 import requests
+import yaml
 
 from docs.tools.examples import CODE_BLOCK, matches
 from tests.end_to_end.test_shop import SHOP
@@ -55,6 +56,11 @@ def assert_as_in_tutorial(output: str, marker: str) -> None:
 
 
 def record(recorder: subprocess.Popen[str], use: Callable[[str], None], ending: signal.Signals) -> None:
+    """Make the tutorial's recording."""
+    assert_as_in_tutorial(recorder_output(recorder, use, ending), "recording at")
+
+
+def recorder_output(recorder: subprocess.Popen[str], use: Callable[[str], None], ending: signal.Signals) -> str:
     """Call `use` with the address that the recorder prints, and end the recording with a signal."""
     output = ""
     with recorder:
@@ -68,7 +74,7 @@ def record(recorder: subprocess.Popen[str], use: Callable[[str], None], ending: 
             recorder.send_signal(ending)
             output += recorder.stdout.read()
     assert recorder.returncode == 0, output
-    assert_as_in_tutorial(output, "recording at")
+    return output
 
 
 def send_requests(address: str) -> None:
@@ -99,6 +105,50 @@ def assert_no_secrets_in_results(shop: Path) -> None:
     assert not [path for path in stored for secret in (PASSWORD, token) if secret.encode() in path.read_bytes()]
 
 
+def make_small(shop: Path) -> None:
+    """Reduce the shop to one instance of its API and the database, which starts with a coupon."""
+    project = yaml.safe_load((shop / "docker-compose.yml").read_text())
+    api = project["services"]["api"]
+    database = project["services"]["db"]
+    del api["deploy"], api["healthcheck"], api["depends_on"]["cache"]
+    database["environment"]["POSTGRES_INITDB_ARGS"] = "--no-sync"
+    database["healthcheck"]["interval"] = "0.5s"
+    project["services"] = {"api": api, "db": database}
+    (shop / "docker-compose.yml").write_text(yaml.safe_dump(project))
+    with (shop / "schema.sql").open("a") as schema:
+        schema.write("INSERT INTO coupons (code, uses) VALUES ('SALE', 2);\n")
+
+
+def redeem_once(address: str) -> None:
+    """Redeem without an idempotency key, so that the request can race with a copy of itself."""
+    with requests.Session() as session:
+        session.trust_env = False
+        post = partial(session.post, timeout=60)
+        token = post(f"{address}/login", data={"user": "admin", "password": PASSWORD}).json()["access_token"]
+        post(f"{address}/coupons/1/redeem", headers={"Authorization": f"Bearer {token}"})
+
+
+def test_a_short_recording_finds_the_coupon_race_and_verifies_the_fix(
+    shop: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    make_small(shop)
+    output = recorder_output(start(shop, *RECORD), redeem_once, signal.SIGINT)
+    assert "wrote shop.har with 2 requests" in output
+
+    monkeypatch.setenv("SHOP_BUG", "coupon-race")
+    output = output_of(shop, *EXPLORE, expect=1)
+    assert "finding 1: race between POST /coupons/{id}/redeem and POST /coupons/{id}/redeem" in output
+    assert "db.coupons.updated.*.uses" in output
+
+    monkeypatch.delenv("SHOP_BUG")
+    (saved,) = shop.glob("results/recorded/*-explore/finding-*.yaml")
+    saved.write_text(yaml.safe_dump(yaml.safe_load(saved.read_text()) | {"expect": "valid"}))
+    output = output_of(shop, "run", str(saved), expect=0)
+    assert json.loads((shop / "results/latest/results.json").read_bytes())["verdict"] == "valid", output
+    assert_no_secrets_in_results(shop)
+
+
+@pytest.mark.long
 @pytest.mark.skipif(find_browser() is None, reason="needs Chromium")
 def test_clicking_through_the_shop_finds_the_coupon_race(shop: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with Browser(find_browser(), shop.parent / "browser") as browser:
@@ -110,6 +160,7 @@ def test_clicking_through_the_shop_finds_the_coupon_race(shop: Path, monkeypatch
     assert_no_secrets_in_results(shop)
 
 
+@pytest.mark.long
 def test_a_recorded_test_suite_of_the_correct_shop_is_valid(shop: Path) -> None:
     record(start(shop, *RECORD), send_requests, signal.SIGTERM)
     output = output_of(shop, *EXPLORE, expect=0)
