@@ -84,7 +84,8 @@ class Client:
 class Machine:
     """The user's machine. `share` is the only directory that the engine sees."""
 
-    def __init__(self, directory, variables):
+    def __init__(self, directory, variables, python_image):
+        self.python_image = python_image
         self.share, self.site = directory / "share", directory / "site"
         self.environment = {name: value for name, value in os.environ.items() if name != "DOCKER_CONTEXT"}
         self.environment |= {**variables, "PYTHONPATH": str(self.site), "TMPDIR": str(directory / "private")}
@@ -122,20 +123,23 @@ def machine(tmp_path_factory):
         os.chown(directory / "private", NOBODY, NOBODY)
         wheel = build(tmp_path_factory.mktemp("wheel"), links=True)
         pip("install", "--no-deps", "--no-compile", "--target", directory / "site", wheel)
-        services = Project(SHOP / "docker-compose.yml").services
-        argument = f"PYTHON_IMAGE={services['api'].base_image}"
-        subprocess.run(
-            ["docker", "build", "--quiet", "--tag", API_IMAGE, "--build-arg", argument, SHOP / "api"], check=True
-        )
         with Engine() as engine:
-            images = [
-                ensure_packages(engine, [], print),
-                API_IMAGE,
-                services["db"].base_image,
-                services["cache"].base_image,
-            ]
-        with isolated_engine(directory, images) as variables:
-            yield Machine(directory, variables)
+            image = ensure_packages(engine, [], print)
+        with isolated_engine(directory, [image]) as variables:
+            yield Machine(directory, variables, image)
+
+
+@pytest.fixture(scope="module")
+def shop_images(machine):
+    """Copy the shop's images to the isolated engine."""
+    services = Project(SHOP / "docker-compose.yml").services
+    argument = f"PYTHON_IMAGE={services['api'].base_image}"
+    subprocess.run(
+        ["docker", "build", "--quiet", "--tag", API_IMAGE, "--build-arg", argument, SHOP / "api"], check=True
+    )
+    images = [API_IMAGE, services["db"].base_image, services["cache"].base_image]
+    with subprocess.Popen(["docker", "save", *images], stdout=subprocess.PIPE) as saving:
+        subprocess.run(["docker", "load", "--quiet"], env=machine.environment, stdin=saving.stdout, check=True)
 
 
 @pytest.fixture
@@ -149,7 +153,7 @@ def store(machine, request):
     service = {"build": "image", "image": "store", "command": ["python3", "/server.py"], "volumes": volumes}
     description = {"compose": "compose.yaml", "replicas": ["store"], "client": "client.py:Client"}
     files = {
-        "image/Dockerfile": f"FROM {API_IMAGE}\n",
+        "image/Dockerfile": f"FROM {machine.python_image}\n",
         "server.py": SERVER,
         "client.py": CLIENT,
         "compose.yaml": yaml.safe_dump({"services": {"store": service}}),
@@ -172,6 +176,7 @@ def copy_shop(directory):
 
 
 @pytest.mark.long
+@pytest.mark.usefixtures("shop_images")
 def test_the_shop_is_recorded_and_searched_in_the_runner(machine):
     shop = copy_shop(machine.share / "recorded")
     variables = {"ADMIN_PASSWORD": PASSWORD, "SHOP_BUG": "coupon-race"}
@@ -187,6 +192,24 @@ def test_the_shop_is_recorded_and_searched_in_the_runner(machine):
     assert NOTICE in errors and "race between POST /coupons/{id}/redeem" in output
 
 
+def test_one_service_is_valid_in_the_runner(machine, store):
+    faults = [{"lose-response": {"from": "client", "to": "store"}}, {"pause": {"target": "store"}}]
+    campaign = {"systems": "store.yaml", "workloads": "register", **in_turn(faults, spacing_seconds=2)}
+    (store / "trial.yaml").write_text(yaml.safe_dump(campaign))
+
+    output, errors = machine.run(store, "run", "trial.yaml", "--json")
+
+    (run,) = json.loads(output)["runs"]
+    assert run["verdict"] == "valid"
+    assert errors.startswith(f"{NOTICE}the Docker engine does not share this machine's kernel and files\n")
+    assert json.loads((store / "results/latest/results.json").read_text())["faults"]["verified"] == 2
+    assert {path.lstat().st_uid for path in store.rglob("*")} == {NOBODY}
+    assert not [path for path in machine.share.rglob("*") if path.is_socket()]
+    assert not machine.remains_of_tests()
+
+
+@pytest.mark.long
+@pytest.mark.usefixtures("shop_images")
 def test_the_shop_is_valid_in_the_runner(machine):
     shop = copy_shop(machine.share / "shop")
     campaign = yaml.safe_load((shop / "break-shop.yaml").read_text())
