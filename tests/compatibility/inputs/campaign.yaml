@@ -1,4 +1,4 @@
-# The runs that are stored at each release.
+# The runs that are stored at each release. The last two cases search recordings, and need Docker.
 name: stored
 replicas: 3
 seeds: [1]
@@ -29,4 +29,15 @@ cases:
     replicas: 1
     workloads: flows
     faults: none
+    recovery_seconds: 5  # the replay of a violation waits this long
     expect: {violation: wrong state}
+  - &recording
+    systems: sell.yaml
+    replicas: 1
+    workloads: flows
+    faults: none
+    recovery_seconds: 5  # the replay of a violation waits this long
+    expect: {violation: wrong state}
+  - <<: *recording
+    systems: refund.yaml
+    expect: valid
