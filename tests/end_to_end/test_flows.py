@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 from pathlib import Path
 
@@ -189,3 +190,22 @@ def test_a_command_gets_values_as_variables_and_its_token_is_not_stored(trial):
     assert outcome["verdict"] == "valid", outcome["reason"]
     assert "it's $(false) u" in (trial.run_directory() / "history.jsonl").read_text()
     assert not [path for path in trial.results.rglob("*") if path.is_file() and b"s3cr3t" in path.read_bytes()]
+
+
+@pytest.mark.long
+def test_a_replay_finds_the_race_again_and_is_valid_after_the_fix(trial):
+    (switch := trial.folder / "fixed").write_text("false")
+    description = {
+        "run": f"fixed=$(cat {switch}) exec $PYTHON {PROGRAMS / 'application.py'}",
+        "http": {"port": 8000, "flows": {"coupons": COUPONS}},
+    }
+    (trial.folder / "sqlite.yaml").write_text(yaml.safe_dump(description))
+    code, output = execute(trial, "run", {"systems": "sqlite.yaml", "replicas": 1, "recovery_seconds": 10})
+    assert code == 1, output
+    original = str(trial.run_directory())
+    for fixed, verdict in (("false", "violation"), ("true", "valid")):
+        switch.write_text(fixed)
+        results = trial.folder / verdict
+        _, output = trial.run("replay", original, "--results", str(results))
+        assert json.loads((results / "latest" / "results.json").read_text())["verdict"] == verdict, output
+        assert "bug in the client" not in output

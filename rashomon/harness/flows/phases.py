@@ -62,6 +62,8 @@ class FlowPhases(Phases):
         `overtime_seconds` after the deadline for the pairs that its verdict needs.
         """
         super().__init__(*arguments, **options)
+        # No client could retry a trial for a replay. The checker of flows itself requires that each action has succeeded.
+        self._spec = self._spec.model_copy(update={"must_succeed": [], "must_succeed_after": [], "must_read": []})
         self._share_ends = deadline
         self._deadline = deadline + overtime_seconds
         self._stopped = threading.Event()

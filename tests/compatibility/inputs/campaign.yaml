@@ -29,14 +29,12 @@ cases:
     replicas: 1
     workloads: flows
     faults: none
-    recovery_seconds: 5  # the replay of a violation waits this long
     expect: {violation: wrong state}
   - &recording
     systems: sell.yaml
     replicas: 1
     workloads: flows
     faults: none
-    recovery_seconds: 5  # the replay of a violation waits this long
     expect: {violation: wrong state}
   - <<: *recording
     systems: refund.yaml
