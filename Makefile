@@ -7,7 +7,7 @@ BIN := $(VENV)/bin
 COMMIT ?= $(shell git rev-parse --short HEAD 2>/dev/null || echo 0000000)
 # The selections of tests. `make test`, `make test-rest`, `make test-long` and `make lint` together run each test once.
 UNIT := not (slow or long or docker or lint)
-QUICK := smoke or $(UNIT)
+QUICK := (smoke and not long) or $(UNIT)
 FULL := not (long or lint)
 FAST_TIER := -q -n auto --maxprocesses 4 --dist worksteal -m "$(UNIT)"
 # Tests start thousands of processes. Without stored bytecode, each of them would compile its modules again.

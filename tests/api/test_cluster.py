@@ -122,6 +122,7 @@ def test_threads_workloads_and_unknown_outcomes_share_one_valid_history(tmp_path
 
 
 @pytest.mark.slow
+@pytest.mark.smoke
 def test_nothing_passes_without_a_successful_operation_or_an_effective_fault(tmp_path, monkeypatch):
     with rashomon.cluster("raft", replicas=1, results=tmp_path) as cluster:
         with cluster.fault("kill", target="n1"):

@@ -33,6 +33,7 @@ def valid(tmp_path_factory):
 
 
 @pytest.mark.slow
+@pytest.mark.smoke
 def test_a_run_in_another_thread_prints_nothing_and_changes_nothing(tmp_path, capfd, caplog):
     def state():
         logger = logging.getLogger("rashomon.harness")
@@ -56,6 +57,7 @@ def test_a_run_in_another_thread_prints_nothing_and_changes_nothing(tmp_path, ca
 
 
 @pytest.mark.slow
+@pytest.mark.smoke
 def test_overlapping_runs_have_separate_logs(tmp_path):
     with logging_to(tmp_path / "other.log"), ThreadPoolExecutor() as pool:
         logging.getLogger("rashomon.harness").info("the other run")
@@ -79,6 +81,7 @@ def test_a_task_writes_to_the_log_of_its_own_run(tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.smoke
 @pytest.mark.parametrize(
     ("changes", "message"),
     [
@@ -98,6 +101,7 @@ def test_a_run_that_proves_nothing_does_not_pass(valid, changes, message):
 
 
 @pytest.mark.slow
+@pytest.mark.smoke
 def test_no_runs_and_a_faulty_client_do_not_pass(valid):
     with pytest.raises(UnexpectedVerdict, match="no case was run"):
         CampaignResults([]).assert_as_expected()
@@ -106,6 +110,7 @@ def test_no_runs_and_a_faulty_client_do_not_pass(valid):
 
 
 @pytest.mark.slow
+@pytest.mark.smoke
 def test_a_broken_limit_fails_the_assertion(tmp_path):
     faults = {"kill": {"target": "leader", "at_seconds": [1], "for_seconds": 2}}
     campaign = {**SHORT, "systems": "raft", "faults": faults, "require": {"failover_seconds": 0.05}}
@@ -160,6 +165,7 @@ def test_a_system_that_does_not_start_raises_an_error(tmp_path, monkeypatch):
 
 
 @pytest.mark.slow
+@pytest.mark.smoke
 def test_the_public_names_are_listed_without_importing_them():
     program = "import sys, rashomon; print(*dir(rashomon)); print(*(name for name in sys.modules if name.startswith('rashomon')))"
     names, modules = subprocess.check_output([sys.executable, "-c", program], text=True).splitlines()

@@ -381,6 +381,7 @@ BAD = [
 
 
 @pytest.mark.slow
+@pytest.mark.smoke
 @pytest.mark.parametrize(("text", "line", "part"), BAD, ids=[text[-40:] for text, _, _ in BAD])
 def test_an_invalid_campaign_gives_one_message_with_its_line(tmp_path: Path, text: str, line: int, part: str) -> None:
     file = tmp_path / "bad.yaml"

@@ -230,6 +230,7 @@ def real_subject(tmp_path, text):
 
 
 @pytest.mark.slow
+@pytest.mark.smoke
 @pytest.mark.parametrize("faults", ["faults: {ours: [kill]}", ""])
 def test_a_search_in_a_real_system_limits_only_the_runs_of_the_case_as_written(tmp_path, faults):
     case, subject = real_subject(tmp_path, faults)
@@ -258,6 +259,7 @@ def test_a_search_in_a_real_system_cannot_pass_limits_that_no_run_verified(tmp_p
 
 
 @pytest.mark.slow
+@pytest.mark.smoke
 def test_a_replica_that_rejects_everything_after_its_restart_has_not_recovered(tmp_path, monkeypatch):
     (spec,) = load(tmp_path, "require: {all_replicas_recover: true}\nsimulation: {liveness_seconds: 0}")
     first_instances, on_request = {}, Raft.on_request

@@ -24,7 +24,7 @@ from tests.cli.test_init import directory, init  # noqa: F401
 from tests.cli.test_init_compose import SHOP, write
 from tests.support.ports import free_port
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.smoke]
 
 
 def describe(services: str = SHOP, files: str = "ann.har") -> str:

@@ -18,7 +18,7 @@ from rashomon.harness.systems.death import Death
 from tests.support.traced_replica import CALLS_WITH_FLAGS
 from tests.support.wired import require_disk_errors
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.smoke]
 
 PROGRAM = """
 import ctypes, errno, mmap, socket, struct, sys

@@ -137,6 +137,7 @@ for descriptor in (plain, durable, mapped):
 
 
 @pytest.mark.slow
+@pytest.mark.smoke
 def test_a_power_loss_knows_the_files_that_were_open_before_strace_attached(tmp_path: Path) -> None:
     require_strace()
     if os.geteuid() != 0:

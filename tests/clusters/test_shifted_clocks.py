@@ -20,7 +20,7 @@ from rashomon.harness.clusters.shifted_clocks import ShiftedClocks, why_no_clock
 from tests.support.clock_shifts import require_clock_shifts
 from tests.support.programs import program
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.smoke]
 
 HOUR = 3600
 PROGRAM = """

@@ -176,6 +176,7 @@ class SlowOnOldKeys(Restarted):
     error = "no answer within 2 s"
 
 
+@pytest.mark.smoke
 def test_a_read_that_times_out_may_only_be_slow(tmp_path):
     result = run(tmp_path, SlowOnOldKeys)
     assert (result.verdict, result.unmet) == ("unknown", DATA_SEEN_AGAIN)

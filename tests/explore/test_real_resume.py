@@ -49,6 +49,7 @@ def edit_state(edit):
     path.write_text(json.dumps(state))
 
 
+@pytest.mark.smoke
 def test_a_finding_is_tried_first_in_a_fresh_checkout_and_after_a_fix(explore, tmp_path, monkeypatch):
     (failed,), document, _ = explore(LOST)
     assert (document["exit_code"], document["verdict"]) == (1, "violation")
@@ -71,6 +72,7 @@ def test_a_finding_is_tried_first_in_a_fresh_checkout_and_after_a_fix(explore, t
     assert [trial.purpose for trial in explore(VALID, "--seed", "1")[0]] == ["shape"]
 
 
+@pytest.mark.smoke
 def test_a_fault_that_the_campaign_no_longer_allows_is_not_repeated(explore):
     explore(LOST)
     Path("plan.yaml").write_text(CAMPAIGN % "pause: {}")

@@ -133,6 +133,7 @@ def test_settings_of_the_campaign_are_not_randomized(tmp_path):
     assert any(stream.trigger for case in cases for stream in case.nemesis.streams)
 
 
+@pytest.mark.smoke
 def test_no_more_replicas_fail_and_none_for_longer_than_the_campaign_says(tmp_path):
     faults = [{"kill": {"target": "one", "for_seconds": 0.3}}, {"pause": {"for_seconds": 1}}]
     trigger_events = RunOutcome("valid", "", "", moments={DUMP: 5})

@@ -170,6 +170,7 @@ def test_a_run_without_faults_that_proves_nothing_is_repeated_with_a_light_load(
 
 
 @pytest.mark.slow
+@pytest.mark.smoke
 def test_the_guess_of_an_earlier_version_is_withdrawn(tmp_path):
     search = search_of(tmp_path)
     play(search, duplicates_at_commit, runs=2)

@@ -349,6 +349,7 @@ def test_the_command_saves_the_table_and_the_runs_with_findings(tmp_path: Path) 
 
 
 @pytest.mark.slow
+@pytest.mark.smoke
 def test_an_interrupted_selftest_saves_the_table_so_far(tmp_path: Path) -> None:
     interrupt = threading.Event()
     interrupt.set()

@@ -368,6 +368,7 @@ def test_every_message_has_a_format(protocol: str) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.smoke
 @pytest.mark.parametrize(
     "bug",
     [
@@ -505,6 +506,7 @@ def test_the_first_sigterm_ends_the_command_and_it_shows_its_progress_until_then
 
 
 @pytest.mark.slow
+@pytest.mark.smoke
 def test_what_an_interrupted_search_has_found_is_saved_whole(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     original, _ = first_finding("majority-off-by-one", seeds=60)
     kind = save_with_results(tmp_path / "run", original, 56_692)

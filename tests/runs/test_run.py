@@ -375,6 +375,7 @@ def run_that_does_not_recover(directory: Path, down: tuple[str, ...] = (), **cha
 
 
 @pytest.mark.slow
+@pytest.mark.smoke
 def test_a_cluster_that_does_not_recover_is_a_violation_and_read_briefly(tmp_path: Path) -> None:
     results = run_that_does_not_recover(tmp_path / "run")
     assert results["verdict"] == "violation"

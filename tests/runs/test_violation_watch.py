@@ -15,6 +15,7 @@ from tests.support.waiting import wait_for
 
 
 @pytest.mark.slow
+@pytest.mark.smoke
 def test_a_violation_is_found_only_once_it_is_in_the_file(tmp_path: Path) -> None:
     history = HistoryWriter(tmp_path / "history.jsonl")
     watch = ViolationWatch(spec_of(until_violation=True), tmp_path / "history.jsonl")

@@ -163,6 +163,7 @@ def test_steps_that_a_client_lacks_are_left_out(start: Start) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.smoke
 def test_an_inconclusive_commit_error_leaves_the_outcome_unknown(start: Start) -> None:
     found = start(DATABASE.replace("not_done = Conflict", "")).check_level("snapshot").found
     assert found["P4"] == "unknown"

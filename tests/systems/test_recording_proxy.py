@@ -17,7 +17,7 @@ from rashomon.harness.systems.har.har_writer import HarWriter
 from rashomon.harness.systems.har.proxy import RecordingProxy, accepting
 from tests.support.http_service import self_signed
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.smoke]
 
 SECONDS = 15
 END = b"\r\n\r\n"

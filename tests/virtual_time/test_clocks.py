@@ -32,6 +32,7 @@ EXPECTED_BY_PROBE = {
 
 
 @pytest.mark.slow
+@pytest.mark.smoke
 @pytest.mark.parametrize("probe", EXPECTED_BY_PROBE)
 def test_timers_and_waits_behave_as_on_linux(start: Start, probe: str) -> None:
     node = start(program("c/probe", probe))

@@ -12,6 +12,7 @@ from tests.virtual_time.support import Start, python, shell
 
 
 @pytest.mark.slow
+@pytest.mark.smoke
 def test_random_bytes_ids_and_the_order_of_threads_follow_from_the_seed(start: Start) -> None:
     source = """
         import _thread
@@ -29,6 +30,7 @@ def test_random_bytes_ids_and_the_order_of_threads_follow_from_the_seed(start: S
 
 
 @pytest.mark.slow
+@pytest.mark.smoke
 @pytest.mark.parametrize("replace", ["os.close(old); assert os.dup(new) == old", "os.dup2(new, old)"])
 def test_a_reused_descriptor_names_the_new_file(start: Start, replace: str) -> None:
     source = f"""
@@ -115,6 +117,7 @@ def test_an_audit_gets_the_first_cpu() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.smoke
 def test_edge_cases_have_the_results_of_the_manual_pages(start: Start) -> None:
     source = """
         import ctypes, errno

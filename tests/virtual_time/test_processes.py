@@ -29,6 +29,7 @@ def test_a_forked_child_shares_the_clock_and_is_waited_for(start: Start) -> None
 
 
 @pytest.mark.slow
+@pytest.mark.smoke
 def test_subprocesses_time_out_and_receive_signals(start: Start) -> None:
     source = """
         import subprocess
@@ -43,6 +44,7 @@ def test_subprocesses_time_out_and_receive_signals(start: Start) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.smoke
 def test_processes_share_locks(start: Start) -> None:
     source = """
         import multiprocessing
@@ -57,6 +59,7 @@ def test_a_second_thread_can_exec(start: Start) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.smoke
 @pytest.mark.parametrize("line", ["exec cat", "cat; exit", "tee log | cat", "cat <&0 & wait", "cat 2> >(cat >&2)"])
 def test_a_wrapper_script_passes_input_and_output(start: Start, tmp_path: Path, line: str) -> None:
     script = tmp_path / "wrapper"
@@ -69,6 +72,7 @@ def test_a_wrapper_script_passes_input_and_output(start: Start, tmp_path: Path, 
 
 
 @pytest.mark.slow
+@pytest.mark.smoke
 @pytest.mark.parametrize(
     ("crash", "exit_code"),
     [("os._exit(3)", 3), ("os.abort()", -6), ("os.kill(0, 9)", -9), ("__import__('ctypes').string_at(8)", -11)],
@@ -104,6 +108,7 @@ def test_a_kill_ends_all_processes_of_a_paused_program(start: Start, tmp_path: P
 
 
 @pytest.mark.slow
+@pytest.mark.smoke
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
 def test_no_running_or_stopped_process_outlives_the_harness(tmp_path: Path, number: signal.Signals) -> None:
     """This harness cleans nothing up. tests/simulator/programs/test_processes.py interrupts the real command."""

@@ -173,6 +173,7 @@ def test_the_level_of_a_system_replaces_only_the_default_level() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.smoke
 @pytest.mark.parametrize(("final_keys", "verdict"), [(0, "valid"), (50, "violation")])
 def test_a_weak_level_allows_lost_writes_unless_final_reads_are_requested(
     tmp_path: Path, final_keys: int, verdict: str

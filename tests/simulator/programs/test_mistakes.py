@@ -68,6 +68,7 @@ def test_a_crash_is_a_violation_that_ends_the_run(tmp_path: Path, clock: str, mo
 
 
 @pytest.mark.slow
+@pytest.mark.smoke
 @both_clocks
 def test_a_crash_at_startup_shows_stderr(tmp_path: Path, clock: str) -> None:
     write_program(tmp_path / "node.py", "#!/bin/sh\necho 'cannot find module' >&2\nexit 7\n")

@@ -125,6 +125,7 @@ def test_idle_clients_send_nothing(tmp_path: Path) -> None:
     assert result.error is None and result.operations.ok == 0 and result.seconds.work is not None
 
 
+@pytest.mark.smoke
 def test_a_long_log_keeps_its_beginning_and_its_end(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(node_log, "MAX_LOG_BYTES", 1000)
     monkeypatch.setattr(node_log, "TAIL_BYTES", 1000)

@@ -67,6 +67,7 @@ def test_explored_runs_follow_from_their_seed_and_keep_the_settings_of_the_campa
 
 
 @pytest.mark.slow
+@pytest.mark.smoke
 def test_an_exploration_keeps_the_cpus_of_the_campaign(tmp_path: Path) -> None:
     (case,) = load_server_cases(write_campaign(tmp_path, simulation={"cpus": 2}), None)
     assert generate_run(case, 1).simulation.cpus == 2
@@ -92,6 +93,7 @@ def test_a_damaged_list_of_inputs_does_no_harm(tmp_path: Path, content: str) -> 
 
 
 @pytest.mark.slow
+@pytest.mark.smoke
 def test_a_run_can_be_interrupted_before_its_replicas_start(tmp_path: Path) -> None:
     interrupt = threading.Event()
     interrupt.set()

@@ -13,7 +13,7 @@ from rashomon.faults.cluster import DiskState
 from rashomon.harness.virtual_time.audit import Audit
 from tests.simulator.servers.support import Machines
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.smoke]
 
 
 def contents(machines: Machines) -> dict[str, bytes]:

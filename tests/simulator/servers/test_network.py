@@ -8,7 +8,7 @@ from rashomon.faults.cluster import CLEAR, Condition, Link, Mode, PacketFaults
 from tests.faults.test_directions import N1_TO_N2, OPENERS, cluster_on, inject
 from tests.simulator.servers.support import Machines
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.smoke]
 
 ECHO = """
     peer = accept(80)

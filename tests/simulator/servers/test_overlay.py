@@ -65,6 +65,7 @@ def test_changes_outside_the_run_work_as_in_linux_but_leave_the_real_files_alone
     assert times_of_change(outside) == before
 
 
+@pytest.mark.smoke
 def test_a_file_that_is_linked_by_its_descriptor_is_copied(machines: Machines, tmp_path: Path) -> None:
     outside = make_tree(tmp_path / "outside")
     before = times_of_change(outside)
@@ -110,6 +111,7 @@ def test_real_files_keep_their_attributes(machines: Machines, tmp_path: Path, ar
     assert output == [str(result)]
 
 
+@pytest.mark.smoke
 def test_a_wipe_does_not_follow_a_link_that_replaces_the_directory(machines: Machines, tmp_path: Path) -> None:
     outside = make_tree(tmp_path / "outside")
     before = times_of_change(outside)

@@ -243,6 +243,7 @@ def test_an_unsupported_call_gives_unknown(tmp_path: Path) -> None:
     assert result.reason.endswith(f"rashomon replay {result.directory} --cluster local")
 
 
+@pytest.mark.smoke
 def test_a_server_that_needs_io_uring_gives_unknown(tmp_path: Path) -> None:
     result = execute(
         tmp_path, {"run": f"exec {PYTHON} -Sc 'import ctypes, os; os._exit(ctypes.CDLL(None).syscall(425, 8, 0))'"}

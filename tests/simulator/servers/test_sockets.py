@@ -12,7 +12,7 @@ import pytest
 from tests.simulator.servers import socket_cases
 from tests.simulator.servers.support import PYTHON, Machines
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.smoke]
 
 
 def _has_ipv6() -> bool:
