@@ -9,7 +9,7 @@ COMMIT ?= $(shell git rev-parse --short HEAD 2>/dev/null || echo 0000000)
 UNIT := not (slow or long or docker or lint)
 QUICK := (smoke and not long) or $(UNIT)
 FULL := not (long or lint)
-FAST_TIER := -q -n auto --maxprocesses 4 --dist worksteal -m "$(UNIT)"
+FAST_TIER := -q -n auto --maxprocesses 4 --dist worksteal -m "$(UNIT)" --skip-slow-files
 # Tests start thousands of processes. Without stored bytecode, each of them would compile its modules again.
 unexport PYTHONDONTWRITEBYTECODE
 
@@ -39,7 +39,7 @@ test-fast: $(VENV)/.test  ## unit tests
 
 # The script installs the packages itself, so that it can build the images at the same time.
 test:  ## unit tests, and smoke tests on real processes and in containers: under five minutes
-	@scripts/test --quick -m "$(QUICK)"
+	@scripts/test --quick -m "$(QUICK)" --skip-slow-files
 
 test-full: $(VENV)/.dev  ## also the slower tests, with real servers, a browser and Compose projects
 	@scripts/test -m "$(FULL)"

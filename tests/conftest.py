@@ -15,6 +15,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from tests.support import long_sample
+from tests.support.tiers import has_only_slow_tests
 
 # A busy machine may take long for one example, and that proves nothing.
 settings.register_profile("rashomon", deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -25,6 +26,7 @@ SHUFFLE_SEED = os.environ.get("RASHOMON_SHUFFLE")
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--containers", choices=["only", "none"], help="run only the tests with containers, or all others")
+    parser.addoption("--skip-slow-files", action="store_true", help="do not import files without unit or smoke tests")
     parser.addoption("--sample", metavar="COMMIT", help="run only the long tests that CI runs for this commit hash")
     parser.addoption("--missing-requirements", metavar="FILE", type=Path, help="append what the skipped tests need")
 
@@ -54,9 +56,14 @@ def pytest_sessionstart(session: pytest.Session) -> None:
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Only end-to-end tests can use containers, so `--containers only` needs to import no other test module."""
-    is_other_file = collection_path.is_file() and collection_path.parent.name != "end_to_end"
-    return True if is_other_file and config.option.containers == "only" else None
+    """Save the time for importing test modules whose tests would all be deselected."""
+    if not collection_path.match("test_*.py"):
+        return None
+    if config.option.containers == "only" and collection_path.parent.name != "end_to_end":
+        return True
+    if config.option.skip_slow_files and has_only_slow_tests(collection_path):
+        return True
+    return None
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:

@@ -29,8 +29,10 @@ def selected_by(target):
     """Collect the tests of a target with the arguments that the Makefile gives to pytest."""
     recipe = subprocess.run(["make", "--dry-run", target], cwd=ROOT, capture_output=True, text=True, check=True).stdout
     (arguments,) = re.findall(r"(?:pytest|scripts/test) .*?(-m .*)", recipe)
-    option, expression, *patterns = shlex.split(arguments)
-    return collect(option, expression, *(str(path) for pattern in patterns for path in ROOT.glob(pattern)))
+    expanded = []
+    for argument in shlex.split(arguments):
+        expanded += map(str, ROOT.glob(argument)) if "*" in argument else [argument]
+    return collect(*expanded)
 
 
 def test_ci_calls_the_targets():

@@ -11,6 +11,7 @@ import tempfile
 from contextlib import closing
 from pathlib import Path
 
+import psycopg
 import pytest
 from click.testing import CliRunner
 from inline_snapshot import snapshot
@@ -33,8 +34,6 @@ PASSWORD = f"{SECRET}@/:#?%é{SECRET}"
 @pytest.fixture(scope="module")
 def postgresql():
     """An administrator's connection to a server that asks for passwords. Only the user `app` may create tables."""
-    import psycopg  # `make test` collects this file without the database drivers
-
     require_program("psql")
     programs = max(Path("/usr/lib/postgresql").glob("*/bin"), default=None)
     if programs is None:

@@ -152,6 +152,7 @@ def test_options_that_the_campaign_states_stay_also_if_they_are_the_defaults(tmp
             assert choice.options[option] == value
 
 
+@pytest.mark.slow
 def test_one_more_fault_changes_nothing_else() -> None:
     for seed in SEEDS:
         few, more = (
@@ -271,6 +272,7 @@ def test_no_equal_values_are_generated_for_a_checker_that_skips_their_keys() -> 
     assert not any(generate_run(measured, seed).workload.options.get("near_values") for seed in SEEDS)
 
 
+@pytest.mark.slow
 def test_timeouts_of_the_protocol_are_not_shortened_on_a_slow_network() -> None:
     def heartbeats(delay_ms: float) -> set[float]:
         case = case_with("kill").model_copy(update={"simulation": SimulationSpec(delay_ms=delay_ms)})

@@ -145,6 +145,7 @@ class TestProcess:
             assert process.stop() == ""
             assert process.process.returncode == 0
 
+    @pytest.mark.slow
     @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
     def test_the_server_exits_on_a_signal_even_with_open_connections(self, number: signal.Signals) -> None:
         with ProxyProcess() as process, connect(process) as client:
@@ -160,6 +161,7 @@ class TestProcess:
             f"cannot listen on 127.0.0.1:{process.port}: address already in use; choose another with --host and --port\n"
         )
 
+    @pytest.mark.slow
     @pytest.mark.parametrize("arguments", [["--port", "70000"], ["--host", "no.such.host.invalid"]])
     def test_an_invalid_address_is_reported_in_one_sentence(self, arguments: list[str]) -> None:
         ended = self.run(*arguments)

@@ -387,6 +387,7 @@ def shape(record: PairedOperations) -> list[Any]:
     ]
 
 
+@pytest.mark.slow
 def test_every_spelling_of_a_history_reads_the_same(tmp_path):
     seed = random.randrange(10**9)
     print(f"seed {seed}")

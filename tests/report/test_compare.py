@@ -143,6 +143,7 @@ def test_a_partial_trace_changes_neither_the_difference_nor_the_faults(lost_writ
     assert bool(run.warnings) == (kept != slice(0))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["history.jsonl", "results.json", "run.yaml", "statuses.jsonl", "trace.jsonl"])
 @pytest.mark.parametrize("text", ["", '{"time": 0, "what": "request", "replica": "n1", "process": 0}\n'])
 def test_a_damaged_run_gets_a_page_without_a_false_difference(lost_write, tmp_path, name, text):

@@ -1,8 +1,10 @@
-"""Spreads the cases of a parametrized test over the test tiers."""
+"""Helpers for the test tiers, which CONTRIBUTING.md describes."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
+from pathlib import Path
 
 import pytest
 
@@ -11,3 +13,10 @@ def first_is_fast(values: Iterable[object]) -> list[object]:
     """The values for `pytest.mark.parametrize`, with all but the first marked `slow`."""
     first, *others = values
     return [first, *(pytest.param(value, marks=pytest.mark.slow) for value in others)]
+
+
+def has_only_slow_tests(file: Path) -> bool:
+    """Whether `pytestmark` puts a whole test module into a later tier, and none of its tests is a smoke test."""
+    source = file.read_text("utf-8")
+    is_slow = re.search(r"^pytestmark = .*mark\.(slow|long|docker|lint)\b", source, re.MULTILINE) is not None
+    return is_slow and "mark.smoke" not in source
