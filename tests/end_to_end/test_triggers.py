@@ -24,6 +24,7 @@ def token(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     _secrets.cache_clear()
 
 
+@pytest.mark.smoke
 def test_a_file_of_the_leader_triggers_a_kill_of_that_replica(tmp_path: Path) -> None:
     trigger = {"file": "*.dump", "is": "replaced", "of": "leader", "after_ms": 30}
     faults = {"kill": {"trigger": trigger, "for_seconds": 0.1}}

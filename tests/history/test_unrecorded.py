@@ -142,6 +142,17 @@ def test_a_return_at_the_end_of_time_is_no_response(tmp_path: Path, never: Any) 
         assert (result.verdict, result.statistics["crashed"]) == ("valid", 1), history
 
 
+@pytest.mark.parametrize(("outcome", "verdict"), [("fail", "violation"), ("ok", "valid")])
+def test_a_write_that_failed_at_the_end_of_time_has_no_effect(outcome: str, verdict: str) -> None:
+    history = [
+        {"process": 0, "type": "invoke", "f": "write", "value": 1, "time": 0},
+        {"process": 1, "type": "invoke", "f": "read", "value": None, "time": 1},
+        {"process": 1, "type": "ok", "f": "read", "value": 1, "time": 2},
+        {"process": 0, "type": outcome, "f": "write", "value": 1, "time": 2**63 - 1},
+    ]
+    assert check(history).verdict == verdict
+
+
 def test_edn_and_transactions_can_return_at_the_end_of_time(tmp_path: Path) -> None:
     lines = zip(edn("write 1 ok 1", "read nil ok 1", "read nil ok nil"), (0, 1, 2, 3, 4, "##Inf"), strict=True)
     assert check(save(tmp_path, "h.edn", *(f"{line[:-1]}, :time {time}}}" for line, time in lines))).verdict == "valid"

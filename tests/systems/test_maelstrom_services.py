@@ -67,6 +67,14 @@ def test_seq_kv_serves_only_the_latest_32_states_and_catches_up_after_a_write() 
     assert read(service, "reader", "x") == 99
 
 
+def test_seq_kv_never_shows_a_reader_an_older_state_than_before() -> None:
+    service = make_services(1)["seq-kv"]
+    for value in range(100):
+        service.handle("writer", {"type": "write", "key": "x", "value": value})
+    values = [read(service, "reader", "x") for _ in range(20)]
+    assert values == sorted(values)
+
+
 def test_seq_kv_may_confirm_a_cas_that_changes_nothing_on_an_old_state() -> None:
     service = make_services(1)["seq-kv"]
     for value in (1, 2):
