@@ -52,7 +52,6 @@ def results_of(case: RunSpec, directory: Path, found: list[str]) -> RunResult:
     return RunRecord(case, directory, datetime.now(UTC), checks=[CheckResult("faults", "valid", ""), *checks]).results()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("expect", "found", "code", "mismatch"),
     [

@@ -202,7 +202,6 @@ def test_a_duration_is_reported_if_the_fault_has_none(shop: Path, caplog, fault:
     assert ["`for_seconds` has no effect" in reason for reason in reasons(caplog)] == ([True] if is_ignored else [])
 
 
-@pytest.mark.slow
 def test_a_builtin_campaign_gets_no_warning_on_another_cluster(caplog) -> None:
     assert load_campaign(find_campaign(Path("raft")), Overrides(cluster="simulated"))
     assert not caplog.messages

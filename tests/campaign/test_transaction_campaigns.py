@@ -38,7 +38,6 @@ def level(case: RunSpec) -> str:
     return str(found)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("description", "systems", "demanded"),
     [
@@ -68,7 +67,6 @@ def test_the_system_is_checked_against_the_level_at_which_it_runs(
     assert level(read_spec(tmp_path)) == demanded
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("description", "campaign", "demand"),
     [

@@ -661,7 +661,6 @@ def stuck(text: str, outcome: str = "info") -> dict[str, Any]:
 OPERATIONS = 'read: {request: "GET /{key}", result: ""}, write: {request: "PUT /{key}/{value}"}'
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("result", "code", "names", "output"),
     [

@@ -639,7 +639,6 @@ def is_needed(
     return linearizable(unknown, model)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "in_parts"),
     [(name, False) for name in MAKERS] + [(name, True) for name in ("lock", "register", "queue", "stack")],

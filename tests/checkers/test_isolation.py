@@ -179,7 +179,6 @@ def test_other_names_of_a_level_follow_that_level() -> None:
     )
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "text", "verdict", "interpretation"),
     [

@@ -42,7 +42,6 @@ def compare_with_brute_force(case: str, model: Model, make: Make, seed: int, wan
     report(f"{case}, linearization", wanted, explained)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("case", CASES)
 def test_valid_histories_have_a_linearization(case: str) -> None:
     compare_with_brute_force(case, *CASES[case][:2], 50, 150)

@@ -44,7 +44,6 @@ STALE = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("model", ["auto", "isolation"])
 @pytest.mark.parametrize("name", LOST)
 def test_a_lost_write_is_a_violation_and_the_strongest_level_is_still_named(name, model):

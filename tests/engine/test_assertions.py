@@ -172,7 +172,6 @@ def test_a_failure_inside_a_pipeline_proves_nothing(tmp_path, shell, script):
             assert (output, bool(problem)) == (("0", False) if verdict == "valid" else ("", True))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("run", "output"),
     [

@@ -109,7 +109,6 @@ def test_a_finding_of_one_case_does_not_end_the_others() -> None:
     assert [case.runs for case in exploration.cases] == [20, 3]
 
 
-@pytest.mark.slow
 def test_the_minutes_of_the_budget_end_it() -> None:
     exploration, _ = explore(fake_runs.slow, minutes=0.005)
     assert exploration.cases[0].runs >= 1

@@ -176,7 +176,6 @@ class TestClientsAndHealing:
         finally:
             lab.close()
 
-    @pytest.mark.slow
     @pytest.mark.parametrize(
         ("kind", "attributes"),
         [
@@ -388,7 +387,6 @@ class TestTheApi:
         lab.api.do("POST", path, {"type": "noop", "stream": "upstream"})
         assert [toxic["name"] for toxic in lab.api.do("GET", path)] == ["nothing", "noop_upstream"]
 
-    @pytest.mark.slow
     @pytest.mark.parametrize(
         ("method", "path", "body", "status"),
         [

@@ -138,7 +138,6 @@ def test_a_run_of_rashomon_names_its_workload(tmp_path: Path) -> None:
     assert check(tmp_path).statistics["model"] == "counter"
 
 
-@pytest.mark.slow
 def test_the_model_of_every_workload_of_single_operations_is_known() -> None:
     workloads = {name: WORKLOADS[name].model for name in WORKLOADS.paths}
     models = {name: model for name, model in workloads.items() if model not in ("", "transactions")}

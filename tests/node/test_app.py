@@ -426,7 +426,6 @@ def test_the_clock_can_be_skewed(running: ReplicaApps) -> None:
     assert running.public.get("/status").get_json()["host"]["clock"] == {"offset_seconds": 1.5, "rate": 0.5}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("body", [{"rate": 0}, {"rate": -1}, {"offset_seconds": "x"}, {"speed": 1}])
 def test_an_impossible_clock_is_rejected(running: ReplicaApps, body: dict[str, Any]) -> None:
     response = running.control.post("/control/clock", json=body, headers=TOKEN)

@@ -65,7 +65,6 @@ def test_the_first_message_does_not_wait_for_a_new_connection() -> None:
         assert peer.connections == 1
 
 
-@pytest.mark.slow
 def test_batches_are_bounded_in_number_and_size() -> None:
     with Peer("no answer") as peer, sender_to(peer.address, timeout_seconds=0.3, max_age_seconds=30) as sender:
         sender.send(number(-1))

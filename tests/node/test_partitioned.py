@@ -151,7 +151,6 @@ def test_one_member_of_every_group_is_dead() -> None:
         assert transact(net, ["append", X, number], ["append", Y, number], replica=alive).type == "ok"
 
 
-@pytest.mark.slow
 def test_groups_that_cannot_reach_each_other() -> None:
     net = network(vote_seconds=0.5)
     transact(net, ["r", X, None], ["r", Y, None], replica="n4")  # now the leaders are known

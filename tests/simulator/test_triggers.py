@@ -48,7 +48,6 @@ def test_the_replica_or_its_peer_is_hit_after_the_delay(hits: str) -> None:
     assert set(found) <= expected_hits
 
 
-@pytest.mark.slow
 def test_a_replica_dies_before_what_it_appended_is_synced() -> None:
     simulated = simulate(spec_with_trigger({"event": "append", "kind": "entries"}), trace=True)
     appended = {

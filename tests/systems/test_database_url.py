@@ -120,7 +120,6 @@ def test_a_campaign_takes_the_url_from_the_environment(tmp_path, monkeypatch):
 URL = "postgresql://app:SECRET@db/shop"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "message"),
     [
@@ -277,7 +276,6 @@ def test_only_accepts_the_url_as_the_campaign_spells_it(tmp_path):
     )
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("command", ["", "run", "explore", "replay", "up", "check-client", "check", "isolation x"])
 def test_a_url_in_the_wrong_place_is_not_echoed(command, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)

@@ -270,7 +270,6 @@ def test_no_key_of_http_is_silently_ignored(descriptions: Descriptions) -> None:
     assert {path[-1] for path in ignored} == ONLY_IN_A_RUNNING_SEARCH
 
 
-@pytest.mark.slow
 def test_a_key_without_effect_is_explained(descriptions: Descriptions, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ignored_keys, "is_in_runner", lambda: True)
     http = CLIENTS["http"]["http"]

@@ -225,7 +225,6 @@ def class_case(directory: Path, code: str, campaign: str = "", description: str 
 WALLET = "class Wallet:\n    def connect(self, host, timeout): pass\n"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("code", "more", "sentence"),
     [
@@ -291,7 +290,6 @@ def test_a_leader_is_found_only_by_its_role(tmp_path: Path) -> None:
 OPERATIONS = "    def read(self, key): pass\n    def write(self, key, value): pass\n"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "code",
     [

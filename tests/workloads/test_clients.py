@@ -86,7 +86,6 @@ def events_of(history: HistoryWriter) -> list[Event]:
 # One attempt: what came of it
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("mode", "outcome", "executed"),
     [
@@ -250,7 +249,6 @@ def test_an_operation_fails_if_every_attempt_fails(service: FakeService) -> None
     assert perform(service)[0].type == "fail"
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("hasty")
 @pytest.mark.parametrize("mode", ["hang", "hang before", "close", "close before", "info", "garbage"])
 def test_a_lost_attempt_stays_unknown_after_a_later_failure(service: FakeService, mode: str) -> None:

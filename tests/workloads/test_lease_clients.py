@@ -164,7 +164,6 @@ def load(tmp_path, text):
     return load_campaign(tmp_path / "c.yaml")[0]
 
 
-@pytest.mark.slow
 def test_the_workload_follows_the_options_of_the_system(tmp_path):
     case = load(tmp_path, "{systems: {redlock: {lease_seconds: 0.5}}, faults: pause-client}")
     assert (case.workload.options["lease_seconds"], case.workload.options["refuses_under_contention"]) == (0.5, True)
@@ -172,7 +171,6 @@ def test_the_workload_follows_the_options_of_the_system(tmp_path):
     assert "linearizable" in checker_names(load(tmp_path, "{systems: leased-primary, workloads: lock}"))
 
 
-@pytest.mark.slow
 def test_bad_campaigns_are_rejected(tmp_path):
     def error(text):
         with pytest.raises(BadInput) as raised:

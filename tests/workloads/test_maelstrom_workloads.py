@@ -197,7 +197,6 @@ def test_a_totally_available_store_is_read_committed_but_not_serializable(last_w
         assert checker.check(history, CheckOptions()).verdict == verdict, level
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("clients", "reads"), [(1, [1, 1, 1]), (7, [3, 2, 2])])
 def test_every_replica_is_read_after_the_quiet_period(tmp_path: Path, clients: int, reads: list[int]) -> None:
     """The replicas of this store never exchange their data."""
