@@ -37,7 +37,6 @@ def mixed(stored):
     return stored.root
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("url", "expected"),
     [
