@@ -97,6 +97,12 @@ class TestHttp:
         assert process.api.call("GET", "/proxies", headers=header)[0] == 403
         assert "relay" not in process.api.do("GET", "/proxies")
 
+    @pytest.mark.parametrize("host", ["127.0.0.\0", "127.0.0.\ufffd"])
+    def test_a_host_that_cannot_be_encoded_is_reported(self, process: ProxyProcess, host: str) -> None:
+        body = {"name": "relay", "listen": f"{host}:0", "upstream": "127.0.0.1:1"}
+        status, response = process.api.call("POST", "/proxies", body)
+        assert (status, response["error"].startswith("listen tcp ")) == (500, True)
+
     @pytest.mark.parametrize(
         "host", ["localhost:8474", "toxiproxy:8474", "[::1]", "127.0.0.1", "host.docker.internal:8474"]
     )

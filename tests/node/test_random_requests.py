@@ -133,6 +133,7 @@ def test_no_bytes_break_the_proxy_server() -> None:
                 client.shutdown(socket.SHUT_WR)
                 received = receive_to_end(client)
             assert received == b"" or received.startswith(b"HTTP/1.1 "), sent
-            assert b"HTTP/1.1 500" not in received, sent
+            # Like Toxiproxy, the server responds with 500 if it cannot listen on an address.
+            assert received.count(b"HTTP/1.1 500") == received.count(b'{"error": "listen tcp '), sent
         assert process.api.call("GET", "/version")[0] == 200
         assert process.stop() == "", "no traceback"

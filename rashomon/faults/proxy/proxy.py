@@ -82,7 +82,7 @@ class Proxy:
             return
         try:
             listener = _listening_socket(self._listen)
-        except (OSError, ValueError) as error:
+        except (OSError, TypeError, ValueError) as error:  # `bind` raises TypeError for a host that it cannot encode
             reason = (os.strerror(error.errno) if isinstance(error, OSError) and error.errno else str(error)).lower()
             raise ApiError(f"listen tcp {self._listen}: {reason}", 500) from error
         # Accepted sockets inherit this option. asyncio sets it only on sockets with an explicit protocol number, which
