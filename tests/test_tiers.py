@@ -52,6 +52,8 @@ def test_each_test_runs_either_with_containers_or_without():
     assert collect("--containers", "only") + collect("--containers", "none") == collect()
 
 
-def test_make_test_has_tests_from_every_directory():
-    directories = {path.parent.name for path in ROOT.glob("tests/*/test_*.py")}
+def test_make_test_has_tests_of_every_package():
+    packages = {path.parent.name for path in (ROOT / "rashomon").rglob("__init__.py")}
+    directories = {path.parent.name for path in ROOT.glob("tests/*/test_*.py")} & packages
+    assert len(directories) > 15
     assert {name.split("/")[1] for name in selected_by("test")} >= directories
