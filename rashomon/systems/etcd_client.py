@@ -9,12 +9,18 @@ from http.client import HTTPConnection
 from typing import Any
 from urllib.parse import urlsplit
 
+PORT = 2379
+PORT_BY_REPLICA: dict[str, int] = {}
+"""The replicas that do not listen on `PORT`, as in `{"n2": 22379}`."""
+API = "/v3/"
+"""The path of the gateway, which is `/v3beta/` in etcd 3.3."""
+
 
 class Etcd:
     options: dict[str, Any]
 
     def connect(self, host: str, timeout: float) -> None:
-        self.http = HTTPConnection(host, 2379, timeout=timeout)
+        self.http = HTTPConnection(host, PORT_BY_REPLICA.get(host, PORT), timeout=timeout)
         self.http.connect()
 
     def read(self, key: str) -> Any:
@@ -75,11 +81,13 @@ class Etcd:
         self.http.close()
 
     def call(self, path: str, **body: Any) -> dict[str, Any]:
-        self.http.request("POST", "/v3/" + path, json.dumps(body))
+        self.http.request("POST", API + path, json.dumps(body))
         response = self.http.getresponse()
         content: dict[str, Any] = json.load(response)
         if response.status != 200:
             raise RuntimeError(content.get("message", response.status))
+        if "header" not in content:
+            raise RuntimeError(f"etcd did not acknowledge the request: {content}")
         return content
 
 

@@ -7,6 +7,9 @@ from typing import Any
 import pymysql
 from pymysql.constants import CLIENT
 
+PORT = 3306
+PORT_BY_REPLICA: dict[str, int] = {}
+"""The replicas that do not listen on `PORT`, as in `{"n2": 3307}`."""
 LOGIN: dict[str, Any] = {}
 """Further arguments of each connection, such as `password`."""
 
@@ -17,7 +20,14 @@ class Galera:
         # Without `ssl_disabled`, PyMySQL spends 0.1 s per connection loading the machine's certificates.
         limits["ssl_disabled"] = True
         # With FOUND_ROWS, an UPDATE counts a matching row even if its value does not change.
-        self.connection = pymysql.connect(host=host, autocommit=True, client_flag=CLIENT.FOUND_ROWS, **limits, **LOGIN)
+        self.connection = pymysql.connect(
+            host=host,
+            port=PORT_BY_REPLICA.get(host, PORT),
+            autocommit=True,
+            client_flag=CLIENT.FOUND_ROWS,
+            **limits,
+            **LOGIN,
+        )
         if self.execute("SHOW STATUS LIKE 'wsrep_ready'")[1] != ("wsrep_ready", "ON"):
             raise ConnectionError(f"{host} is not ready: it has no majority, or lacks data")
 
@@ -27,7 +37,8 @@ class Galera:
 
     def write(self, key: str, value: Any) -> None:
         statement = "INSERT INTO main.kv VALUES (%s, %s) ON DUPLICATE KEY UPDATE value = VALUES(value)"
-        self.execute(statement, key.encode(), value)
+        if self.execute(statement, key.encode(), value)[0] == 0:
+            raise RuntimeError("the server reported that it wrote no row")
 
     def cas(self, key: str, old: Any, new: Any) -> bool:
         if old is None:

@@ -1,17 +1,26 @@
-"""A client for a single MariaDB server, with support for transactions."""
+"""Clients for MariaDB and MySQL, with support for transactions: for a single server, and for a source with replicas."""
 
 from __future__ import annotations
 
 import json
+import os
+import random
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from typing import Any
 
 import pymysql
 from pymysql.constants import CLIENT, ER
 
+PORT = 3306
+PORT_BY_REPLICA: dict[str, int] = {}
+"""The replicas that do not listen on `PORT`, as in `{"n2": 3307}`."""
 LOGIN: dict[str, Any] = {}
 """Further arguments of each connection, such as `password`."""
+IS_IN_GROUP = """
+    SELECT count(*) FROM performance_schema.replication_group_members
+    WHERE member_id = @@server_uuid AND member_state = 'ONLINE'
+"""
 
 
 class Deadlock(Exception):
@@ -32,7 +41,14 @@ class MariaDB:
         # Without `ssl_disabled`, PyMySQL spends 0.1 s per connection loading the machine's certificates.
         limits["ssl_disabled"] = True
         # With FOUND_ROWS, an UPDATE counts a matching row even if its value does not change.
-        return pymysql.connect(host=host, autocommit=True, client_flag=CLIENT.FOUND_ROWS, **limits, **LOGIN)
+        return pymysql.connect(
+            host=host,
+            port=PORT_BY_REPLICA.get(host, PORT),
+            autocommit=True,
+            client_flag=CLIENT.FOUND_ROWS,
+            **limits,
+            **LOGIN,
+        )
 
     def read(self, key: str) -> Any:
         return self.step("r", key, None)
@@ -74,9 +90,13 @@ class MariaDB:
             return sorted(row[0].decode() for row in rows)
         write = f"INSERT INTO {self.table} VALUES (%s, %s) ON DUPLICATE KEY UPDATE value = "
         if f == "append":
-            self.execute(write + "JSON_ARRAY_APPEND(value, '$', %s)", key.encode(), json.dumps([value]), value)
+            count, _ = self.execute(
+                write + "JSON_ARRAY_APPEND(value, '$', %s)", key.encode(), json.dumps([value]), value
+            )
         else:
-            self.execute(write + "VALUES(value)", key.encode(), json.dumps(value))
+            count, _ = self.execute(write + "VALUES(value)", key.encode(), json.dumps(value))
+        if count == 0:
+            raise RuntimeError("the server reported that it wrote no row")
         return None
 
     def close(self) -> None:
@@ -86,3 +106,59 @@ class MariaDB:
         """Execute a statement, and return the row count and the rows."""
         with self.connection.cursor() as cursor:
             return cursor.execute(statement, values), cursor.fetchall()
+
+
+class MariaDBWithReplicas(MariaDB):
+    """Sends all writes to the source, because `read_only` does not stop root from writing to a replica.
+
+    The option `source` names a replica, or is `group` for the current primary of MySQL's Group Replication. With
+    `local_reads`, reads outside transactions use the replica's local copy and may be stale.
+    """
+
+    def connect(self, host: str, timeout: float) -> None:
+        self.host = host
+        self.timeout = timeout
+        self.nearest: Any = None
+        super().connect(self.find_source(), timeout)
+        if not first_value(self.connection, "SELECT NOT @@read_only"):
+            raise ConnectionError("the source is read-only: check the option `source`")
+        if self.options["local_reads"]:
+            self.nearest = self.open(host, timeout)
+
+    def find_source(self) -> str:
+        if self.options["source"] != "group":
+            return str(self.options["source"])
+        # An unreachable replica uses up the timeout. In a random order, a later search can find the primary first.
+        for replica in sorted(os.environ["REPLICAS"].split(), key=lambda name: (name != self.host, random.random())):
+            with suppress(pymysql.OperationalError):
+                if self.is_source(replica):
+                    return replica
+        raise ConnectionError("no replica is the primary of a group")
+
+    def is_source(self, replica: str) -> bool:
+        with closing(self.open(replica, self.timeout)) as connection:
+            if self.options["source"] == "group":
+                return bool(first_value(connection, IS_IN_GROUP) and first_value(connection, "SELECT NOT @@read_only"))
+            return bool(replica == self.options["source"])
+
+    def read(self, key: str) -> Any:
+        if self.nearest is None:
+            return super().read(key)
+        stored = first_value(self.nearest, f"SELECT value FROM {self.table} WHERE name = %s", key.encode())
+        return None if stored is None else json.loads(stored)
+
+    def role(self) -> str:
+        return "source" if self.is_source(self.host) else "replica"
+
+    def close(self) -> None:
+        if self.nearest is not None:
+            self.nearest.close()
+        super().close()
+
+
+def first_value(connection: Any, query: str, *values: Any) -> Any:
+    """Return the first value in the result of a query, or None if it has no rows."""
+    with connection.cursor() as cursor:
+        cursor.execute(query, values)
+        row = cursor.fetchone()
+        return row[0] if row else None

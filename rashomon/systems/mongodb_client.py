@@ -12,6 +12,9 @@ from pymongo.errors import DuplicateKeyError, OperationFailure
 from pymongo.read_concern import ReadConcern
 from pymongo.write_concern import WriteConcern
 
+PORT = 27017
+PORT_BY_REPLICA: dict[str, int] = {}
+"""The replicas that do not listen on `PORT`, as in `{"n2": 27018}`."""
 LOGIN: dict[str, Any] = {}
 """Further arguments of each connection, such as `password`."""
 NOT_YET_INITIALIZED = 94
@@ -51,12 +54,15 @@ class MongoDB:
         return document and document["value"]
 
     def write(self, key: str, value: Any) -> None:
-        self.keys.replace_one({"_id": key}, {"value": value}, upsert=True)
+        result = self.keys.replace_one({"_id": key}, {"value": value}, upsert=True)
+        if not result.acknowledged or (result.matched_count == 0 and result.upserted_id is None):
+            raise RuntimeError("the server did not acknowledge the write")
 
     def cas(self, key: str, old: Any, new: Any) -> bool:
         try:
             if old is None:
-                self.keys.insert_one({"_id": key, "value": new})
+                if not self.keys.insert_one({"_id": key, "value": new}).acknowledged:
+                    raise RuntimeError("the server did not acknowledge the write")
             elif self.keys.replace_one({"_id": key, "value": old}, {"value": new}).matched_count == 0:
                 raise Changed
         except DuplicateKeyError as error:
@@ -73,12 +79,20 @@ class MongoDB:
 
 def open_replica(host: str, timeout: float) -> MongoClient[dict[str, Any]]:
     return MongoClient(
-        host, directConnection=True, retryReads=False, retryWrites=False, timeoutMS=int(timeout * 1000), **LOGIN
+        host,
+        port=PORT_BY_REPLICA.get(host, PORT),
+        directConnection=True,
+        retryReads=False,
+        retryWrites=False,
+        timeoutMS=int(timeout * 1000),
+        **LOGIN,
     )
 
 
 def make_replica_set(hosts: list[str]) -> None:
-    members = [{"_id": number, "host": f"{host}:27017"} for number, host in enumerate(hosts)]
+    members = [
+        {"_id": number, "host": f"{host}:{PORT_BY_REPLICA.get(host, PORT)}"} for number, host in enumerate(hosts)
+    ]
     settings = {"electionTimeoutMillis": 2000, "heartbeatIntervalMillis": 500}
     mongo = open_replica(hosts[0], 20)
     try:

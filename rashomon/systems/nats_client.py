@@ -3,16 +3,22 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import sys
 from typing import Any, cast
 from urllib.parse import quote
 
 import nats
-from nats.js.errors import KeyNotFoundError
+from nats.js.errors import BucketNotFoundError, KeyNotFoundError
 
+PORT = 4222
+PORT_BY_REPLICA: dict[str, int] = {}
+"""The replicas that do not listen on `PORT`, as in `{"n2": 4223}`."""
 LOGIN: dict[str, Any] = {}
 """Further arguments of each connection, such as `password`."""
 BUCKET = "rashomon"
+CREATES_BUCKET = False
+"""Whether a client creates the bucket if it is missing, because no script does."""
 STREAM_NOT_FOUND = 10059
 
 
@@ -24,16 +30,22 @@ class Nats:
     not_done = (Changed,)
 
     async def connect(self, host: str, timeout: float) -> None:
-        self.host = host
-        self.nats = await nats.connect(f"nats://{host}:4222", connect_timeout=timeout, allow_reconnect=False, **LOGIN)
+        self.nats = await nats.connect(url(host), connect_timeout=timeout, allow_reconnect=False, **LOGIN)
         self.jetstream = self.nats.jetstream(timeout=timeout)
-        self.bucket = await self.jetstream.key_value(BUCKET)
+        try:
+            self.bucket = await self.jetstream.key_value(BUCKET)
+        except BucketNotFoundError:
+            if not CREATES_BUCKET:
+                raise
+            replicas = min(len(os.environ["REPLICAS"].split()), 5)
+            self.bucket = await self.jetstream.create_key_value(bucket=BUCKET, replicas=replicas, direct=False)
 
     async def read(self, key: str) -> int | None:
         return (await self.look(key))[0]
 
     async def write(self, key: str, value: int) -> None:
-        await self.bucket.put(plain(key), str(value).encode())
+        if not await self.bucket.put(plain(key), str(value).encode()):
+            raise RuntimeError("the server did not return a revision")
 
     async def cas(self, key: str, old: int | None, new: int) -> bool:
         current, revision = await self.look(key)
@@ -41,12 +53,14 @@ class Nats:
             raise Changed
         # A revision conflict does not prove that nothing happened, because an old leader may reject a write that the
         # new leader applies.
-        await self.bucket.update(plain(key), str(new).encode(), last=revision)
+        if not await self.bucket.update(plain(key), str(new).encode(), last=revision):
+            raise RuntimeError("the server did not return a revision")
         return True
 
     async def role(self) -> str:
         cluster = (await self.jetstream.stream_info(f"KV_{BUCKET}")).cluster
-        return "leader" if cluster is None or cluster.leader == self.host else "follower"
+        name = self.nats._server_info["server_name"]  # the library has no public way to get it
+        return "leader" if cluster is None or cluster.leader == name else "follower"
 
     async def close(self) -> None:
         await self.nats.close()
@@ -62,6 +76,10 @@ class Nats:
         return int(cast(bytes, entry.value)), entry.revision
 
 
+def url(host: str) -> str:
+    return f"nats://{host}:{PORT_BY_REPLICA.get(host, PORT)}"
+
+
 def plain(key: str) -> str:
     """Escape a key so that it contains only characters that NATS allows anywhere in a key. For example, `a.b c` becomes
     `a=2Eb=20c`.
@@ -70,7 +88,7 @@ def plain(key: str) -> str:
 
 
 async def create_bucket(host: str, replicas: int, direct_reads: bool) -> None:
-    connection = await nats.connect(f"nats://{host}:4222", connect_timeout=2, allow_reconnect=False, **LOGIN)
+    connection = await nats.connect(url(host), connect_timeout=2, allow_reconnect=False, **LOGIN)
     await connection.jetstream().create_key_value(bucket=BUCKET, replicas=min(replicas, 5), direct=direct_reads)
     await connection.close()
 

@@ -16,6 +16,9 @@ from typing import Any
 import psycopg
 from psycopg import errors
 
+PORT = 5432
+PORT_BY_REPLICA: dict[str, int] = {}
+"""The replicas that do not listen on `PORT`, as in `{"n2": 5433}`."""
 LOGIN: dict[str, Any] = {}
 """Further arguments of each connection, such as `password`."""
 
@@ -43,7 +46,8 @@ class PostgreSQL:
     def open(self, hosts: str, **options: Any) -> psycopg.Connection:
         # libpq accepts only whole seconds, with a minimum of 2. A value of 0 would mean no timeout.
         options |= {"connect_timeout": max(2, math.ceil(self.timeout))}
-        options |= {"port": 5432, "dbname": "postgres", "user": "postgres", **LOGIN}
+        ports = ",".join(str(PORT_BY_REPLICA.get(host, PORT)) for host in hosts.split(","))
+        options |= {"port": ports, "dbname": "postgres", "user": "postgres", **LOGIN}
         return psycopg.connect(host=hosts, autocommit=True, **options)
 
     def read(self, key: str) -> Any:
@@ -148,9 +152,11 @@ def step(server: psycopg.Connection, table: str, f: str, key: str, value: Any) -
         )
     write = f"INSERT INTO {table} AS stored VALUES (%s, %s) ON CONFLICT (key) DO UPDATE SET value = "
     if f == "append":
-        server.execute(write + "stored.value || excluded.value", [key, json.dumps([value])])
+        cursor = server.execute(write + "stored.value || excluded.value", [key, json.dumps([value])])
     else:
-        server.execute(write + "excluded.value", [key, json.dumps(value)])
+        cursor = server.execute(write + "excluded.value", [key, json.dumps(value)])
+    if cursor.rowcount == 0:
+        raise RuntimeError("the server reported that it wrote no row")
     return None
 
 

@@ -11,6 +11,11 @@ from redis import Redis, RedisError
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
+PORT = 6379
+PORT_BY_REPLICA: dict[str, int] = {}
+"""The replicas that do not listen on `PORT`, as in `{"n2": 6380}`."""
+LOGIN: dict[str, Any] = {}
+"""Further arguments of each connection, such as `password`."""
 DELETE_IF_OWNER = "return redis.call('get', KEYS[1]) == ARGV[1] and redis.call('del', KEYS[1]) or 0"
 
 
@@ -26,7 +31,14 @@ class Redlock:
         hosts = [host, *(other for other in os.environ["REPLICAS"].split() if other != host)]
         seconds = timeout / (2 * len(hosts))  # an acquire may need two requests to each server
         self.servers: list[Any] = [
-            Redis(name, socket_timeout=seconds, socket_connect_timeout=seconds, retry=Retry(NoBackoff(), 0))
+            Redis(
+                name,
+                PORT_BY_REPLICA.get(name, PORT),
+                socket_timeout=seconds,
+                socket_connect_timeout=seconds,
+                retry=Retry(NoBackoff(), 0),
+                **LOGIN,
+            )
             for name in hosts
         ]
         self.majority = len(hosts) // 2 + 1

@@ -13,6 +13,9 @@ from typing import Any
 
 from tarantool import Connection
 
+PORT = 3301
+PORT_BY_REPLICA: dict[str, int] = {}
+"""The replicas that do not listen on `PORT`, as in `{"n2": 3302}`."""
 READ = """
     local found = box.space.kv:get(...)
     box.space.reads:replace({1})
@@ -40,8 +43,8 @@ class Tarantool:
 
     def connect(self, host: str, timeout: float) -> None:
         options = {"socket_timeout": timeout, "connection_timeout": timeout, "reconnect_max_attempts": 0}
-        self.here = Connection(host, 3301, fetch_schema=False, **options)
-        self.master = Connection("n1", 3301, fetch_schema=False, **options)
+        self.here = Connection(host, PORT_BY_REPLICA.get(host, PORT), fetch_schema=False, **options)
+        self.master = Connection("n1", PORT_BY_REPLICA.get("n1", PORT), fetch_schema=False, **options)
 
     def read(self, key: str) -> Any:
         source = self.here if self.options["local_reads"] else self.master
@@ -49,7 +52,7 @@ class Tarantool:
         return stored and json.loads(stored)
 
     def write(self, key: str, value: Any) -> None:
-        self.master.eval(WRITE, key, json.dumps(value))
+        self.master.eval(WRITE, key, json.dumps(value))  # the library raises an error unless the response is OK
 
     def cas(self, key: str, old: Any, new: Any) -> bool:
         expected = None if old is None else json.dumps(old)

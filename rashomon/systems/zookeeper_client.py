@@ -15,13 +15,17 @@ from urllib.parse import quote
 from kazoo.client import KazooClient
 from kazoo.exceptions import BadVersionError, NodeExistsError, NoNodeError
 
+PORT = 2181
+PORT_BY_REPLICA: dict[str, int] = {}
+"""The replicas that do not listen on `PORT`, as in `{"n2": 2182}`."""
+
 
 class ZooKeeper:
     options: dict[str, Any]
 
     def connect(self, host: str, timeout: float) -> None:
         self.timeout = timeout
-        self.zookeeper = KazooClient(f"{host}:2181", timeout=5)
+        self.zookeeper = KazooClient(f"{host}:{PORT_BY_REPLICA.get(host, PORT)}", timeout=5)
         self.zookeeper.start(timeout)
 
     def read(self, key: str) -> int | None:
@@ -74,8 +78,10 @@ class ZooKeeper:
             else:
                 transaction.check(path(key), version)
             (result,) = self.wait(transaction.commit_async())
-            if not isinstance(result, BadVersionError):
+            if not isinstance(result, Exception):  # a transaction returns its errors instead of raising them
                 return current
+            if not isinstance(result, BadVersionError):
+                raise result
 
     def create(self, key: str) -> None:
         with suppress(NodeExistsError):

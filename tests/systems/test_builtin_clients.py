@@ -27,7 +27,11 @@ class KeyNotFoundError(Exception):
     pass
 
 
-NATS = {"nats": {}, "nats.js": {}, "nats.js.errors": {"KeyNotFoundError": KeyNotFoundError}}
+NATS = {
+    "nats": {},
+    "nats.js": {},
+    "nats.js.errors": {"KeyNotFoundError": KeyNotFoundError, "BucketNotFoundError": NotFoundError},
+}
 
 
 @pytest.fixture
@@ -97,7 +101,7 @@ def test_short_transactions_on_postgresql_are_one_statement(
 
         def execute(statement: str, values: Any = None) -> Any:
             log.append(f"{name} {statement.split()[0]}")
-            return SimpleNamespace(fetchone=lambda: ([5],), fetchall=lambda: [("x", [5])])
+            return SimpleNamespace(rowcount=1, fetchone=lambda: ([5],), fetchall=lambda: [("x", [5])])
 
         return SimpleNamespace(execute=execute, info=SimpleNamespace(host=name), close=lambda: None)
 
