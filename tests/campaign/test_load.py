@@ -344,6 +344,7 @@ BAD = [
     ("systems: multi-paxos\nname: a\0b", 2, snapshot("not valid YAML: special characters")),
     ("systems: multi-paxos\nduration_seconds: 2001-13-01", 2, snapshot("can't be read: month")),
     ("systems: multi-paxos\nreplicas: " + "9" * 5000, 2, snapshot("can't be read")),
+    ("http: {operations: {read: {results: {404: null}}}}", 1, snapshot("this file describes a system")),
     ("systems: multi-paxos\n3: x", 2, snapshot("a key must be a plain word")),
     ("systems: multi-paxos\nname: latest", 2, snapshot("give the campaign another `name`")),
     ("systems: multi-paxos\nduration_seconds: .nan", 2, "duration_seconds nan"),

@@ -324,6 +324,42 @@ def test_operations_of_porcupine_as_json(tmp_path: Path, history: list[object], 
     assert (result.verdict, result.statistics["model"]) == (verdict, "kv")
 
 
+def go_call(number: int, op: int, value: str = "") -> dict[str, object]:
+    return {"ClientId": 0, "Kind": False, "Value": {"Op": op, "Key": "x", "Value": value}, "Id": number}
+
+
+def go_return(number: int, value: str = "", **fields: str) -> dict[str, object]:
+    return {"ClientId": 0, "Kind": True, "Value": {"Value": value, **fields}, "Id": number}
+
+
+@pytest.mark.parametrize(
+    ("events", "verdict"),
+    [
+        ([go_call(0, 1, "1"), go_return(0), go_call(1, 0), go_return(1, "1")], "valid"),
+        ([go_call(0, 1, "1"), go_return(0), go_call(1, 0), go_return(1)], "violation"),
+        ([go_call(0, 1, "1"), go_call(1, 0), go_return(0), go_return(1)], "valid"),  # all clients are 0
+        ([go_call(0, 1, "1"), go_return(0, Err="timeout"), go_call(1, 0), go_return(1, "1")], "valid"),
+    ],
+)
+def test_events_of_porcupine_as_json(tmp_path: Path, events: list[object], verdict: str) -> None:
+    (tmp_path / "events.json").write_text(json.dumps(events, indent=2))
+    assert check(tmp_path / "events.json").verdict == verdict
+
+
+@pytest.mark.parametrize(
+    ("event", "message"),
+    [
+        (go_return(1), "the Id 1 returns without a call"),
+        (go_call(0, 0), "the Id 0 is called again"),
+        ({**go_return(0), "Id": "0"}, "must be integers"),
+    ],
+)
+def test_unpaired_porcupine_events_are_rejected(tmp_path: Path, event: object, message: str) -> None:
+    (tmp_path / "events.json").write_text(f"{json.dumps(go_call(0, 0))}\n{json.dumps(event)}\n")
+    with pytest.raises(BadInput, match=f"events.json:2: .*{message}"):
+        check(tmp_path / "events.json")
+
+
 @pytest.mark.parametrize(
     ("operation", "message"),
     [

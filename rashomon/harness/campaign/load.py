@@ -159,7 +159,14 @@ def load_campaign(path: Path, overrides: Overrides | None = None) -> list[RunSpe
     A key or name that has since been renamed is accepted, with a warning that gives the new name. Raises `BadInput`
     with the file name and line number if the file contains an error.
     """
-    return _load(read_document(path, max_items=MAX_CASES), overrides)[1]
+    try:
+        document = read_document(path, max_items=MAX_CASES)
+    except BadInput:
+        # A description may have keys that no campaign can have, such as statuses. `_load` says what the file is.
+        document = _read_campaign_or_system_document(path)
+        if not isinstance(document.data, dict) or not _is_description(document.data):
+            raise
+    return _load(document, overrides)[1]
 
 
 def parse_campaign(
@@ -201,8 +208,12 @@ def _to_campaign_name(text: str) -> str:
     return "explored" if name == LATEST else name
 
 
+def _read_campaign_or_system_document(path: Path) -> Document:
+    return read_document(path, number_keys=("results",), max_items=MAX_CASES, kind=DescriptionDocument)
+
+
 def _read_campaign_or_system(path: Path) -> dict[str, Any]:
-    data = read_document(path, number_keys=("results",), max_items=MAX_CASES, kind=DescriptionDocument).data
+    data = _read_campaign_or_system_document(path).data
     return data if isinstance(data, dict) else {}
 
 

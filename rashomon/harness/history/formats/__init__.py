@@ -6,7 +6,7 @@
 | `edn` | Jepsen's operation maps, either in a vector or list, or one per line |
 | `edn-keyed` | like `edn`, but every value is `[key value]`, as `jepsen.independent` writes them |
 | `jepsen-log` | Jepsen's log or `history.txt`, with process, type, f and value separated by tabs |
-| `porcupine` | Porcupine's key-value logs (get, put and append), or its operations in JSON; a missing key holds `""` |
+| `porcupine` | Porcupine's key-value logs (get, put and append), or its JSON; a missing key holds `""` |
 | `csv` | a table with named columns, and one event per row, or one operation per row with `call` and `return` |
 
 `open_history` returns a `HistoryReader`, and `write_history` writes a file.

@@ -1,11 +1,13 @@
-"""Reads Porcupine's key-value histories: its logs, and operations that a Go program saved as JSON.
+"""Reads Porcupine's key-value histories: its logs, and operations or events that a Go program saved as JSON.
 
     {:process 0, :type :invoke, :f :put, :key "x", :value "1"}
     {"ClientId": 0, "Input": {"Op": "put", "Key": "x", "Value": "1"}, "Call": 0, "Output": {"Value": ""}, "Return": 10}
+    {"ClientId": 0, "Kind": false, "Value": {"Op": "put", "Key": "x", "Value": "1"}, "Id": 0}
 
-A log has one event per line. The JSON form has whole operations with times in nanoseconds, either one after another or
-in a list. `Input` and `Output` depend on the Go program's model. Only those of Porcupine's own key-value model are
-supported, which many programs have copied. A missing key holds the empty string.
+A log has one event per line. The JSON form has whole operations with times in nanoseconds, or events without times,
+either one after another or in a list. An event's `Value` is the input of a call, or the output if its `Kind` is true.
+Inputs and outputs depend on the Go program's model. Only those of Porcupine's own key-value model are supported, which
+many programs have copied. A missing key holds the empty string.
 """
 
 from __future__ import annotations
@@ -13,8 +15,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
+from itertools import islice
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.formats import edn
@@ -50,14 +53,26 @@ class _NumberUse:
         self.returns_value |= bool(output if isinstance(output, str) else _lowercase_fields(output).get("value"))
 
 
-def has_operations(head: str) -> bool:
-    """Whether a JSON text that begins with `head` has Porcupine's operations."""
-    return all(f'"{name}"' in head for name in ("Input", "Call", "Output", "Return"))
+class _PendingCall(NamedTuple):
+    """A call event that has not returned yet."""
+
+    invocation: Event
+    input: Any
+
+
+def is_porcupine_json(head: str) -> bool:
+    """Whether a JSON text that begins with `head` has Porcupine's operations or events."""
+    has_operations = all(f'"{name}"' in head for name in ("Input", "Call", "Output", "Return"))
+    has_events = re.search(r'"Kind"\s*:\s*(true|false)', head) and '"Id"' in head and '"Value"' in head
+    return has_operations or bool(has_events)
 
 
 def read_porcupine(path: Path) -> Iterator[tuple[int, Event | HistoryOperation]]:
-    """Yield the events of a key-value log, or the operations of JSON."""
-    return _read_log(path) if is_porcupine_log(path) else _read_json(path)
+    """Yield the events of a key-value log, or the operations or events of JSON."""
+    if is_porcupine_log(path):
+        return _read_log(path)
+    has_events = any("Kind" in item and "Input" not in item for _, item in islice(json_objects(path), 1))
+    return _read_events(path) if has_events else _read_operations(path)
 
 
 def is_porcupine_log(path: Path) -> bool:
@@ -84,7 +99,42 @@ def _read_log(path: Path) -> Iterator[tuple[int, Event]]:
         yield number, results.add_result(event)
 
 
-def _read_json(path: Path) -> Iterator[tuple[int, HistoryOperation]]:
+def _read_events(path: Path) -> Iterator[tuple[int, Event]]:
+    results = ResultTracker()
+    pending_by_id: dict[int, _PendingCall] = {}
+    busy_processes: set[int] = set()
+    use_by_number: dict[int, _NumberUse] = {}
+    for line, item in json_objects(path):
+        is_return = item.get("Kind")
+        call_id = item.get("Id")
+        process = item.get("ClientId", 0)
+        if type(is_return) is not bool or type(call_id) is not int or type(process) is not int:
+            raise BadLine(line, "Kind must be false (a call) or true (a return), and Id and ClientId must be integers")
+        if is_return != (call_id in pending_by_id):
+            problem = "returns without a call" if is_return else "is called again before it has returned"
+            raise BadLine(line, f"the Id {call_id} {problem}: each Id needs one call, and then one return")
+        if is_return:
+            invocation, given = pending_by_id.pop(call_id)
+            outcome, result = _read_output(item.get("Value"), invocation["f"], line)
+            if type(number := _lowercase_fields(given)["op"]) is int:
+                use_by_number.setdefault(number, _NumberUse(line)).add({"Input": given, "Output": item.get("Value")})
+            if outcome == "ok":  # a process never continues after an unknown outcome
+                busy_processes.remove(invocation["process"])
+            event = invocation.copy()
+            event["type"] = outcome
+            event["value"] = result if invocation["f"] == "get" else invocation["value"]
+        else:
+            f, key, value = _read_input(item.get("Value"), line)
+            while process in busy_processes:  # Porcupine does not require distinct client IDs, so all may be 0
+                process += 1
+            busy_processes.add(process)
+            event = {"process": process, "type": "invoke", "f": f, "key": key, "value": value}
+            pending_by_id[call_id] = _PendingCall(event.copy(), item["Value"])
+        yield line, results.add_result(event)
+    _check_numbering(use_by_number)
+
+
+def _read_operations(path: Path) -> Iterator[tuple[int, HistoryOperation]]:
     busy_until: dict[Any, int] = {}
     """The latest return time so far for each client ID."""
     use_by_number: dict[int, _NumberUse] = {}

@@ -8,7 +8,7 @@ from pathlib import Path
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats.directories import jepsen_history_in
 from rashomon.harness.history.formats.jepsen import KEYS_UNKNOWN, has_keys, is_log, is_results_file, map_events
-from rashomon.harness.history.formats.porcupine import LOG_LINE, has_operations
+from rashomon.harness.history.formats.porcupine import LOG_LINE, is_porcupine_json
 from rashomon.harness.history.formats.table import is_table
 
 JEPSEN_MAGIC = "JEPSEN\0"
@@ -53,7 +53,7 @@ def _format_from_lines(lines: list[str]) -> str | None:
     if _EDN.match(text):
         return "edn"
     if _JSON.match(text):
-        return "porcupine" if has_operations(text) else "jsonl"
+        return "porcupine" if is_porcupine_json(text) else "jsonl"
     if is_log(lines):
         return "jepsen-log"
     return "csv" if is_table(text) else None
