@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import re
 import textwrap
 from pathlib import Path
 from typing import Any
@@ -179,7 +180,7 @@ def test_a_service_can_have_a_name_that_means_something_else(name: str) -> None:
         ("valkey/valkey", "redis"),
         ("redis/redis-stack-server", "redis"),
         ("confluentinc/cp-zookeeper", "zookeeper"),
-        ("nats:2", "nats"),
+        ("nats:2", "nats", "kazoo"),
         ("mongo-express", None),
         ("example/redis_exporter", None),
         ("example/redis-commander", None),
@@ -374,7 +375,6 @@ def test_anchors_extends_include_and_profiles_in_a_file_from_windows() -> None:
         ("cart: {build: a, ports: [80]}\npay: {build: b, ports: [80]}", snapshot("use --replicas pay.")),
         ("api: {build: .}", snapshot("Cannot tell the port")),
         ("db: {image: 'redis:${SHOP_VERSION}'}", snapshot("These variables have no value: SHOP_VERSION")),
-        ("a1: {build: ., ports: [81]}\na2: {build: ., ports: [82]}", snapshot("different ports (81, 82)")),
         ("main: {image: postgres}\nstandby: {image: postgres}", snapshot("Nothing in the file sets up replication")),
         ("m: {image: mongo, command: --replSet a}", snapshot("Nothing in the file initiates the replica set")),
         (
@@ -388,44 +388,44 @@ def test_doubts_are_printed(services: str, sentence: str) -> None:
     assert sentence in said(services)
 
 
-def login() -> dict[str, Any]:
-    """Evaluate the `LOGIN` of the client that was written, without importing its database driver."""
+def constant(name: str) -> Any:
+    """Evaluate a constant of the client that was written, without importing its database driver."""
     module = ast.parse(Path("store_client.py").read_text())
-    end = next(index for index, node in enumerate(module.body) if ast.unparse(node).startswith("LOGIN"))
+    end = next(index for index, node in enumerate(module.body) if re.match(rf"{name}\b", ast.unparse(node)))
     drivers = ("redis", "psycopg", "pymongo", "pymysql", "nats")
-    kept = [node for node in module.body[: end + 1] if not ast.unparse(node).split()[1].startswith(drivers)]
+    kept = [node for node in module.body[: end + 1] if not ast.unparse(node).partition(" ")[2].startswith(drivers)]
     names: dict[str, Any] = {"__file__": "store_client.py"}
     exec(compile(ast.Module(kept, []), "store_client.py", "exec"), names)
-    return names["LOGIN"]
+    return names[name]
 
 
 @pytest.mark.parametrize(
     ("keys", "expected"),
     [
-        ("image: redis, command: redis-server --port 7000 --requirepass 'a $$b'", {"port": 7000, "password": "a $b"}),
+        ("image: redis, command: redis-server --port 7000 --requirepass 'a $$b'", {"password": "a $b"}),
         (
             "image: redis, command: [sh, -c, 'redis-server --requirepass $$PW'], environment: {PW: 12}",
-            {"port": 6379, "password": "12"},
+            {"password": "12"},
         ),
         (
             "image: postgres, environment: {POSTGRES_USER: u, POSTGRES_PASSWORD: p}",
-            {"user": "u", "dbname": "u", "port": 5432, "password": "p"},
+            {"user": "u", "dbname": "u", "password": "p"},
         ),
-        ("image: mysql, environment: [MYSQL_ROOT_PASSWORD=p]", {"user": "root", "port": 3306, "password": "p"}),
+        ("image: mysql, environment: [MYSQL_ROOT_PASSWORD=p]", {"user": "root", "password": "p"}),
         (
             "image: mariadb, environment: [MARIADB_USER=u, MARIADB_PASSWORD=p]",
-            {"user": "u", "port": 3306, "password": "p"},
+            {"user": "u", "password": "p"},
         ),
         (
             "image: mongo, environment: [MONGO_INITDB_ROOT_USERNAME=u, MONGO_INITDB_ROOT_PASSWORD=p]",
-            {"username": "u", "port": 27017, "password": "p"},
+            {"username": "u", "password": "p"},
         ),
         ("image: nats, command: -js --auth p", {"token": "p"}),
     ],
 )
 def test_the_client_gets_the_credentials(keys: str, expected: dict[str, Any]) -> None:
     assert snapshot("logs in with the password from") in said(f"db: {{{keys}}}")
-    assert login() == expected
+    assert constant("LOGIN") == expected
 
 
 @pytest.mark.parametrize(
@@ -440,7 +440,7 @@ def test_the_client_gets_the_credentials(keys: str, expected: dict[str, Any]) ->
 def test_a_password_from_another_place_is_not_copied(keys: str, files: dict[str, str], monkeypatch) -> None:
     monkeypatch.setenv("SHOP_EXPORTED", "sesame #1")
     output = said(f"secrets: {{pw: {{file: pw.txt}}}}\nservices:\n  db: {{image: postgres, {keys}}}", files)
-    assert login()["password"] == "sesame #1"
+    assert constant("LOGIN")["password"] == "sesame #1"
     assert "sesame" not in output + "".join(path.read_text() for path in Path().glob("*store*"))
 
 

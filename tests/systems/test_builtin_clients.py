@@ -7,7 +7,7 @@ import importlib
 import random
 import socket
 import sys
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from types import ModuleType, SimpleNamespace
 from typing import Any
 
@@ -168,3 +168,122 @@ def test_clients_of_mongodb_find_the_primary_while_another_replica_is_down(
             client.connect("n2", 1.0)
             return
     pytest.fail("each attempt contacted n1 before n3")
+
+
+def redis(load: Any, connection: Any = None, sentinel: Any = None) -> Any:
+    library = {
+        "redis": {"Redis": connection, "RedisCluster": None, "ReadOnlyError": KeyError, "RedisError": TimeoutError},
+        "redis.backoff": {"NoBackoff": object},
+        "redis.retry": {"Retry": lambda *_: None},
+        "redis.sentinel": {"MasterNotFoundError": KeyError, "Sentinel": sentinel},
+    }
+    return load("redis_client", library)
+
+
+def test_redis_does_not_take_nil_for_an_acknowledgment(load: Any) -> None:
+    client = redis(load).Redis()
+    client.primary = SimpleNamespace(set=lambda key, value: None)
+    with pytest.raises(RuntimeError, check=message_contains(snapshot("the response to SET was not OK"))):
+        client.write("k", 1)
+
+
+def test_redis_learns_the_name_of_the_primary_from_a_sentinel_that_responds(load: Any) -> None:
+    def time_out() -> None:
+        raise TimeoutError
+
+    def sentinel(addresses: Any, sentinel_kwargs: Any, password: str, **_: Any) -> Any:
+        servers = [SimpleNamespace(sentinel_masters=time_out), SimpleNamespace(sentinel_masters=lambda: {"carts": {}})]
+        return SimpleNamespace(
+            sentinels=servers, master_for=lambda name: [name, addresses[0], sentinel_kwargs["password"], password]
+        )
+
+    module = redis(load, lambda *_, **__: None, sentinel)
+    module.SENTINELS = [("s1", 5001), ("s2", 5002)]
+    module.MASTER_NAME = ""
+    module.LOGIN = {"password": "data"}
+    module.SENTINEL_LOGIN = {"password": "watch"}
+    client = module.Redis()
+    client.options = {"sentinel": True}
+    client.connect("n2", 1.0)
+    assert client.primary == ["carts", ("s2", 5002), "watch", "data"]
+
+
+def mysql_with_replicas(load: Any, writable: str, log: list[str], row_count: int = 1) -> Any:
+    """Return a client whose servers log each statement on the table. Only `writable` is not read-only."""
+
+    def connect(host: str, **_: Any) -> Any:
+        def execute(statement: str, values: Any) -> int:
+            if "main.kv" in statement:
+                log.append(f"{host} {statement.split()[0]}")
+            cursor.fetchone = lambda: (host == writable,) if "read_only" in statement else ("1",)
+            return row_count
+
+        cursor = SimpleNamespace(execute=execute, fetchall=lambda: [("1",)])
+        return SimpleNamespace(cursor=lambda: nullcontext(cursor), close=lambda: None)
+
+    library = {
+        "pymysql": {"connect": connect, "OperationalError": TimeoutError},
+        "pymysql.constants": {"CLIENT": SimpleNamespace(FOUND_ROWS=2), "ER": None},
+    }
+    client = load("mariadb_client", library).MariaDBWithReplicas()
+    client.options = {"isolation": "serializable", "source": "n1", "local_reads": False}
+    return client
+
+
+@pytest.mark.parametrize(
+    ("options", "writable", "statements"),
+    [
+        ({}, "n1", ["n1 INSERT", "n1 SELECT"]),
+        ({"local_reads": True}, "n1", ["n1 INSERT", "n2 SELECT"]),
+        ({"source": "group"}, "n3", ["n3 INSERT", "n3 SELECT"]),
+    ],
+)
+def test_mysql_writes_only_to_the_source(
+    load: Any, monkeypatch: pytest.MonkeyPatch, options: dict[str, Any], writable: str, statements: list[str]
+) -> None:
+    monkeypatch.setenv("REPLICAS", "n1 n2 n3")
+    log: list[str] = []
+    client = mysql_with_replicas(load, writable, log)
+    client.options |= options
+    client.connect("n2", 1.0)
+    client.write("k", 1)
+    assert client.read("k") == 1
+    assert log == statements
+    assert client.role() == "replica"
+
+
+def test_mysql_does_not_use_a_read_only_source(load: Any) -> None:
+    with pytest.raises(ConnectionError, check=message_contains(snapshot("the source is read-only"))):
+        mysql_with_replicas(load, "n2", []).connect("n1", 1.0)
+
+
+def test_a_write_of_no_row_is_not_acknowledged(load: Any) -> None:
+    client = mysql_with_replicas(load, "n1", [], row_count=0)
+    client.connect("n1", 1.0)
+    with pytest.raises(RuntimeError, match="wrote no row"):
+        client.write("k", 1)
+    client = postgresql(load, None)
+    client.primary = SimpleNamespace(execute=lambda *_: SimpleNamespace(rowcount=0))
+    client.limit = lambda server: nullcontext()
+    with pytest.raises(RuntimeError, match="wrote no row"):
+        client.write("k", 1)
+
+
+def test_etcd_needs_a_header_in_the_response_to_a_write(load: Any) -> None:
+    response = SimpleNamespace(status=200, read=lambda: b"{}")
+    client = load("etcd_client", {}).Etcd()
+    client.http = SimpleNamespace(request=lambda *_: None, getresponse=lambda: response)
+    with pytest.raises(RuntimeError, match="did not acknowledge"):
+        client.write("k", 1)
+
+
+def test_zookeeper_raises_the_error_that_a_transaction_returns(load: Any) -> None:
+    errors = dict.fromkeys(("BadVersionError", "NodeExistsError", "NoNodeError"), KeyError)
+    library = {"kazoo": {}, "kazoo.client": {"KazooClient": None}, "kazoo.exceptions": errors}
+    client = load("zookeeper_client", library).ZooKeeper()
+    transaction = SimpleNamespace(set_data=lambda *_: None, commit_async=lambda: [PermissionError()])
+    client.zookeeper = SimpleNamespace(transaction=lambda: transaction)
+    client.look = lambda key: (1, 0)
+    client.wait = lambda result: result
+    with pytest.raises(PermissionError):
+        client.cas("k", 1, 2)

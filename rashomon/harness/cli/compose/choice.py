@@ -7,6 +7,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from itertools import takewhile
 
+from rashomon.harness.cli.compose.ports import database_port
 from rashomon.harness.systems.compose import images
 from rashomon.harness.systems.compose.format import ComposeService, as_list, as_mapping
 from rashomon.harness.systems.compose.roles import Role, database_of, role_of, words_of
@@ -26,6 +27,10 @@ _IN_COMMAND = re.compile(
     r"(?:--(?:http[-.]|server\.)?port[= ]|\s-p |(?:0\.0\.0\.0|\[::\]|[\s=]0|[\s=+*/]):)(\d{2,5})\b"
 )
 _DEFAULT_PORTS = {"flask": 5000, "rails": 3000, "uvicorn": 8000, "gunicorn": 8000, "runserver": 8000}
+_STANDBY_SETTING = re.compile(
+    r"(?im)(--|^\s*)((replicaof|slaveof) |(super.)?read.only(\s*=\s*(1|on|true))?(?!\s*=)(\s|$))"
+    r"|\b(MARIADB|MYSQL)_MASTER_HOST=|_MODE=(slave|replica|secondary)\b"
+)
 _WEB_SERVERS = re.compile(r"\b(nginx|httpd|apache|caddy|traefik|wordpress|nextcloud)\b")
 
 
@@ -45,7 +50,7 @@ class Guess:
             group.append(service)
         applications = [group for group in groups if self.roles[group[0].name] is Role.APPLICATION]
         self._largest_application = max(map(size_of, applications), default=0)
-        self.candidates = sorted((sorted(group, key=_is_standby) for group in groups), key=self._rank, reverse=True)
+        self.candidates = sorted((sorted(group, key=is_standby) for group in groups), key=self._rank, reverse=True)
         """All groups, with the most likely one first."""
 
     @property
@@ -60,7 +65,9 @@ class Guess:
     def is_certain(self) -> bool:
         """Whether one group is an application or a database, and more likely than the others."""
         ranks = [self._rank(group) for group in self.candidates[:2]]
-        clusters = [database_of(group[0]) for group in self.candidates if size_of(group) > 1]
+        clusters = [
+            database_of(group[0]) for group in self.candidates if size_of(group) > 1 and group[0] in self.databases
+        ]
         is_sharded = (database := database_of(self.candidates[0][0])) is not None and clusters.count(database) > 1
         return ranks[0][0] > 0 and ranks[:1] != ranks[1:] and not is_sharded
 
@@ -77,7 +84,7 @@ class Guess:
         """Return the databases that an application uses, or else all that it can reach. Brokers and caches come last."""
         reachable = [database for database in self.databases if database.networks & application.networks]
         used = [database for database in reachable if application.uses(database)] or reachable
-        return sorted(used, key=lambda used: (_is_cache(used), _is_broker(used), _is_standby(used)))
+        return sorted(used, key=lambda used: (_is_cache(used), _is_broker(used), is_standby(used)))
 
     def workers_and_brokers(self, replicas: Group) -> list[ComposeService]:
         """Return one service of each group of workers or message brokers. Redis is a broker if a worker uses it."""
@@ -103,9 +110,7 @@ class Guess:
     def port_of(self, service: ComposeService) -> int | None:
         """Return the port on which a service serves its clients, or None if nothing reveals it."""
         if database := database_of(service):
-            variable = rf"\b(?:PGPORT|MYSQL_TCP_PORT|{database.title.upper()}_PORT_NUMBER)="
-            stated = re.search(rf"(?:--port[= ]|{variable})(\d{{1,5}})\b", service.settings)
-            return int(stated[1]) if stated else database.port
+            return database_port(service, database)
         entries = map(as_mapping, as_list(service.keys.get("ports")))
         protocols = {str(entry.get("target")): str(entry.get("app_protocol") or "").lower() for entry in entries}
         hints = [port for port in map(int, self._hints(service)) if 0 < port < 2**16]
@@ -128,7 +133,11 @@ class Guess:
         command = " ".join(service.command)
         built_command = " ".join(re.findall(r"^(?:CMD|ENTRYPOINT) (.*)", service.dockerfile, re.MULTILINE)[-2:])
         built_command = re.sub(r'[",\s]+', " ", built_command)
-        others = " ".join(f"{other.settings} {other.configuration}" for other in self.services if other is not service)
+        others = " ".join(
+            other.settings if self.roles[other.name] is Role.EXPORTER else f"{other.settings} {other.configuration}"
+            for other in self.services
+            if other is not service
+        )
         variables = [value for name, value in service.environment.items() if _PORT_VARIABLE.fullmatch(name)]
         return [
             *re.findall(r"(?:localhost|127\.0\.0\.1|0\.0\.0\.0)[:/](\d{2,5})\b", str(service.keys.get("healthcheck"))),
@@ -149,9 +158,9 @@ class Guess:
             return False
         has_same_name = _stem(service) == _stem(first)
         if database := database_of(service):
-            is_linked = any(service.uses(member) or member.uses(service) for member in group)
-            is_same = database == database_of(first) and _replica_set(service) == _replica_set(first)
-            return is_same and (has_same_name or is_linked or bool(_replica_set(service)))
+            is_linked = any(_refers_to(service, member) or _refers_to(member, service) for member in group)
+            is_same = database == database_of(first) and replica_set(service) == replica_set(first)
+            return is_same and (has_same_name or is_linked or bool(replica_set(service)))
         if (service.image, _build(service)) != (first.image, _build(first)):
             # One service often builds the image that the others run.
             is_same_source = _build(service, with_arguments=False) == _build(first, with_arguments=False) != {}
@@ -205,16 +214,21 @@ def _build(service: ComposeService, with_arguments: bool = True) -> dict[str, st
     }
 
 
-def _replica_set(service: ComposeService) -> str:
-    match = re.search(r"--replSet[= ](\S+)", service.settings)
+def _refers_to(service: ComposeService, other: ComposeService) -> bool:
+    return service.uses(other) or other.is_named_in(re.sub(r"(?m)#.*", "", service.configuration))
+
+
+def replica_set(service: ComposeService) -> str:
+    """Return the name of a MongoDB server's replica set, or an empty string."""
+    pattern = r"""(?m)(?:--replSet[= ]|^\s*replSet(?:Name)?\s*[:=]\s*)["']?([\w.-]+)"""
+    match = re.search(pattern, f"{service.settings}\n{service.configuration}")
     return match[1] if match else ""
 
 
-def _is_standby(service: ComposeService) -> bool:
+def is_standby(service: ComposeService) -> bool:
     names = {"replica", "standby", "slave", "follower", "secondary", "backup"}
-    return bool(
-        names.intersection(words_of(service.name)) or {"--replicaof", "--slaveof"}.intersection(service.command)
-    )
+    settings = f"{service.settings}\n{service.configuration}"
+    return bool(names.intersection(words_of(service.name)) or _STANDBY_SETTING.search(settings))
 
 
 def _title(service: ComposeService) -> str:

@@ -6,8 +6,13 @@ import json
 import os
 import re
 import shlex
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 
+import yaml
+
+from rashomon.harness.cli.compose.ports import is_sentinel_file
 from rashomon.harness.systems.compose.format import ComposeService, Project
 from rashomon.harness.systems.compose.roles import database_of
 
@@ -31,14 +36,23 @@ _ACCOUNTS = {
         ("MONGO_INITDB_ROOT_PASSWORD MONGODB_ROOT_PASSWORD", "MONGO_INITDB_ROOT_USERNAME MONGODB_ROOT_USER", "")
     ],
     "redis": [("--requirepass REDIS_PASSWORD VALKEY_PASSWORD", "", "")],
+    "redlock": [("--requirepass REDIS_PASSWORD VALKEY_PASSWORD", "", "")],
     "nats": [("--pass NATS_PASSWORD", "--user NATS_USERNAME", ""), ("--auth NATS_TOKEN", "", "")],
 }
 """For each built-in client, the accounts that images create: the variables or flags with the password, the user and the
 database.
 """
+_REDIS_FLAGS = ("REDIS_ARGS", "REDIS_EXTRA_FLAGS")
 _DEFAULT_USERS = {"postgresql": "postgres", "mariadb": "root", "galera": "root"}
-_ANY_PASSWORD = re.compile(r"\b(\w*(?:PASSWORD|_PASS|_TOKEN|_AUTH))(?:_FILE)?=\S")
-
+_ANY_PASSWORD = re.compile(
+    r"\b(?!\w*(?:CLUSTER|ALLOW|STORE|KEY|SSL|TLS|QUORUM))(\w*(?:PASSWORD|_PASS|_TOKEN|_AUTH))(?:_FILE)?="
+    r"(?!(?i:true|false|yes|no|none|simple|jwt)\b)\S"
+)
+"""Matches a variable with a password for clients. Switches, and the secrets of peers and of key files, do not match."""
+_READ_PATRONI_PASSWORD = (
+    "import sys, yaml; "
+    'print(yaml.safe_load(open(sys.argv[1]))["postgresql"]["authentication"]["superuser"]["password"])'
+)
 _READ_VARIABLE = '''\
 def variable(name: str, file: str) -> str:
     """Return the value of a variable in an environment file of the Compose project."""
@@ -50,7 +64,8 @@ def variable(name: str, file: str) -> str:
 '''
 _TABLES = {
     "postgresql": "CREATE TABLE IF NOT EXISTS kv (key text PRIMARY KEY, value jsonb)",
-    "mariadb": "CREATE TABLE IF NOT EXISTS {0}.kv (name VARBINARY(3000) PRIMARY KEY, value JSON)",
+    # MySQL's JSON type cannot be compared with a string.
+    "mariadb": "CREATE TABLE IF NOT EXISTS {0}.kv (name VARBINARY(3000) PRIMARY KEY, value LONGTEXT)",
     "galera": "CREATE TABLE IF NOT EXISTS {0}.kv (name VARBINARY(3000) PRIMARY KEY, value BIGINT)",
 }
 
@@ -64,10 +79,10 @@ class Login:
     password: str = ""
     database: str = ""
     source: str = ""
-    """The variable or flag that sets the password."""
+    """The variable, flag or file that sets the password."""
 
-    def as_python(self, project: Project, port: int | None) -> str:
-        """Return the definition of a client's `LOGIN`. A password from outside the compose file is not copied."""
+    def as_python(self, project: Project, constant: str = "LOGIN") -> str:
+        """Return the definition of a client's `LOGIN`. A password from a variable or a secret is not copied."""
         names = {"postgresql": {"database": "dbname"}, "mongodb": {"user": "username"}}.get(self.client, {})
         if self.client == "nats" and not self.user:
             names = {"password": "token"}
@@ -75,7 +90,6 @@ class Login:
         values = {
             "user": self.user,
             "database": has_database and self.database,
-            "port": port,
             "password": self.password,
         }
         code = {key: json.dumps(value, ensure_ascii=False) for key, value in values.items() if value}
@@ -93,11 +107,25 @@ class Login:
                     preamble = f"import re\n{preamble}\n{_READ_VARIABLE}"
                     code["password"] = f"variable({json.dumps(origin.variable)}, {file})"
         entries = ", ".join(f'"{names.get(key, key)}": {value}' for key, value in code.items())
-        return f"{preamble}LOGIN: dict[str, Any] = {{{entries}}}"
+        return f"{preamble}{constant}: dict[str, Any] = {{{entries}}}"
+
+    @property
+    def password_in_shell(self) -> str:
+        """The shell expression that gets the password in the database's container, so that no script contains it."""
+        if not self.source.isidentifier():
+            return f'"$(python3 -c {shlex.quote(_READ_PATRONI_PASSWORD)} {shlex.quote(self.source)})"'
+        return f'"$(cat ${self.source})"' if self.source.endswith("_FILE") else f'"${self.source}"'
+
+    @property
+    def create_table(self) -> str:
+        """The SQL that creates the table of the built-in client."""
+        needs_schema = self.client != "postgresql" and self.schema == "main"
+        table = _TABLES[self.client].format(self.schema)
+        return f"CREATE DATABASE IF NOT EXISTS main; {table}" if needs_schema else table
 
     def query(self, statement: str, hosts: str = "127.0.0.1") -> str | None:
         """Return a command that executes SQL in the database's container, or None if the database has no SQL client."""
-        password = f'"$(cat ${self.source})"' if self.source.endswith("_FILE") else f'"${self.source}"'
+        password = self.password_in_shell
         if self.client == "postgresql":
             login = shlex.join(["-U", self.user, "-d", self.database])
             return (
@@ -114,41 +142,73 @@ class Login:
         """The MySQL database that holds the client's table. Only root can create one."""
         return self.database if self.user != "root" and self.database else "main"
 
-    def assemble(self, port: int) -> str | None:
+    def assemble(self, port_by_replica: Mapping[str, int], waits_for_replicas: bool = False) -> str | None:
         """Return the script that creates the table of the built-in client, or None if it needs no table."""
+        ports = list(map(str, port_by_replica.values()))
         if self.client == "postgresql":
-            primary = f"PGPORT={port} PGTARGETSESSIONATTRS=read-write"
-            return f"""{primary} {self.query(_TABLES[self.client], '$(echo $REPLICAS | tr " " ,)')}"""
+            primary = f"PGPORT={','.join(ports) if len(set(ports)) > 1 else ports[0]} PGTARGETSESSIONATTRS=read-write"
+            return f"""{primary} {self.query(self.create_table, '$(echo $REPLICAS | tr " " ,)')}"""
         if self.client not in _TABLES:
             return None
-        create = "CREATE DATABASE IF NOT EXISTS main; " * (self.schema == "main")
-        return f"MYSQL_TCP_PORT={port} {self.query(create + _TABLES[self.client].format(self.schema))}"
+        script = f"MYSQL_TCP_PORT={ports[0]} {self.query(self.create_table)}"
+        if not waits_for_replicas:
+            return script
+        # A replica that starts to replicate later may never get the table.
+        connected = self.query('SELECT count(*) FROM information_schema.processlist WHERE command LIKE "Binlog Dump%"')
+        return (
+            f"connected=$(MYSQL_TCP_PORT={ports[0]} {connected})\n"
+            '[ $connected -ge $((COUNT - 1)) ] || { echo "only $connected replicas replicate from n1"; exit 1; }\n'
+            f"{script}"
+        )
 
 
-def login_of(service: ComposeService, project: Project) -> Login:
-    """Return the login for a service. If no built-in client can use its password, only `source` is set."""
+def login_of(service: ComposeService, project: Project, client: str | None = None) -> Login:
+    """Return the login of `client`, or of the service's usual client. If the client cannot use the service's password,
+    only `source` is set.
+    """
     database = database_of(service)
-    client = database.client if database else ""
+    client = client or (database.client if database else "")
+    if client == "postgresql" and database and database.title == "CockroachDB":
+        return Login(client, "root", database="defaultdb")
     logins = []
     for passwords, users, databases in _ACCOUNTS.get(client, ()):
         source, password = _setting(service, project, passwords)
-        user = _setting(service, project, users)[1] or _DEFAULT_USERS.get(
-            client, "root" * (client == "mongodb" and bool(source))
-        )
+        default_user = "root" if client == "mongodb" and source else _DEFAULT_USERS.get(client, "")
+        user = _setting(service, project, users)[1] or default_user
         name = _setting(service, project, databases)[1]
         if client == "postgresql":
             name = name or (user if "POSTGRES_USER" in service.environment else "postgres")
         logins.append(Login(client, user, password, name, source))
     if not logins:
         return Login(client, source=next(iter(_ANY_PASSWORD.findall(service.settings)), ""))
+    if client == "postgresql":
+        logins += _patroni_logins(service)
     return next((login for login in logins if login.source), logins[0])
 
 
-def _setting(service: ComposeService, project: Project, names: str) -> tuple[str, str]:
+def sentinel_login(service: ComposeService, project: Project) -> Login:
+    source, password = _setting(
+        service, project, "--requirepass REDIS_SENTINEL_PASSWORD VALKEY_SENTINEL_PASSWORD", True
+    )
+    return Login("redis", password=password, source=source)
+
+
+def _patroni_logins(service: ComposeService) -> Iterator[Login]:
+    for path, text in service.configuration_files.items():
+        if "superuser" in text:
+            with suppress(yaml.YAMLError, LookupError, TypeError, ValueError, RecursionError):
+                account = yaml.safe_load(text)["postgresql"]["authentication"]["superuser"]
+                password = str(account["password"])
+                yield Login("postgresql", str(account.get("username", "postgres")), password, "postgres", path)
+
+
+def _setting(service: ComposeService, project: Project, names: str, is_sentinel: bool = False) -> tuple[str, str]:
     """Return the first of these variables and flags that a service sets, and its value, which is empty if unknown."""
     environment = service.environment
-    arguments = [*service.command, *environment.get("REDIS_ARGS", "").split()]
-    arguments += [f"--{line.strip()}" for line in service.configuration.splitlines() if line.startswith("requirepass ")]
+    arguments = [*service.command, *" ".join(environment.get(name, "") for name in _REDIS_FLAGS).split()]
+    for text in service.configuration_files.values():
+        if is_sentinel_file(text) == is_sentinel:
+            arguments += [f"--{line.strip()}" for line in text.splitlines() if line.startswith("requirepass ")]
     for name in names.split():
         for word, following in zip(arguments, [*arguments[1:], ""], strict=False):
             if name.startswith("-") and (match := re.fullmatch(rf"{name}(?:[= ](.*))?", word)):

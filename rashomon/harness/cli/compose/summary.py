@@ -2,19 +2,12 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 
 from rashomon.harness.cli.compose.choice import Group, Guess, size_of
 from rashomon.harness.systems.compose.format import ComposeService, Project
 from rashomon.harness.systems.compose.roles import Role, database_of, is_sql_database
 from rashomon.harness.text import counted, join_names, list_names
-
-_REPLICATION = re.compile(r"repl|slave|standby|primary|master|cluster|patroni|wsrep|basebackup|\.(conf|cnf|sh)\b", re.I)
-_NEEDS = {
-    "nats": "The client needs a JetStream key-value bucket named `rashomon`: create it in a job of the compose file.",
-    "tarantool": "The client needs the spaces `kv` and `reads`, which the guest user can write to.",
-}
 
 
 def describe_services(guess: Guess) -> list[str]:
@@ -62,7 +55,7 @@ def warnings_about_stores(replicas: Group, stores: Group) -> Iterator[str]:
         yield f"Warning: a recording cannot restore or observe {join_names(unsupported)}. For the data there, {advice}"
 
 
-def warnings_about(project: Project, guess: Guess, replicas: Group, client: str) -> Iterator[str]:
+def warnings_about(project: Project, guess: Guess, replicas: Group) -> Iterator[str]:
     """Yield a sentence for each thing that the user may have to change before the first run."""
     yield from project.problems
     for override in project.path.parent.glob("*compose.override.y*ml"):
@@ -79,18 +72,3 @@ def warnings_about(project: Project, guess: Guess, replicas: Group, client: str)
     for service in replicas:
         if mode := service.network_mode:
             yield f"{service.name} has `network_mode: {mode}`, which a replica cannot have: remove it."
-    if len(ports := {guess.port_of(service) for service in replicas} - {None}) > 1:
-        yield f"The replicas seem to use different ports ({', '.join(sorted(map(str, ports)))}), but clients need the same one."
-    if client in _NEEDS:
-        yield _NEEDS[client]
-    settings = " ".join(f"{service.settings} {service.keys.get('volumes')}" for service in replicas)
-    everything = " ".join(str(service.keys) for service in guess.services)
-    if client == "mongodb" and "--replSet" in settings:
-        if "initiate" not in everything and Role.JOB not in guess.roles.values():
-            yield "Nothing in the file initiates the replica set: call `rs.initiate` in the description's `assemble`."
-    elif client == "redis" and re.search("cluster-enabled|REDIS_NODES", settings):
-        yield "The client does not follow the redirections of Redis Cluster: change it to use `redis.RedisCluster`."
-    elif client in ("postgresql", "mariadb", "mongodb", "redis") and size_of(replicas) > 1:
-        is_plain = not any("build" in service.keys for service in replicas) and Role.JOB not in guess.roles.values()
-        if is_plain and not _REPLICATION.search(settings):
-            yield "Nothing in the file sets up replication, so the replicas may not share their data."

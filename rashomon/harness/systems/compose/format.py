@@ -17,8 +17,9 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from rashomon.harness.errors import BadInput
+from rashomon.harness.systems.compose.configuration import configuration_paths, copied_paths, read_text
 from rashomon.harness.systems.compose.yaml_loader import ComposeDocument, merge
-from rashomon.harness.yaml_document import MAX_FILE_BYTES, MAX_REPEATED_CHARACTERS, Document, read_document
+from rashomon.harness.yaml_document import MAX_REPEATED_CHARACTERS, Document, read_document
 
 STARTED, HEALTHY, COMPLETED = "service_started", "service_healthy", "service_completed_successfully"
 """The conditions in `depends_on`."""
@@ -29,7 +30,6 @@ _ASSIGNMENT = re.compile(
     re.MULTILINE | re.DOTALL,
 )
 _ESCAPES = {"n": "\n", "r": "\r", "t": "\t", "$": "$$", '"': '"', "\\": "\\"}
-_CONFIGURATION = re.compile(r"(conf|cfg|cnf|Caddyfile)$")
 ENGINE_SOCKET = re.compile(r"\b(docker|podman|containerd)(\.raw)?\.sock$|^(/var)?/run(/podman|/user/\d+)?/?$")
 _MAX_INCLUDES = 500
 _VARIABLES_KEY = "x-rashomon-variables"
@@ -60,8 +60,12 @@ class ComposeService:
     environment: Mapping[str, str] = field(default_factory=dict)
     dockerfile: str = ""
     """The text of the Dockerfile, if the service is built from a readable one."""
-    configuration: str = ""
-    """The text of the configuration files that the service mounts or is built with, such as `nginx.conf`."""
+    configuration_files: Mapping[str, str] = field(default_factory=dict)
+    """The text of each configuration file that the service mounts or is built with, by its path in the container."""
+
+    @property
+    def configuration(self) -> str:
+        return "\n".join(self.configuration_files.values())
 
     @property
     def instances(self) -> int:
@@ -155,12 +159,13 @@ class ComposeService:
 
     def uses(self, other: ComposeService) -> bool:
         """Return whether this service depends on `other`, or has its host name in its settings."""
-        hosts = [other.name, other.keys.get("container_name") or "", other.keys.get("hostname") or ""]
         text = " ".join([*self.command[1:], *(value for name, value in self.environment.items() if _has_host(name))])
-        is_named = any(
-            host in set(re.findall(r"[\w.-]+", text.replace("://", "_ "))) for host in map(str, hosts) if host
-        )
-        return other is not self and (other.name in self.dependencies() or is_named)
+        return other is not self and (other.name in self.dependencies() or other.is_named_in(text))
+
+    def is_named_in(self, text: str) -> bool:
+        """Return whether a text has one of the service's host names."""
+        hosts = {self.name, *(str(self.keys[key]) for key in ("container_name", "hostname") if self.keys.get(key))}
+        return not hosts.isdisjoint(re.findall(r"[\w.-]+", text.replace("://", "_ ")))
 
 
 def started_services(
@@ -217,7 +222,7 @@ class Variables:
         """Return the variables in environment files."""
         found, scope = Values(), self.with_defaults({})
         for file in files:
-            for name, separator, quoted, literal, plain in _ASSIGNMENT.findall(_read_text(file)):
+            for name, separator, quoted, literal, plain in _ASSIGNMENT.findall(read_text(file)):
                 quoted = re.sub(r"\\(.)", lambda escape: _ESCAPES.get(escape[1], escape[0]), quoted)
                 value = literal.replace("\\'", "'") or scope.substitute(quoted or plain.partition(" #")[0].rstrip())
                 if separator or name in self._values:
@@ -324,7 +329,7 @@ class Project:
         )
         if "environment" in secret:
             return variables.substitute(f"${{{secret['environment']}}}") or None
-        if value := _read_text(file := directory / str(secret.get("file", ""))).strip():
+        if value := read_text(file := directory / str(secret.get("file", ""))).strip():
             self.variables.origins[value] = Origin("", file)
         return value or None
 
@@ -412,14 +417,15 @@ class Project:
             variables.origins |= {value: origin} if origin else {}
         service = ComposeService(name, keys, environment=environment)
         keys["volumes"] = list({mount["target"]: mount for mount in as_list(keys.get("volumes"))}.values())
-        files = [Path(mount["source"]) for mount in keys["volumes"]]
+        paths = [(Path(mount["source"]), mount["target"]) for mount in keys["volumes"] if mount["source"]]
         if build := keys.get("build"):
-            files += [Path(build["context"], name) for name in ("conf", "nginx.conf", "default.conf")]
-            text = build.get("dockerfile_inline") or _read_text(
+            text = build.get("dockerfile_inline") or read_text(
                 Path(build["context"], str(build.get("dockerfile", "Dockerfile")))
             )
             service.dockerfile = _with_arguments(str(text), variables.complete(build.get("args")))
-        service.configuration = "\n".join(_read_text(file) for file in files if _CONFIGURATION.search(file.name))
+            paths += copied_paths(service.dockerfile, Path(build["context"]))
+        files = configuration_paths(paths, f"{service.settings} {service.dockerfile}")
+        service.configuration_files = {target: read_text(source) for target, source in files.items()}
         return service
 
 
@@ -489,11 +495,3 @@ def _with_arguments(dockerfile: str, arguments: Mapping[str, Any]) -> str:
     """Replace the build arguments and variables in a Dockerfile."""
     values = dict(re.findall(r'^(?:ARG|ENV) +(\w+)[= ]"?([^\s"]+)', dockerfile, re.MULTILINE)) | dict(arguments)
     return _VARIABLE.sub(lambda match: str(values.get(match[1] or match[2]) or match[4] or match[0]), dockerfile)
-
-
-def _read_text(path: Path) -> str:
-    """Return the text of a regular file, or an empty string if it cannot be read."""
-    try:
-        return path.read_text("utf-8-sig", "replace") if path.is_file() and path.stat().st_size < MAX_FILE_BYTES else ""
-    except (OSError, ValueError):
-        return ""

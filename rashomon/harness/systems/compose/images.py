@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import NamedTuple
 
 
@@ -64,7 +65,7 @@ def _words(text: str) -> frozenset[str]:
 IMAGE_VARIANTS = _words(
     "server stack cluster ha oss alpine bookworm debian ubuntu ubi slim latest docker image local test dev community "
     "enterprise ce repmgr replication primary master replica slave standby node rs cp eclipse apache bitnami rashomon "
-    "sharded streaming native management"
+    "sharded streaming native management source secondary leader follower"
 )
 """Words that the name of a database's image can have in addition, as in `redis-stack-server`. With any other word, as
 in `redis-commander`, the image is another program.
@@ -86,6 +87,9 @@ JOBS = _words(
     "init initdb initializer setup prestart bootstrap migrate migration migrations migrator seed seeder job creator "
     "createbuckets provision flyway liquibase dbmate k6 locust cypress playwright"
 )
+DATABASE_JOB = re.compile(r"(setup|init|initiat(e|or)|configur(e|er|ator)|creat(e|or)|client|cli)(?![a-z])")
+"""Matches further names of jobs, such as `mongosetup`, if they have the image of a database."""
+ARBITERS = _words("arbiter arb arbitrator garbd")
 WORKERS = _words("worker workers celery sidekiq beat cron scheduler consumer horizon rq rqworker dramatiq queue:work")
 BROKERS = _words("activemq beanstalkd kafka mosquitto nats rabbitmq broker")
 FRONTENDS = _words("frontend front dashboard ui webui client webpack vite css js assets storybook docs")

@@ -19,6 +19,7 @@ class Role(Enum):
     FRONTEND = "front end"
     PROXY = "proxy"
     SENTINEL = "Sentinel"
+    CONTROLLER = "controller or arbiter"
     EXPORTER = "exporter or monitoring"
     TOOL = "tool"
     JOB = "one-time job"
@@ -26,6 +27,9 @@ class Role(Enum):
 
 
 _SQL_SERVER_SETTING = re.compile(r"POSTGRES_(PASSWORD|HOST_AUTH)|(MYSQL|MARIADB)_\w*(ROOT|EMPTY)_PASSWORD")
+_CONTROLLER_SETTING = re.compile(
+    r"(?i)process[._]roles=controller(\s|$)|REPLICA_SET_MODE=arbiter|--configsvr|SHARDING_MODE=configsvr|\bgarbd\b"
+)
 _ROLE_BY_WORDS = ((Role.EXPORTER, images.EXPORTERS), (Role.TOOL, images.TOOLS), (Role.PROXY, images.PROXIES))
 
 
@@ -45,7 +49,9 @@ def database_of(service: ComposeService) -> Database | None:
     names.insert(0 if any(map(_database_named, names)) else len(names), service.name)
     names[:0] = [_last_part(word) for word in service.command[:1] if word not in images.CLIENT_PROGRAMS]
     for database in filter(None, map(_database_named, names)):
-        is_galera = database.client == "mariadb" and re.search("wsrep|galera", service.settings, re.IGNORECASE)
+        is_galera = database.client == "mariadb" and re.search(
+            r"(?im)^[^#\n]*(wsrep|galera)", f"{service.settings}\n{service.configuration}"
+        )
         return DATABASES[0] if is_galera else database
     return None
 
@@ -75,11 +81,10 @@ def role_of(service: ComposeService, services: Collection[ComposeService]) -> Ro
         return Role.JOB
     name, program = set(words_of(service.name)), _last_part("".join(service.command[:1]))
     database, is_built = database_of(service), "build" in service.keys
-    if (
-        re.search(r"sentinel", f"{service.name} {_last_part(service.image)} {program}")
-        or "--sentinel" in service.command
-    ):
+    if _is_sentinel(service):
         return Role.SENTINEL
+    if database and (name & images.ARBITERS or _CONTROLLER_SETTING.search(service.settings)):
+        return Role.CONTROLLER
     if program in images.PROXIES:
         return Role.PROXY
     if database or is_sql_database(service):
@@ -104,6 +109,14 @@ def role_of(service: ComposeService, services: Collection[ComposeService]) -> Ro
     return Role.APPLICATION if is_application else Role.UNKNOWN
 
 
+def _is_sentinel(service: ComposeService) -> bool:
+    programs = set(map(_last_part, service.command))
+    if programs & {"--sentinel", "redis-sentinel", "valkey-sentinel"} or "sentinel" in _last_part(service.image):
+        return True
+    # A whole project may be named after Sentinel, as in `sentinel-master`.
+    return "sentinel" in service.name and not {"master", "primary", "slave", "replica"} & {*words_of(service.name)}
+
+
 def _uses_database(service: ComposeService, services: Collection[ComposeService]) -> bool:
     return any(database_of(other) and service.uses(other) for other in services)
 
@@ -112,11 +125,15 @@ def _is_job(service: ComposeService, services: Collection[ComposeService]) -> bo
     """Return whether another service waits for this service to exit, or whether it looks like a job."""
     if service.name in awaited_jobs(other for other in services if other.is_active or not service.is_active):
         return True
+    if "REDIS_CLUSTER_CREATOR" in service.environment and "REDIS_NODES" in service.environment:
+        return not service.is_named_in(service.environment["REDIS_NODES"])
     if service.ports or service.restart_policy in ("always", "unless-stopped"):
         return False
     programs = [_last_part(word) for word in service.command]
-    image, is_named_job = _last_part(service.image), bool(images.JOBS.intersection(words_of(service.name)))
+    image = _last_part(service.image)
+    is_named_job = bool(images.JOBS.intersection(words_of(service.name)))
     if database := database_of(service):
+        is_named_job = is_named_job or bool(images.DATABASE_JOB.search(service.name.lower()))
         # The image of a database also has its clients. Without a command, or with flags alone, it runs the server.
         servers = {f"{name}{suffix}" for name in database.names.split() for suffix in ("", "-server")}
         if not programs or programs[0].startswith("-") or (servers - images.CLIENT_PROGRAMS).intersection(programs):

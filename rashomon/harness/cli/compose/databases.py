@@ -1,0 +1,236 @@
+"""Fits a built-in client to the database cluster in a compose file, and finds what the cluster lacks for a test."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from rashomon.harness.cli.compose.choice import Group, Guess, is_standby, replica_set, size_of
+from rashomon.harness.cli.compose.logins import Login, login_of, sentinel_login
+from rashomon.harness.cli.compose.ports import sentinel_port
+from rashomon.harness.systems.compose.file import preview_compose_file
+from rashomon.harness.systems.compose.format import Project
+from rashomon.harness.systems.compose.roles import Role, database_of
+
+_REPLICATION = re.compile(
+    r"(?i)replicaof|slaveof|replication|replica.set|replset|standby|primary|master|cluster|patroni|spilo|repmgr|"
+    r"autoctl|basebackup|\.(sh|sql)\b|initdb"
+)
+_TLS = re.compile(
+    r"(?im)^[^#\n]*(listen.client.urls(=|:? +)\W?https:|--tlsMode[= ]require|mode: requireTLS|--tls(verify)?\s|"
+    r"require.secure.transport(?!=(off|0))|REDIS_TLS_ENABLED=yes|(--|^)port 0\b)"
+)
+
+
+@dataclass
+class ClientFit:
+    """How a built-in client differs from its original, and what the user has to know about that."""
+
+    client_class: str = ""
+    """The class to use, if not the one that the built-in system uses."""
+    leader_role: str = ""
+    options: dict[str, Any] = field(default_factory=dict)
+    constants: dict[str, Any] = field(default_factory=dict)
+    """New values for constants in the client's file."""
+    logins: dict[str, Login] = field(default_factory=dict)
+    """The logins by the name of their constant."""
+    assemble: str | None = None
+    remarks: list[str] = field(default_factory=list)
+    missing: list[str] = field(default_factory=list)
+    """A sentence for each thing that the user has to add before a run makes sense."""
+
+
+@dataclass
+class DatabaseServices:
+    """The replicas of a database in a compose file."""
+
+    project: Project
+    guess: Guess
+    replicas: Group
+    port_by_replica: Mapping[str, int]
+
+    @property
+    def settings(self) -> str:
+        """The commands, variables and configuration files of all replicas, without comments."""
+        text = "\n".join(f"{service.settings}\n{service.configuration}" for service in self.replicas)
+        return re.sub(r"(?m)^\s*#.*", "", text)
+
+    def with_role(self, role: Role) -> Group:
+        return [service for service in self.guess.services if self.guess.roles[service.name] is role]
+
+    @property
+    def has_setup_job(self) -> bool:
+        """Whether a job may form the cluster."""
+        return any(
+            database_of(job) or any(map(job.uses, self.replicas)) or "build" in job.keys
+            for job in self.with_role(Role.JOB)
+        )
+
+    @property
+    def may_replicate(self) -> bool:
+        """Whether anything in the file may set up replication. The contents of scripts and images are unknown."""
+        for service in self.replicas:
+            mounts = " ".join(mount["target"] for mount in service.keys.get("volumes", ()))
+            instructions = f"{service.base_image} {service.settings} {mounts} {service.keys.get('healthcheck')}"
+            if "build" in service.keys or _REPLICATION.search(re.sub(r"\S*\.(conf|cnf)\b", "", instructions)):
+                return True
+        return self.has_setup_job or bool(re.search(r"(?m)^\s*(replicaof|slaveof|primary_conninfo)\b", self.settings))
+
+
+def fit_client(client: str, services: DatabaseServices) -> ClientFit:
+    """Return the changes with which the built-in `client` works with the services."""
+    logins = [login_of(service, services.project, client) for service in services.replicas]
+    login = next((login for login in logins if login.source), logins[0])
+    fit = ClientFit(logins={"LOGIN": login}, assemble=login.assemble(services.port_by_replica))
+    if client in _FITTERS:
+        _FITTERS[client](fit, services)
+    if _TLS.search(services.settings):
+        fit.missing.append("The servers require TLS: add it to the client's connections, with the certificates.")
+    return fit
+
+
+def _require_replication(fit: ClientFit, services: DatabaseServices) -> None:
+    if size_of(services.replicas) > 1 and not services.may_replicate:
+        fit.missing.append("Nothing in the file sets up replication: add the commands to the description's `assemble`.")
+
+
+def _fit_etcd(fit: ClientFit, services: DatabaseServices) -> None:
+    image = services.replicas[0].base_image
+    version = re.search(r":v?([23])\.(\d+)", image)
+    if version and version[1] == "2":
+        fit.missing.append("The client needs the API of etcd 3: use a newer image.")
+    elif version and int(version[2]) < 3:
+        fit.constants["API"] = "/v3alpha/"
+    elif (version and version[2] == "3") or re.fullmatch(r"quay\.io/coreos/etcd(:latest)?", image):
+        fit.constants["API"] = "/v3beta/"
+
+
+def _fit_mariadb(fit: ClientFit, services: DatabaseServices) -> None:
+    is_group = re.search(r"(?i)group.replication", services.settings)
+    if is_standby(services.replicas[0]) and not is_group:
+        fit.missing.append(
+            f"The client would write to {services.replicas[0].name}, which seems to be a replica: "
+            "name the source first in `replicas`."
+        )
+    if size_of(services.replicas) == 1:
+        return
+    fit_source_with_replicas(fit)
+    login = fit.logins["LOGIN"]
+    if is_group:
+        fit.options["source"] = "group"
+        fit.remarks = [
+            "All operations go to the primary of the group. With `local_reads: true`, all members serve reads."
+        ]
+    else:
+        fit.remarks.insert(0, f"The source is taken to be n1, which is {services.replicas[0].name}.")
+        # Only root sees the connections of other users. Servers in InnoDB Cluster do not connect to a source.
+        can_wait = login.user == "root" and "mysqlsh" not in str([job.keys for job in services.with_role(Role.JOB)])
+        fit.assemble = login.assemble(services.port_by_replica, waits_for_replicas=can_wait)
+    _require_replication(fit, services)
+
+
+def fit_source_with_replicas(fit: ClientFit) -> None:
+    """Choose the client of MariaDB that writes only to the source."""
+    fit.client_class = "MariaDBWithReplicas"
+    fit.leader_role = "source"
+    fit.options |= {"source": "n1", "local_reads": False}
+    fit.remarks.append(
+        "Reads and writes go to the option `source`. With `local_reads: true`, the replicas serve reads."
+    )
+
+
+def _fit_mongodb(fit: ClientFit, services: DatabaseServices) -> None:
+    name = replica_set(services.replicas[0])
+    everything = " ".join(str(service.keys) for service in services.guess.services)
+    if re.search("--shardsvr|SHARDING_MODE=shardsvr", services.settings):
+        fit.missing.append(
+            "These servers are a shard: name the routers (mongos) with --replicas, and add --client mongodb."
+        )
+    elif not name:
+        _require_replication(fit, services)
+    elif not re.search("initiate|initdb", everything) and not services.has_setup_job:
+        fit.assemble = _initiate_replica_set(name, fit.logins["LOGIN"], services.port_by_replica)
+        fit.remarks.append("Nothing in the file initiates the replica set, so the description's `assemble` does.")
+
+
+def _initiate_replica_set(name: str, login: Login, port_by_replica: Mapping[str, int]) -> str:
+    hosts = [f"{replica}:{port}" for replica, port in port_by_replica.items()]
+    members = [{"_id": number, "host": host} for number, host in enumerate(hosts)]
+    script = f"if (!db.isMaster().setName) {{ rs.initiate({json.dumps({'_id': name, 'members': members})}); quit(1) }}"
+    account = f" -u {shlex.quote(login.user)} -p {login.password_in_shell}" if login.source else ""
+    return f"$(command -v mongosh || echo mongo) --quiet --port {port_by_replica['n1']}{account} --eval {shlex.quote(script)}"
+
+
+def _fit_nats(fit: ClientFit, services: DatabaseServices) -> None:
+    has_unknown_file = any(
+        re.search(r"(^|\s)(-c|--config)\b", service.settings) and not service.configuration.strip()
+        for service in services.replicas
+    )
+    if not re.search(r"(?i)jetstream|(^|\s)--?js\b", services.settings) and not has_unknown_file:
+        fit.missing.append("The client needs JetStream: start the servers with --jetstream.")
+
+
+def _fit_postgresql(fit: ClientFit, services: DatabaseServices) -> None:
+    database = database_of(services.replicas[0])
+    if database is None or database.title != "CockroachDB":
+        _require_replication(fit, services)
+        return
+    options = f"--insecure --host=127.0.0.1:{services.port_by_replica['n1']}"
+    table = shlex.quote(fit.logins["LOGIN"].create_table)
+    fit.assemble = f"cockroach init {options} || true\ncockroach sql {options} -e {table}"
+    if "--insecure" not in services.settings:
+        fit.missing.append("The servers require TLS: add the certificates to the client's `LOGIN`, and to `assemble`.")
+
+
+def _fit_redis(fit: ClientFit, services: DatabaseServices) -> None:
+    sentinels = services.with_role(Role.SENTINEL)
+    fit.options["sentinel"] = bool(sentinels)
+    if sentinels:
+        _use_sentinels(fit, services, sentinels)
+    elif re.search("cluster-enabled[= ]+yes|REDIS_NODES|VALKEY_NODES", services.settings):
+        fit.options["cluster"] = True
+        fit.remarks.append("Each operation goes to the primary that has its key in the Redis Cluster.")
+        if "_CLUSTER_CREATOR" not in services.settings and not services.has_setup_job:
+            fit.missing.append(
+                "Nothing in the file creates the cluster: run `redis-cli --cluster create` in `assemble`."
+            )
+    elif size_of(services.replicas) > 1:
+        fit.remarks.append("There is no Sentinel, so each client uses its own replica, whose reads may be stale.")
+        _require_replication(fit, services)
+
+
+def _use_sentinels(fit: ClientFit, services: DatabaseServices, sentinels: Group) -> None:
+    port_by_service = {service.name: sentinel_port(service) for service in sentinels}
+    file = preview_compose_file(services.project.path, [service.name for service in services.replicas], {})
+    instances = file.instances(size_of(services.replicas), "primary").values()
+    fit.constants["SENTINELS"] = [
+        (instance.name, port_by_service[instance.service])
+        for instance in instances
+        if instance.service in port_by_service
+    ]
+    fit.logins["SENTINEL_LOGIN"] = sentinel_login(sentinels[0], services.project)
+    fit.remarks.append("They ask the Sentinels for the primary, and send all operations there.")
+
+
+def _fit_tarantool(fit: ClientFit, services: DatabaseServices) -> None:
+    fit.missing.append("The client needs the spaces `kv` and `reads`, which the guest user can write to.")
+
+
+def _fit_zookeeper(fit: ClientFit, services: DatabaseServices) -> None:
+    fit.remarks.append("ZooKeeper allows stale reads. To exclude them, set `majority_reads: true`.")
+
+
+_FITTERS: dict[str, Callable[[ClientFit, DatabaseServices], None]] = {
+    "etcd": _fit_etcd,
+    "mariadb": _fit_mariadb,
+    "mongodb": _fit_mongodb,
+    "nats": _fit_nats,
+    "postgresql": _fit_postgresql,
+    "redis": _fit_redis,
+    "tarantool": _fit_tarantool,
+    "zookeeper": _fit_zookeeper,
+}

@@ -1,0 +1,6 @@
+"""The parts of `rashomon init`.
+
+replicas.py    how the replicas are started or found, and a first campaign that suits them
+clients.py     the client's keys and class, and what the user has to add
+templates.py   the text of the new files
+"""

@@ -1,0 +1,195 @@
+"""How `rashomon init` fits a built-in client to a database cluster, and what it says if it cannot."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+from inline_snapshot import snapshot
+
+from rashomon.harness.cli.new_system.clients import BUILTIN_CLIENTS
+from rashomon.harness.systems.compose.roles import Role
+from tests.cli.test_init import init, written
+from tests.cli.test_init_compose import constant, guessed, replicas_of, said, write
+
+
+@pytest.fixture(autouse=True)
+def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+def options() -> dict[str, Any]:
+    return written("store")[1].description.options
+
+
+def assemble() -> str:
+    return written("store")[1].description.assemble
+
+
+@pytest.mark.parametrize(
+    ("keys", "files"),
+    [
+        ("image: etcd, command: 'etcd --listen-client-urls http://0.0.0.0:7000,http://0.0.0.0:4001'", {}),
+        ("image: etcd, environment: ['ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:7000']", {}),
+        ("image: nats, command: -js -m 8222 -p 7000", {}),
+        ("image: nats, volumes: [./a.conf:/a.conf]", {"a.conf": "cluster {\n  port: 6222\n}\nlisten: 0.0.0.0:7000"}),
+        ("image: zookeeper, environment: {ZOO_MY_ID: 2, ZOO_SERVERS: 'server.1=a:1:2;6999 server.2=b:1:2;7000'}", {}),
+        ("image: cp-zookeeper, environment: {ZOOKEEPER_CLIENT_PORT: 7000}", {}),
+        ("image: postgres, command: postgres -c port=7000", {}),
+        ("image: patroni, volumes: [./p.yml:/p.yml]", {"p.yml": "api:\n  listen: a:80\npostgresql:\n  listen: a:7000"}),
+        ("image: mysql, volumes: [./etc:/etc/mysql/conf.d]", {"etc/a.cnf": "[mysqld]\n# port = 1\nport = 7000"}),
+        ("image: mongo, volumes: [./m.yaml:/m.yaml]", {"m.yaml": "net:\n  port: 7000"}),
+        (
+            "image: redis, command: redis-server /etc/b.conf, volumes: [./etc:/etc]",
+            {"etc/a.conf": "port 6999", "etc/b.conf": "port 7000"},
+        ),
+        ("build: .", {"Dockerfile": "FROM redis\nCOPY r.conf /etc/", "r.conf": "port 7000"}),
+    ],
+)
+def test_the_client_gets_the_port_of_the_file(keys: str, files: dict[str, str]) -> None:
+    assert "on port 7000" in said(f"db: {{{keys}}}", files)
+    assert constant("PORT") == 7000
+
+
+@pytest.mark.parametrize("client", BUILTIN_CLIENTS)
+def test_every_built_in_client_takes_the_port_option(client: str) -> None:
+    assert init("--name", "store", "--run", "./server", "--client", client, "--port", "7000").exit_code == 0
+    code = Path("store_client.py").read_text()
+    assert "\nPORT = 7000\n" in code
+    assert "PORT_BY_REPLICA.get(" in code
+
+
+def test_each_replica_can_have_its_own_port() -> None:
+    said("""
+        docs1: {image: mongo, command: --replSet docs --port 7001, scale: 2}
+        docs2: {image: mongo, command: --replSet docs --port 7002}
+    """)
+    assert constant("PORT_BY_REPLICA") == {"n1": 7001, "n2": 7001, "n3": 7002}
+    assert '{"_id": 2, "host": "n3:7002"}' in assemble()
+
+
+@pytest.mark.parametrize(
+    ("client", "file", "text"),
+    [("http", "store.yaml", "port: [81, 82]"), ("python", "store_client.py", '{"n1": 81, "n2": 82}[host]')],
+)
+def test_a_service_of_your_own_can_have_a_port_for_each_replica(client: str, file: str, text: str) -> None:
+    write("a1: {build: ., ports: [81]}\na2: {build: ., ports: [82]}")
+    output = init("compose.yaml", "--name", "store", "--client", client).output
+    assert snapshot("They connect to the ports 81 and 82.") in output
+    assert text in Path(file).read_text()
+
+
+def test_sentinels_in_their_own_containers() -> None:
+    services = """
+        redis1: {image: redis, command: --requirepass data}
+        redis2: {image: redis, command: --requirepass data --replicaof redis1 6379}
+        watcher: {image: redis, command: redis-sentinel /s.conf, volumes: [./s.conf:/s.conf], scale: 2}
+    """
+    output = said(services, {"s.conf": "port 5000\nrequirepass watch\nsentinel monitor carts redis1 6379 2"})
+    assert "Cannot tell" not in output
+    assert options() == {"sentinel": True}
+    assert constant("SENTINELS") == [("watcher-1", 5000), ("watcher-2", 5000)]
+    assert constant("LOGIN") == {"password": "data"}
+    assert constant("SENTINEL_LOGIN") == {"password": "watch"}
+    assert constant("MASTER_NAME") == ""
+
+
+@pytest.mark.parametrize(("script", "has_sentinel"), [("./server", False), ("redis-sentinel a & redis-server", True)])
+def test_a_command_has_a_sentinel_only_if_it_starts_one(script: str, has_sentinel: bool) -> None:
+    init("--name", "store", "--client", "redis", "--run", script)
+    assert options()["sentinel"] is has_sentinel
+
+
+def test_the_source_of_mysql_comes_first_and_gets_the_writes() -> None:
+    said("""
+        db1: {image: mariadb, environment: [MARIADB_MASTER_HOST=db2]}
+        db2: {image: mariadb, command: --read-only=0}
+    """)
+    description = written("store")[1].description
+    assert description.replicas == ["db2", "db1"]
+    assert description.client == "store_client.py:MariaDBWithReplicas"
+    assert description.options["source"] == "n1"
+    assert description.assemble.index("Binlog Dump") < description.assemble.index("CREATE TABLE")
+
+
+def test_the_primary_of_group_replication_is_looked_up() -> None:
+    said("db1: &db {image: mysql, command: --group-replication-start-on-boot=on}\ndb2: *db")
+    assert options()["source"] == "group"
+
+
+def test_the_password_of_patroni_is_in_the_client_but_not_in_the_description() -> None:
+    files = {"p.yml": "postgresql: {authentication: {superuser: {username: admin, password: sesame}}}"}
+    said("pg: {image: patroni, volumes: [./p.yml:/p.yml]}", files)
+    assert constant("LOGIN") == {"user": "admin", "dbname": "postgres", "password": "sesame"}
+    assert "sesame" not in Path("store.yaml").read_text()
+
+
+def test_a_client_can_be_chosen_for_another_image() -> None:
+    said("db: {image: cockroach, command: start-single-node --insecure}", None, "--client", "postgresql")
+    assert constant("PORT") == 26257
+    assert "cockroach sql" in assemble()
+
+
+def test_consul_gets_the_built_in_requests() -> None:
+    said("a: {image: consul, command: agent -server -http-port 7000}")
+    http = written("store")[1].description.http
+    assert http is not None
+    assert http.port == 7000
+    assert http.operations["write"].request == "PUT /v1/kv/{key}"
+
+
+@pytest.mark.parametrize(("tag", "path"), [("v3.2.1", "/v3alpha/"), ("latest", "/v3beta/"), ("v3.5.9", "/v3/")])
+def test_the_gateway_of_etcd_depends_on_its_version(tag: str, path: str) -> None:
+    said(f"a: {{image: 'quay.io/coreos/etcd:{tag}'}}")
+    assert constant("API") == path
+
+
+@pytest.mark.parametrize(
+    ("image", "service", "role"),
+    [
+        ("kafka", "db3: {image: kafka, environment: [KAFKA_CFG_PROCESS_ROLES=controller]}", Role.CONTROLLER),
+        ("mongo", "db3: {image: mongo, environment: [MONGODB_REPLICA_SET_MODE=arbiter]}", Role.CONTROLLER),
+        ("mongo", "arbiter: {image: mongo, links: [db1]}", Role.CONTROLLER),
+        ("mongo", "mongosetup: {image: mongo, entrypoint: /form.sh, links: [db1]}", Role.JOB),
+        ("redis", "db3: {image: redis, environment: {REDIS_CLUSTER_CREATOR: 'yes', REDIS_NODES: db1 db2}}", Role.JOB),
+    ],
+)
+def test_jobs_and_controllers_are_no_replicas(image: str, service: str, role: Role) -> None:
+    guess = guessed(f"db1: {{image: {image}}}\ndb2: {{image: {image}}}\n{service}")
+    assert guess.roles[service.partition(":")[0]] is role
+    assert replicas_of(guess) == "db1 db2"
+
+
+def test_a_member_of_redis_cluster_can_also_create_it() -> None:
+    said("""
+        r1: {image: redis-cluster, environment: {REDIS_NODES: r1 r2}}
+        r2: {image: redis-cluster, environment: {REDIS_NODES: r1 r2, REDIS_CLUSTER_CREATOR: 'yes'}}
+    """)
+    assert written("store")[1].description.replicas == ["r1", "r2"]
+    assert options()["cluster"] is True
+
+
+@pytest.mark.parametrize("variable", ["ETCD_INITIAL_CLUSTER_TOKEN=a", "ETCD_PEER_CLIENT_CERT_AUTH=true"])
+def test_other_secrets_are_no_passwords(variable: str) -> None:
+    output = said(f"a: {{image: etcd, environment: [{variable}]}}")
+    assert "password" not in output
+    assert "rashomon run" in output
+
+
+@pytest.mark.parametrize(
+    ("services", "sentence"),
+    [
+        ("a: {image: rabbitmq}", snapshot("There is no built-in client for RabbitMQ.")),
+        ("a: {image: elasticsearch}", snapshot("The requests in store.yaml are examples")),
+        ("a: {image: vault}", snapshot("Vault must be unsealed")),
+        ("a: {image: nats}", snapshot("The client needs JetStream")),
+        ("a: {image: etcd, command: '--listen-client-urls=https://a:2379'}", snapshot("The servers require TLS")),
+        ("a: {image: mysql, command: --read-only}", snapshot("would write to a, which seems to be a replica")),
+        ("db1: {image: mysql}\ndb2: {image: mysql}", snapshot("Nothing in the file sets up replication")),
+    ],
+)
+def test_no_run_is_advised_without_a_working_client(services: str, sentence: str) -> None:
+    output = said(services)
+    assert sentence in output
+    assert "rashomon run" not in output
