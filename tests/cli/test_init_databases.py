@@ -44,6 +44,7 @@ def assemble() -> str:
             "image: redis, command: redis-server /etc/b.conf, volumes: [./etc:/etc]",
             {"etc/a.conf": "port 6999", "etc/b.conf": "port 7000"},
         ),
+        ("image: redis-cluster, environment: [REDIS_PORT=7000], ports: [7000]", {}),
         ("build: .", {"Dockerfile": "FROM redis\nCOPY r.conf /etc/", "r.conf": "port 7000"}),
     ],
 )
@@ -113,6 +114,34 @@ def test_the_source_of_mysql_comes_first_and_gets_the_writes() -> None:
     assert description.assemble.index("Binlog Dump") < description.assemble.index("CREATE TABLE")
 
 
+def test_mysql_starts_to_replicate_in_the_database_of_the_project() -> None:
+    said("db1: &db {image: mysql, environment: [MYSQL_ROOT_PASSWORD=sesame, MYSQL_DATABASE=shop]}\ndb2: *db")
+    assert "follow n2 3306" in assemble()
+    assert "`shop`.kv" in assemble()
+    assert "sesame" not in assemble()
+    assert constant("LOGIN")["database"] == "shop"
+
+
+def test_an_arbiter_joins_the_replica_set() -> None:
+    said("db1: &db {image: mongo, command: --replSet a}\ndb2: *db\narbiter: *db")
+    assert '"host": "arbiter:27017", "arbiterOnly": true' in assemble()
+
+
+def test_a_script_can_take_the_password_of_redis_from_a_secret() -> None:
+    services = """
+        secrets: {pw: {file: pw.txt}}
+        services:
+          a: {image: redis, command: [sh, -c, "PW=$$(cat /run/secrets/pw) && echo requirepass $$PW > a && redis-server a"]}
+    """
+    said(services, {"pw.txt": "sesame"})
+    assert constant("LOGIN") == {"password": "sesame"}
+
+
+def test_redis_with_sentinels_is_more_likely_under_test_than_its_application() -> None:
+    guess = guessed("r1: {image: redis}\nr2: {image: redis}\nsentinel: {image: redis}\napp: {build: ., ports: [80]}")
+    assert replicas_of(guess) == "r1 r2"
+
+
 def test_the_primary_of_group_replication_is_looked_up() -> None:
     said("db1: &db {image: mysql, command: --group-replication-start-on-boot=on}\ndb2: *db")
     assert options()["source"] == "group"
@@ -152,6 +181,7 @@ def test_the_gateway_of_etcd_depends_on_its_version(tag: str, path: str) -> None
         ("mongo", "db3: {image: mongo, environment: [MONGODB_REPLICA_SET_MODE=arbiter]}", Role.CONTROLLER),
         ("mongo", "arbiter: {image: mongo, links: [db1]}", Role.CONTROLLER),
         ("mongo", "mongosetup: {image: mongo, entrypoint: /form.sh, links: [db1]}", Role.JOB),
+        ("redis", "db3: {image: redis, ports: [1], command: redis-cli --cluster create db1:1}", Role.JOB),
         ("redis", "db3: {image: redis, environment: {REDIS_CLUSTER_CREATOR: 'yes', REDIS_NODES: db1 db2}}", Role.JOB),
     ],
 )
@@ -186,7 +216,20 @@ def test_other_secrets_are_no_passwords(variable: str) -> None:
         ("a: {image: nats}", snapshot("The client needs JetStream")),
         ("a: {image: etcd, command: '--listen-client-urls=https://a:2379'}", snapshot("The servers require TLS")),
         ("a: {image: mysql, command: --read-only}", snapshot("would write to a, which seems to be a replica")),
-        ("db1: {image: mysql}\ndb2: {image: mysql}", snapshot("Nothing in the file sets up replication")),
+        (
+            "db1: {image: postgres, volumes: [./a.sh:/docker-entrypoint-initdb.d/a.sh]}\ndb2: {image: postgres}",
+            snapshot("Nothing in the file sets up replication"),
+        ),
+        (
+            "db1: {image: mysql, environment: [MYSQL_ROOT_PASSWORD=a]}\n"
+            "db2: {image: mysql, environment: [MYSQL_ROOT_PASSWORD=b]}",
+            snapshot("The servers have different passwords"),
+        ),
+        (
+            "a: {image: redis, command: redis-server /r/a.conf, volumes: [./r:/r]}",
+            snapshot("Cannot read /r/a.conf of a"),
+        ),
+        ("a: {image: redis, command: sh -c 'echo requirepass $$X > a'}", snapshot("does not have the password")),
     ],
 )
 def test_no_run_is_advised_without_a_working_client(services: str, sentence: str) -> None:

@@ -172,7 +172,9 @@ class Guess:
         first, size = group[0], size_of(group)
         role = self.roles[first.name]
         if role is Role.DATABASE:
-            likelihood = 4 if size >= _CLUSTER and size > self._largest_application else 2 if size > 1 else 1
+            has_sentinels = _title(first) == "Redis" and size > 1 and Role.SENTINEL in self.roles.values()
+            is_cluster = size >= _CLUSTER or has_sentinels
+            likelihood = 4 if is_cluster and size > self._largest_application else 2 if size > 1 else 1
         elif role is Role.APPLICATION:
             likelihood = 3 if "build" in first.keys or self.port_of(first) or first.command else 2
         else:

@@ -13,8 +13,9 @@ from rashomon.harness.cli.compose.choice import Group, Guess, is_standby, replic
 from rashomon.harness.cli.compose.logins import Login, login_of, sentinel_login
 from rashomon.harness.cli.compose.ports import sentinel_port
 from rashomon.harness.systems.compose.file import preview_compose_file
-from rashomon.harness.systems.compose.format import Project
+from rashomon.harness.systems.compose.format import ComposeService, Project
 from rashomon.harness.systems.compose.roles import Role, database_of
+from rashomon.harness.text import list_names
 
 _REPLICATION = re.compile(
     r"(?i)replicaof|slaveof|replication|replica.set|replset|standby|primary|master|cluster|patroni|spilo|repmgr|"
@@ -24,6 +25,22 @@ _TLS = re.compile(
     r"(?im)^[^#\n]*(listen.client.urls(=|:? +)\W?https:|--tlsMode[= ]require|mode: requireTLS|--tls(verify)?\s|"
     r"require.secure.transport(?!=(off|0))|REDIS_TLS_ENABLED=yes|(--|^)port 0\b)"
 )
+_MYSQL_SQL = 'sql() { $(command -v mariadb || echo mysql) -h $1 -P $2 -u root -Ne "$3" ${4:-}; }'
+_MYSQL_FOLLOW = """\
+position=$(sql 127.0.0.1 $source_port 'SHOW BINARY LOG STATUS' 2>/dev/null || sql 127.0.0.1 $source_port 'SHOW MASTER STATUS')
+[ "$position" ] || { echo "n1 has no binary log: start it with --log-bin"; exit 1; }
+set -- $position
+to="SOURCE_HOST='n1', SOURCE_PORT=$source_port, SOURCE_USER='root', SOURCE_PASSWORD='$MYSQL_PWD', SOURCE_CONNECT_RETRY=1"
+to="$to, SOURCE_LOG_FILE='$1', SOURCE_LOG_POS=$2"
+follow() {  # MariaDB, and MySQL before 8.0.23, know only the second form
+  sql $1 $2 "STOP REPLICA; CHANGE REPLICATION SOURCE TO $to, GET_SOURCE_PUBLIC_KEY=1; START REPLICA" 2>/dev/null ||
+    sql $1 $2 "STOP SLAVE; CHANGE MASTER TO $(echo "$to" | sed s/SOURCE_/MASTER_/g); START SLAVE"
+  sleep 1
+}"""
+_MYSQL_WAIT = """\
+# A replica that starts to replicate later may never get the table.
+connected=$(sql 127.0.0.1 $source_port "SELECT count(*) FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%'")
+[ $connected -ge $((COUNT - 1)) ] || { echo "only $connected replicas replicate from n1"; exit 1; }"""
 
 
 @dataclass
@@ -73,12 +90,32 @@ class DatabaseServices:
     @property
     def may_replicate(self) -> bool:
         """Whether anything in the file may set up replication. The contents of scripts and images are unknown."""
-        for service in self.replicas:
-            mounts = " ".join(mount["target"] for mount in service.keys.get("volumes", ()))
-            instructions = f"{service.base_image} {service.settings} {mounts} {service.keys.get('healthcheck')}"
-            if "build" in service.keys or _REPLICATION.search(re.sub(r"\S*\.(conf|cnf)\b", "", instructions)):
-                return True
-        return self.has_setup_job or bool(re.search(r"(?m)^\s*(replicaof|slaveof|primary_conninfo)\b", self.settings))
+        return self.has_setup_job or any(map(_may_follow, self.replicas[1:] or self.replicas))
+
+
+def _may_follow(service: ComposeService) -> bool:
+    """Return whether a server may start to replicate by itself."""
+    mounts = " ".join(mount["target"] for mount in service.keys.get("volumes", ()))
+    instructions = f"{service.base_image} {service.settings} {mounts} {service.dockerfile}"
+    return bool(
+        ("build" in service.keys and not service.dockerfile)
+        or _REPLICATION.search(re.sub(r"\S*\.(conf|cnf)\b", "", instructions))
+        or re.search(r"(?m)^\s*(replicaof|slaveof|primary_conninfo)\b", service.configuration)
+    )
+
+
+def _absent_files(services: DatabaseServices) -> list[str]:
+    """Return the configuration files that the replicas expect in a mount, but that neither exist nor are generated."""
+    scripts = " ".join(service.settings for service in services.guess.services if service not in services.replicas)
+    absent = []
+    for service in services.replicas:
+        targets = tuple(mount["target"] for mount in service.keys.get("volumes", ()))
+        for path in service.command:
+            is_mounted = path.endswith((".conf", ".cnf")) and path.startswith(targets)
+            is_generated = service.command.count(path) > 1 or path.rpartition("/")[2] in scripts
+            if is_mounted and not is_generated and not service.configuration.strip():
+                absent.append(f"{path} of {service.name}")
+    return absent
 
 
 def fit_client(client: str, services: DatabaseServices) -> ClientFit:
@@ -88,6 +125,8 @@ def fit_client(client: str, services: DatabaseServices) -> ClientFit:
     fit = ClientFit(logins={"LOGIN": login}, assemble=login.assemble(services.port_by_replica))
     if client in _FITTERS:
         _FITTERS[client](fit, services)
+    if absent := _absent_files(services):
+        fit.missing.append(f"Cannot read {list_names(absent, 2)}: create the configuration, and run `init` again.")
     if _TLS.search(services.settings):
         fit.missing.append("The servers require TLS: add it to the client's connections, with the certificates.")
     return fit
@@ -120,6 +159,9 @@ def _fit_mariadb(fit: ClientFit, services: DatabaseServices) -> None:
         return
     fit_source_with_replicas(fit)
     login = fit.logins["LOGIN"]
+    passwords = {login_of(service, services.project, "mariadb").password for service in services.replicas}
+    if len(passwords - {""}) > 1:
+        fit.missing.append("The servers have different passwords, but the client has one `LOGIN`: give them the same.")
     if is_group:
         fit.options["source"] = "group"
         fit.remarks = [
@@ -127,10 +169,25 @@ def _fit_mariadb(fit: ClientFit, services: DatabaseServices) -> None:
         ]
     else:
         fit.remarks.insert(0, f"The source is taken to be n1, which is {services.replicas[0].name}.")
-        # Only root sees the connections of other users. Servers in InnoDB Cluster do not connect to a source.
-        can_wait = login.user == "root" and "mysqlsh" not in str([job.keys for job in services.with_role(Role.JOB)])
-        fit.assemble = login.assemble(services.port_by_replica, waits_for_replicas=can_wait)
-    _require_replication(fit, services)
+    # Only root can set up replication, and see the connections of replicas. The members of a group have none.
+    if is_group or login.user != "root" or "mysqlsh" in str([job.keys for job in services.with_role(Role.JOB)]):
+        _require_replication(fit, services)
+        return
+    steps = [_MYSQL_WAIT, f"sql 127.0.0.1 $source_port {shlex.join([login.create_table, login.database])}"]
+    if not services.may_replicate:
+        fit.remarks.append("Nothing in the file sets up replication, so the description's `assemble` does.")
+        followers = [
+            f"follow {replica} {port}" for replica, port in services.port_by_replica.items() if replica != "n1"
+        ]
+        steps = [_MYSQL_FOLLOW, *followers, *steps]
+    fit.assemble = "\n".join(
+        [
+            f"export MYSQL_PWD={login.password_in_shell if login.source else ''}",
+            f"source_port={services.port_by_replica['n1']}",
+            _MYSQL_SQL,
+            *steps,
+        ]
+    )
 
 
 def fit_source_with_replicas(fit: ClientFit) -> None:
@@ -152,14 +209,19 @@ def _fit_mongodb(fit: ClientFit, services: DatabaseServices) -> None:
         )
     elif not name:
         _require_replication(fit, services)
-    elif not re.search("initiate|initdb", everything) and not services.has_setup_job:
-        fit.assemble = _initiate_replica_set(name, fit.logins["LOGIN"], services.port_by_replica)
+    elif "initiate" not in everything and not services.has_setup_job:
+        fit.assemble = _initiate_replica_set(name, fit.logins["LOGIN"], services)
         fit.remarks.append("Nothing in the file initiates the replica set, so the description's `assemble` does.")
 
 
-def _initiate_replica_set(name: str, login: Login, port_by_replica: Mapping[str, int]) -> str:
+def _initiate_replica_set(name: str, login: Login, services: DatabaseServices) -> str:
+    port_by_replica = services.port_by_replica
     hosts = [f"{replica}:{port}" for replica, port in port_by_replica.items()]
     members = [{"_id": number, "host": host} for number, host in enumerate(hosts)]
+    for arbiter in services.with_role(Role.CONTROLLER):
+        if replica_set(arbiter) == name:
+            host = f"{arbiter.name}:{services.guess.port_of(arbiter)}"
+            members.append({"_id": len(members), "host": host, "arbiterOnly": True})
     script = f"if (!db.isMaster().setName) {{ rs.initiate({json.dumps({'_id': name, 'members': members})}); quit(1) }}"
     account = f" -u {shlex.quote(login.user)} -p {login.password_in_shell}" if login.source else ""
     return f"$(command -v mongosh || echo mongo) --quiet --port {port_by_replica['n1']}{account} --eval {shlex.quote(script)}"

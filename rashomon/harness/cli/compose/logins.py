@@ -65,8 +65,8 @@ def variable(name: str, file: str) -> str:
 _TABLES = {
     "postgresql": "CREATE TABLE IF NOT EXISTS kv (key text PRIMARY KEY, value jsonb)",
     # MySQL's JSON type cannot be compared with a string.
-    "mariadb": "CREATE TABLE IF NOT EXISTS {0}.kv (name VARBINARY(3000) PRIMARY KEY, value LONGTEXT)",
-    "galera": "CREATE TABLE IF NOT EXISTS {0}.kv (name VARBINARY(3000) PRIMARY KEY, value BIGINT)",
+    "mariadb": "CREATE TABLE IF NOT EXISTS `{0}`.kv (name VARBINARY(3000) PRIMARY KEY, value LONGTEXT)",
+    "galera": "CREATE TABLE IF NOT EXISTS `{0}`.kv (name VARBINARY(3000) PRIMARY KEY, value BIGINT)",
 }
 
 
@@ -86,7 +86,7 @@ class Login:
         names = {"postgresql": {"database": "dbname"}, "mongodb": {"user": "username"}}.get(self.client, {})
         if self.client == "nats" and not self.user:
             names = {"password": "token"}
-        has_database = self.client == "postgresql"  # the other clients name their database in each statement
+        has_database = self.client in ("postgresql", "mariadb")
         values = {
             "user": self.user,
             "database": has_database and self.database,
@@ -119,9 +119,9 @@ class Login:
     @property
     def create_table(self) -> str:
         """The SQL that creates the table of the built-in client."""
-        needs_schema = self.client != "postgresql" and self.schema == "main"
+        needs_schema = self.client != "postgresql" and (self.user == "root" or not self.database)
         table = _TABLES[self.client].format(self.schema)
-        return f"CREATE DATABASE IF NOT EXISTS main; {table}" if needs_schema else table
+        return f"CREATE DATABASE IF NOT EXISTS `{self.schema}`; {table}" if needs_schema else table
 
     def query(self, statement: str, hosts: str = "127.0.0.1") -> str | None:
         """Return a command that executes SQL in the database's container, or None if the database has no SQL client."""
@@ -139,10 +139,10 @@ class Login:
 
     @property
     def schema(self) -> str:
-        """The MySQL database that holds the client's table. Only root can create one."""
-        return self.database if self.user != "root" and self.database else "main"
+        """The MySQL database that holds the client's table. Replication is often limited to the project's database."""
+        return self.database or "main"
 
-    def assemble(self, port_by_replica: Mapping[str, int], waits_for_replicas: bool = False) -> str | None:
+    def assemble(self, port_by_replica: Mapping[str, int]) -> str | None:
         """Return the script that creates the table of the built-in client, or None if it needs no table."""
         ports = list(map(str, port_by_replica.values()))
         if self.client == "postgresql":
@@ -150,16 +150,7 @@ class Login:
             return f"""{primary} {self.query(self.create_table, '$(echo $REPLICAS | tr " " ,)')}"""
         if self.client not in _TABLES:
             return None
-        script = f"MYSQL_TCP_PORT={ports[0]} {self.query(self.create_table)}"
-        if not waits_for_replicas:
-            return script
-        # A replica that starts to replicate later may never get the table.
-        connected = self.query('SELECT count(*) FROM information_schema.processlist WHERE command LIKE "Binlog Dump%"')
-        return (
-            f"connected=$(MYSQL_TCP_PORT={ports[0]} {connected})\n"
-            '[ $connected -ge $((COUNT - 1)) ] || { echo "only $connected replicas replicate from n1"; exit 1; }\n'
-            f"{script}"
-        )
+        return f"MYSQL_TCP_PORT={ports[0]} {self.query(self.create_table)}"
 
 
 def login_of(service: ComposeService, project: Project, client: str | None = None) -> Login:
@@ -202,6 +193,24 @@ def _patroni_logins(service: ComposeService) -> Iterator[Login]:
                 yield Login("postgresql", str(account.get("username", "postgres")), password, "postgres", path)
 
 
+def _password_in_script(service: ComposeService, project: Project) -> str | None:
+    """Return the `requirepass` that the command of Redis writes to a file or reads from a secret.
+
+    The result is empty if the value is unknown, and None if the command sets no password.
+    """
+    script = " ".join(service.command)
+    match = re.search(r"""requirepass[ '"]+\\?(\$\(cat [^)]*|[^\s'"]+)""", script)
+    if match is None:
+        return None
+    value = match[1]
+    if variable := re.fullmatch(r"\$\{?(\w+)\}?", value):
+        assignment = re.search(rf"\b{variable[1]}=\\?(\$\(cat \S+)", script)
+        value = assignment[1] if assignment else service.environment.get(variable[1], "")
+    if secret := re.match(r"\$\(cat ([\w./-]+)", value):
+        return project.secret(secret[1]) or ""
+    return "" if value.startswith(("$", "--")) else value
+
+
 def _setting(service: ComposeService, project: Project, names: str, is_sentinel: bool = False) -> tuple[str, str]:
     """Return the first of these variables and flags that a service sets, and its value, which is empty if unknown."""
     environment = service.environment
@@ -215,7 +224,11 @@ def _setting(service: ComposeService, project: Project, names: str, is_sentinel:
                 value = (match[1] or following).strip('"')
                 if variable := re.fullmatch(r"\$\{?(\w+)\}?", value):  # the container's shell replaces it
                     return name, environment.get(variable[1], "")
-                return name, "" if value.startswith(("$(", "--")) else value
+                if value.startswith("$("):
+                    return name, _password_in_script(service, project) or ""
+                return name, "" if value.startswith("--") else value
+        if name == "--requirepass" and (password := _password_in_script(service, project)) is not None:
+            return name, password
         if f"{name}_FILE" in environment:
             return f"{name}_FILE", project.secret(environment[f"{name}_FILE"]) or ""
         if name in environment:

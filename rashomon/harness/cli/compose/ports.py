@@ -9,6 +9,7 @@ from rashomon.harness.systems.compose.images import Database
 
 _FLAG = r"(?:^|[\s=])--port[= ]"
 _LINE = r"""^\s*port\s*[=: ]\s*["']?"""
+_ECHOED = r"""\bport (?=\d+["']? *>)"""
 _HOST = r"""["']?[^\s,]*:"""
 _BEFORE_PORT = {
     "CockroachDB": (rf"--sql-addr[= ]{_HOST}", rf"--listen-addr[= ]{_HOST}"),
@@ -27,7 +28,7 @@ _BEFORE_PORT = {
         rf"^postgresql:\s*\n(?:[ #].*\n|\n)*? +listen: *{_HOST}",
         r"^port\s*=\s*",
     ),
-    "Redis": (r"\bVALKEY_PORT_NUMBER=", _LINE),
+    "Redis": (r"\bVALKEY_PORT_NUMBER=", _ECHOED, _LINE),
     "Tarantool": (r"\bTARANTOOL_PORT=", rf"\bTT_LISTEN=(?:{_HOST})?"),
     "Vault": (rf"\bVAULT_DEV_LISTEN_ADDRESS={_HOST}",),
     "ZooKeeper": (r"\b(?:ZOOKEEPER_CLIENT_PORT|ZOO_PORT_NUMBER|ZOO_PORT|clientPort)=",),
@@ -41,11 +42,16 @@ def database_port(service: ComposeService, database: Database) -> int:
     if own_id := service.environment.get("ZOO_MY_ID"):
         patterns.insert(0, rf"\bserver\.{re.escape(own_id)}=[^\s;]*;(?:{_HOST})?")
     files = [text for text in service.configuration_files.values() if not is_sentinel_file(text)]
-    return _first_port(patterns, [service.settings, *files]) or database.port
+    if port := _first_port(patterns, [service.settings, *files]):
+        return port
+    # Images have many other variables for the port. Such a variable counts if the file also exposes its value.
+    stated = [value for name, value in service.environment.items() if name == f"{database.title.upper()}_PORT"]
+    exposed = [port for port in service.ports if str(port) in stated]
+    return exposed[0] if exposed and database.port not in service.ports else database.port
 
 
 def sentinel_port(service: ComposeService) -> int:
-    patterns = [_FLAG, r"\b(?:REDIS|VALKEY)_SENTINEL_PORT_NUMBER=", r"""\bport (?=\d+["']? *>)""", _LINE]
+    patterns = [_FLAG, r"\b(?:REDIS|VALKEY)_SENTINEL_PORT_NUMBER=", _ECHOED, _LINE]
     files = filter(is_sentinel_file, service.configuration_files.values())
     return _first_port(patterns, [service.settings, *files]) or _SENTINEL_PORT
 

@@ -15,7 +15,7 @@ from rashomon.harness.cli.compose.logins import Login, login_of
 from rashomon.harness.cli.new_system import templates
 from rashomon.harness.cli.new_system.replicas import ComposeSetup, Ports, ReplicaSetup
 from rashomon.harness.cli.new_system.templates import as_yaml
-from rashomon.harness.systems.compose.roles import database_of, is_sql_database
+from rashomon.harness.systems.compose.roles import Role, database_of, is_sql_database
 from rashomon.harness.systems.description import Description
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.systems.external_loader import load_external_system
@@ -27,6 +27,8 @@ BUILTIN_CLIENTS = tuple(
 """The names of the built-in external systems that have a Python client class."""
 BUILTIN_REQUESTS = ("consul", "vault")
 """The names of the built-in external systems whose `http` requests also fit other people's clusters."""
+_SETUP_SECONDS = 120
+"""The time for forming a cluster. Images of databases initialize their data first."""
 _SCRIPT_FREE_CONSTANTS: dict[str, dict[str, Any]] = {"nats": {"CREATES_BUCKET": True}, "redis": {"MASTER_NAME": ""}}
 """The constants with which a client does not rely on the scripts of its built-in system."""
 
@@ -130,6 +132,8 @@ def builtin_client(name: str, system: str, ports: Ports | None, start: ReplicaSe
         options = {option: value for option, value in options.items() if f'"{option}"' in code or f"'{option}'" in code}
     if options := options | fit.options:
         keys["options"] = options
+    if start.compose and (fit.assemble or Role.JOB in start.compose.guess.roles.values()):
+        keys["ready_seconds"] = _SETUP_SECONDS
     client = NewClient(as_yaml(keys), code, fit.remarks, fit.missing)
     if fit.assemble:
         client.keys += f"assemble: |  # prepares the cluster for the client\n{indent(fit.assemble, '  ')}\n"
@@ -155,7 +159,7 @@ def _add_logins(client: NewClient, name: str, logins: Mapping[str, Login], compo
     for constant, login in logins.items():
         empty = f"\n{constant}: dict[str, Any] = {{}}"
         has_password = bool(login.password) and empty in client.code
-        client.code = client.code.replace("main.kv", f"{login.schema}.kv")
+        client.code = client.code.replace("main.kv", f"`{login.schema}`.kv")
         client.code = client.code.replace(empty, f"\n{login.as_python(compose.project, constant)}")
         if has_password:
             whom = "" if constant == "LOGIN" else " to the Sentinels"

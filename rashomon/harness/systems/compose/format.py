@@ -289,7 +289,7 @@ class Project:
             raise BadInput(f"{path}: `extends` or `include` is nested too deeply: shorten the chain") from None
         self.services = {name: self._service(name, keys) for name, keys in definitions.items()}
         if not self.services:
-            raise self._document(path).error("this compose file has no `services`")
+            raise self._document(path).error("this compose file has no `services`: list the services under that key")
         started = self.started(replicas)
         for name, service in self.services.items():
             service.is_active = name in started

@@ -65,7 +65,7 @@ def _words(text: str) -> frozenset[str]:
 IMAGE_VARIANTS = _words(
     "server stack cluster ha oss alpine bookworm debian ubuntu ubi slim latest docker image local test dev community "
     "enterprise ce repmgr replication primary master replica slave standby node rs cp eclipse apache bitnami rashomon "
-    "sharded streaming native management source secondary leader follower"
+    "sharded streaming native management source secondary leader follower arbiter"
 )
 """Words that the name of a database's image can have in addition, as in `redis-stack-server`. With any other word, as
 in `redis-commander`, the image is another program.

@@ -127,6 +127,8 @@ def _is_job(service: ComposeService, services: Collection[ComposeService]) -> bo
         return True
     if "REDIS_CLUSTER_CREATOR" in service.environment and "REDIS_NODES" in service.environment:
         return not service.is_named_in(service.environment["REDIS_NODES"])
+    if _runs_only_a_client(service):
+        return True
     if service.ports or service.restart_policy in ("always", "unless-stopped"):
         return False
     programs = [_last_part(word) for word in service.command]
@@ -135,8 +137,7 @@ def _is_job(service: ComposeService, services: Collection[ComposeService]) -> bo
     if database := database_of(service):
         is_named_job = is_named_job or bool(images.DATABASE_JOB.search(service.name.lower()))
         # The image of a database also has its clients. Without a command, or with flags alone, it runs the server.
-        servers = {f"{name}{suffix}" for name in database.names.split() for suffix in ("", "-server")}
-        if not programs or programs[0].startswith("-") or (servers - images.CLIENT_PROGRAMS).intersection(programs):
+        if not programs or programs[0].startswith("-") or _server_programs(database).intersection(programs):
             return is_named_job and "build" in service.keys
         is_awaited = any(service.name in other.dependencies() for other in services)
         return is_named_job or (not is_awaited and bool(images.CLIENT_PROGRAMS.intersection(programs)))
@@ -146,6 +147,19 @@ def _is_job(service: ComposeService, services: Collection[ComposeService]) -> bo
         return not any(other.uses(service) for other in services) and not service.keys.get("healthcheck")
     last_command = re.split(r"&&|;", " ".join(service.command))[-1]
     return bool(re.search(r"(^|[ :])(migrate|alembic|pytest|seed)\b(?![./-])", last_command))
+
+
+def _runs_only_a_client(service: ComposeService) -> bool:
+    """Return whether a service has the image of a database, but runs a client such as `redis-cli`."""
+    built_command = " ".join(re.findall(r"(?m)^(?:CMD|ENTRYPOINT) (.*)", service.dockerfile))
+    programs = [_last_part(word) for word in service.command or re.findall(r"[\w./-]+", built_command)]
+    if not programs or programs[0] not in images.CLIENT_PROGRAMS or not (database := database_of(service)):
+        return False
+    return _server_programs(database).isdisjoint(programs)
+
+
+def _server_programs(database: Database) -> set[str]:
+    return {f"{name}{suffix}" for name in database.names.split() for suffix in ("", "-server")} - images.CLIENT_PROGRAMS
 
 
 def _last_part(name: str) -> str:
