@@ -17,7 +17,7 @@ SPECIAL_CASES = {
     ("fault", "harness/explore/selftest/attribution.py"): 1,  # the liveness check kills replicas
     ("fault", "harness/explore/shrink/to_scenario.py"): 1,  # `kill` as a step of a trace
     ("fault", "harness/runs/earlier_formats.py"): 2,  # `script` as the earlier name of `scenario`
-    ("workload", "harness/runs/client_check.py"): 1,  # a set is easily mistaken for a counter
+    ("workload", "harness/runs/client_diagnosis.py"): 1,  # a set is easily mistaken for a counter
     # These decide by a system's name, before it is loaded or where it must not be loaded.
     ("system", "harness/campaign/load.py"): 1,
     ("system", "harness/report/page.py"): 1,
@@ -54,7 +54,7 @@ SPECIAL_CASES = {
     ("servers", "harness/explore/shrink/to_scenario.py"): 2,
     ("servers", "harness/explore/subject_kinds.py"): 1,
     ("servers", "harness/report/run_directory.py"): 1,
-    ("servers", "harness/runs/client_check.py"): 8,
+    ("servers", "harness/runs/client_check.py"): 2,
     ("servers", "harness/runs/ordering_from_simulation.py"): 1,
     ("servers", "harness/runs/replay.py"): 2,
     ("servers", "harness/runs/results.py"): 1,
@@ -85,7 +85,7 @@ SPECIAL_CASES = {
     ("flows", "harness/cli/run.py"): 1,
     ("flows", "harness/engine/phases.py"): 1,
     ("flows", "harness/engine/scenario.py"): 1,
-    ("flows", "harness/runs/client_check.py"): 2,
+    ("flows", "harness/runs/client_check.py"): 1,
     ("flows", "harness/runs/real.py"): 2,
     # Compose projects.
     ("compose", "faults/corruption.py"): 1,

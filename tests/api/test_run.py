@@ -160,7 +160,7 @@ def test_a_system_that_does_not_start_raises_an_error(tmp_path, monkeypatch):
     monkeypatch.setattr(checked_clients, "state_directory", lambda: tmp_path)
     monkeypatch.setattr(client_check, "run_quietly", lambda *_: (RunFailed("n1 crashed"), tmp_path))
     (tmp_path / "mine.yaml").write_text(DESCRIPTION)
-    with pytest.raises(RunFailed, match=r"n1 crashed\n  This check starts a single replica"):
+    with pytest.raises(RunFailed, match=r"the check of the client failed: n1 crashed\n  recorded files"):
         rashomon.run({"systems": tmp_path / "mine.yaml"}, results=tmp_path)
 
 

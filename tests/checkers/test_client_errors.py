@@ -39,7 +39,7 @@ from rashomon.harness.history.operation_errors import ENDED, OVERRUN, TOO_EARLY
 from rashomon.harness.report import make_report
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.run_result import RunResult
-from rashomon.harness.runs import checked_clients, client_check
+from rashomon.harness.runs import checked_clients, client_diagnosis
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.client import Client, Connections, RequestId
 from rashomon.harness.systems.executables import clients
@@ -734,14 +734,13 @@ def test_a_client_that_cannot_run_an_operation_starts_no_run_and_is_blamed_only_
     monkeypatch.setattr(check_client, "run_with_progress", lambda *_, **more: (parsed, tmp_path))
     monkeypatch.setattr(checked_clients, "state_directory", lambda: tmp_path)
     (tmp_path / "mine.yaml").write_text(f"run: ls\nhttp: {{port: 80, operations: {{{OPERATIONS}}}}}\n")
-    (tmp_path / "campaign.yaml").write_text("systems: mine.yaml\n")
+    (tmp_path / "campaign.yaml").write_text("systems: mine.yaml\ncluster: simulated\n")  # which gets the thorough check
     cases = load_campaign(tmp_path / "campaign.yaml")
     exit_code, bugs = check_client.check_new_clients(console(), cases, tmp_path, threading.Event())
     assert (exit_code, [Path(system).stem for system in bugs]) == (code, names)
     assert output in wording(" ".join(capsys.readouterr().out.split()))
-    assert len(list((tmp_path / checked_clients.PASSED).iterdir())) == (
-        parsed.verdict == "valid" and not names and not code
-    )
+    has_passed = checked_clients.has_passed(cases[0].system.name, in_virtual_time=True)
+    assert has_passed == (parsed.verdict == "valid" and not names and not code)
 
 
 def test_a_bug_found_by_the_client_check_is_reported_immediately_until_the_files_change(
@@ -838,10 +837,10 @@ def without_success(text: str, while_connecting: bool = False) -> dict[str, Any]
         (
             without_success("cannot connect: TimeoutError: timed out", True),
             "`connect` did not finish within 2 s",
-            [1, 2],
+            [2],
         ),
-        (without_success("cannot connect: Denied: wrong password", True), "check the port and the credentials", [1]),
-        (without_success("RuntimeError: status 503"), "$COUNT = 1", [1]),
+        (without_success("cannot connect: Denied: wrong password", True), "check the port and the credentials", [2]),
+        (without_success("RuntimeError: status 503"), "more time to elect a leader", [2]),
     ],
 )
 def test_a_check_without_a_single_success_stops_the_run(
@@ -866,8 +865,13 @@ def test_a_check_without_a_single_success_stops_the_run(
     output = " ".join(capsys.readouterr().out.split())
     assert f"none of its 5 operations succeeded: {result['client_errors'][0]['text']}" in output
     assert hint in output and snapshot("The campaign was not started") in wording(output)
-    assert ("$COUNT" in output) == ("$COUNT" in hint)
+    assert "$COUNT" not in output
     assert tried == timeouts
+    if "`connect`" in hint:
+        tried.clear()
+        check = check_client.PrintedClientCheck(console(), tmp_path, threading.Event())
+        check.check(str(tmp_path / "mine.yaml"), timeout_seconds=2)
+        assert tried == [1, 2], "the thorough check is repeated with the campaign's timeout"
 
 
 def guarded(statement: str, clause: str) -> str:
@@ -914,9 +918,9 @@ def test_the_summary_has_the_text_of_errors(capsys: pytest.CaptureFixture[str], 
 
 def test_a_system_that_ignores_the_expected_value_does_not_fail_the_check_of_its_client() -> None:
     result = found("linearizable", "value from nowhere", f="cas", type="ok")
-    assert client_check.describe_client_bug(parse_results(Path(), result))
+    assert client_diagnosis.describe_client_bug(parse_results(Path(), result))
     result["checks"][0]["findings"][0]["sentence"] = f"nobody ever wrote 9: {IGNORED_ON_MISSING_KEY}"
-    assert client_check.describe_client_bug(parse_results(Path(), result)) is None
+    assert client_diagnosis.describe_client_bug(parse_results(Path(), result)) is None
 
 
 def test_a_lost_transaction_raises_no_question_about_the_isolation_level() -> None:

@@ -31,6 +31,13 @@ def test_the_message_has_the_request_the_most_frequent_status_and_the_body():
     )
 
 
+def test_a_slow_leader_is_not_blamed_on_the_refusals_of_its_followers():
+    history = [*writes("TimeoutError: timed out"), *statuses(409, 30, "n2")]
+    assert find_unusable_operation(history).sentence == snapshot(
+        "`write` (PUT /kv/{key}) has never succeeded: every request to n1 timed out, and the other replicas refused it. The system may be too slow for this load: raise `clients.timeout_seconds`, or lower `clients.concurrency` or `clients.rate_per_second`"
+    )
+
+
 @pytest.mark.parametrize(
     ("history", "may_be_temporary"),
     [

@@ -182,7 +182,7 @@ cases:
     valid, violation = cases_in(output)
     assert output.partition(valid)[0].count("\n") == 1 and "failover" not in output and "suspect" not in output
     assert re.sub(r"\d[\d,]*", "N", output.partition(violation)[0]) == snapshot("""\
-The client of store passed its check (N ok operations).
+The client of store works with N replica (N ok operations).
 mine N/N  store, register, none, seed N  (N replica, local, N s, expect valid)
   valid, as expected: all N operations on N keys are linearizable
     based on N ok operations; no fault was injected

@@ -30,13 +30,13 @@ from rashomon.harness.clusters.kinds import running_behind_proxies
 from rashomon.harness.report.log_lines import read_log_lines
 from rashomon.harness.report.page import notes_on_client
 from rashomon.harness.report.parse_results import parse_results
-from rashomon.harness.runs.checked_clients import PASSED
+from rashomon.harness.runs.checked_clients import PASSED, PASSED_ON_CLUSTER
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.sources import source_of
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.systems.system import System
 from tests.support.dictionary import SERVER
-from tests.support.manual import example
+from tests.support.manual import STORE_DESCRIPTION, example
 from tests.support.ordinary_user import NOBODY, as_ordinary_user
 from tests.support.ports import free_port
 from tests.support.proxy import ProxyProcess
@@ -88,13 +88,14 @@ def trial(tmp_path: Path) -> Trial:
 
 
 def skip_client_check(trial: Trial, system: str) -> None:
-    """Let the first run begin at once, as if `rashomon check-client` had found nothing."""
+    """Let the first run begin at once, as if both checks of the client had found nothing."""
     found = source_of(system).find()
     assert found is not None
     directory = trial.state / f"rashomon-{NOBODY if trial.prefix else os.getuid()}"
     directory.mkdir(mode=0o700, exist_ok=True)
-    (directory / PASSED).mkdir(exist_ok=True)
-    (directory / PASSED / found[1]).touch()
+    for check in (PASSED, PASSED_ON_CLUSTER):
+        (directory / check).mkdir(exist_ok=True)
+        (directory / check / found[1]).touch()
 
 
 def results_of(trial: Trial, campaign: str, codes: Sequence[int] = (0, 1)) -> dict[str, Any]:
@@ -182,15 +183,15 @@ def test_faults_take_effect(trial: Trial) -> None:
 
 @pytest.mark.long
 def test_the_store_of_the_manual_is_broken_by_partitions_and_kills(trial: Trial) -> None:
-    program, description = (example("tutorial/test-your-service.md", title) for title in ("store.py", "store.yaml"))
+    program = example("tutorial/test-your-service.md", "store.py")
     campaign = "systems: store.yaml\nreplicas: 3\nduration_seconds: 10\nfaults: {both: [partition, kill]}\n"
     (trial.folder / "store.py").write_text(program, "utf-8")
-    (trial.folder / "store.yaml").write_text(description, "utf-8")
+    (trial.folder / "store.yaml").write_text(STORE_DESCRIPTION, "utf-8")
     results = results_of(trial, with_short_recovery(campaign))
     assert results["verdict"] == "violation"
     assert results["faults"]["verified"] == results["faults"]["injected"] == 2
     saved = trial.run_directory() / "system"
-    assert (saved / "store.yaml").read_text("utf-8") == description
+    assert (saved / "store.yaml").read_text("utf-8") == STORE_DESCRIPTION
     assert (saved / "store.py").read_text("utf-8") == program
     lines = read_log_lines(trial.run_directory(), []).lines
     assert {line.replica for line in lines} == {"n1", "n2", "n3"}, "Flask writes a line for each request"

@@ -15,7 +15,7 @@ import pytest
 
 from rashomon.harness.runs import checked_clients
 from tests.support import ROOT
-from tests.support.manual import example
+from tests.support.manual import STORE_DESCRIPTION, example
 from tests.support.wired import require_networks
 
 pytestmark = [pytest.mark.long, pytest.mark.one_setup]
@@ -124,10 +124,10 @@ def test_the_plugin_and_the_api_fail_on_a_broken_service_and_pass_on_the_fixed_o
     site: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     require_networks()
-    program, description = (example("tutorial/test-your-service.md", title) for title in ("store.py", "store.yaml"))
+    program = example("tutorial/test-your-service.md", "store.py")
     program = program.replace("backlog.put(key)", "pass")  # without replication, n2's local reads are always stale
     (tmp_path / "store.py").write_text(program)
-    (tmp_path / "store.yaml").write_text(description.replace("python3", sys.executable))
+    (tmp_path / "store.yaml").write_text(STORE_DESCRIPTION.replace("python3", sys.executable))
     (tmp_path / "ours.yaml").write_text(OURS)
     (tmp_path / "test_faults.py").write_text(example("how-to/use-with-pytest.md", "test_faults.py"))
     (tmp_path / "run_ours.py").write_text(

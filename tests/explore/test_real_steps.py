@@ -12,6 +12,7 @@ from inline_snapshot import snapshot
 from rashomon.harness.campaign.load import load_campaign, parse_campaign
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.errors import BadInput
+from rashomon.harness.explore.real.findings import add_finding, count_attempt
 from rashomon.harness.explore.real.plan import faults_of
 from rashomon.harness.explore.real.resume import campaign_path, new_state, save_state
 from rashomon.harness.explore.real.search import Search
@@ -141,6 +142,15 @@ def test_a_step_that_cannot_be_isolated_is_not_named(tmp_path, system, faults, r
     assert search.state.findings[0].reproduction.endswith(f"could not isolate the step: {reason}")
     case = saved_case(search, tmp_path)
     assert (len(case.nemesis.streams), case.absent_without_faults) == (faults, [])
+
+
+def test_a_milder_anomaly_does_not_stand_in_for_a_lost_write(tmp_path):
+    search = search_of(tmp_path)
+    trial = search.shape(0)
+    finding = add_finding(search.state, trial, RunOutcome("violation", "lost", "run", ["stale read", "lost write"]))
+    assert not count_attempt(finding.best, finding, trial, RunOutcome("violation", "stale", "run", ["stale read"]))
+    case = saved_case(search, tmp_path, 0)
+    assert (case.expected_anomalies, case.tolerated_anomalies) == (("lost write",), ("stale read",))
 
 
 @pytest.mark.slow

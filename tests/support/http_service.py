@@ -68,7 +68,7 @@ def described(directory, http, port=80, **keys):
     """Return the system of a description whose `http` section is the YAML text `http`."""
     path = directory / f"service-{len(list(directory.iterdir()))}.yaml"
     top = yaml.safe_dump({"run": "ls", **keys})
-    path.write_text(f"{top}http:\n  port: {port}\n{textwrap.indent(http, '  ')}\n")
+    path.write_text(f"{top}http:\n  port: {port}\n{textwrap.indent(textwrap.dedent(http), '  ')}\n")
     return make_system(str(path))
 
 

@@ -8,6 +8,15 @@ from docs.tools.examples import CODE_BLOCK
 from tests.support import ROOT
 
 DOCS = ROOT / "docs"
+STORE_DESCRIPTION = """\
+run: exec python3 $HERE/store.py $ME $REPLICAS
+http:
+  port: 8000
+  operations:
+    read: {request: "GET /kv/{key}", result: ""}
+    write: {request: "PUT /kv/{key}", body: "{value}"}
+"""
+"""A description of the tutorial's `store.py`, like the one that `rashomon init` learns there."""
 
 
 def example(page: str, title: str) -> str:

@@ -74,15 +74,24 @@ OPTIONAL: dict[str, Any] = {
 _FLOW_SETTINGS = {"ignore": ["etag"], "quiet_seconds": 1.0, "fail_on_errors": True}
 _UPLOADS = {"photo": {"path": "cat.png", "filename": "a.png", "type": "image/x"}, "note": {"content": "text"}}
 _SAVED = {"a": {"path": "a"}, "b": {"header": "B"}, "c": {"cookie": "c", "regex": "(.)"}}
+_RESPONSE = {"status": 200, "body": {"ok": False}, "text": "sorry", "location": "/error"}
 HTTP: dict[str, Any] = {
     "port": 80,
     "tls": True,
     "headers": {"Host": "shop"},
     "not_done": [409],
-    "refused": [{"status": 200, "body": {"ok": False}, "text": "sorry", "location": "/error"}],
+    "values": "strings",
+    "refused": [_RESPONSE],
     "login": [{"request": "POST /login", "as": "ann", "form": {"name": "ann"}, "save": _SAVED}],
     "operations": {
         "one": {"request": "PUT /1", "as": "ann", "body": {"a": 1}, "headers": {"A": "1"}, "results": {"404": None}},
+        "six": {
+            "request": "GET /6",
+            "result": "",
+            "result_text": "v{value}",
+            "missing": [_RESPONSE],
+            "acknowledged": [_RESPONSE],
+        },
         "two": {"request": "GET /2", "result": "", "next": {"link": "next"}},
         "three": {"request": "GET /3", "result": "", "next": {"header": "Link"}},
         "four": {"request": "GET /4", "result": "", "next": {"cursor": "next", "parameter": "after"}},
@@ -280,7 +289,8 @@ def test_a_key_without_effect_is_explained(descriptions: Descriptions, monkeypat
         {"run": "server", "levels": OPTIONAL["levels"], "converges": False, "cache_seconds": 1.0, "http": http},
         {"run": "server", "options": {"COUNT": 3}, "python": "python3", "http": http},
         {"addresses": ["db1"], "options": {"size": 3, "host": "a"}, "http": http | {"headers": {"Host": "{host}"}}},
-        {"run": "server", "http": http | {"refused": HTTP["refused"], "login": HTTP["login"]}},
+        {**STARTS["compose"], "http": {"port": 80, "values": "strings", "recording": "ann.har"}},
+        {"run": "server", "http": http | {"login": HTTP["login"]}},
         {**STARTS["compose"], "http": http | {"recording": {"files": "ann.har", "accept": [known]}}},
     ]:
         assert descriptions.load(data) is not None
@@ -294,7 +304,7 @@ def test_a_key_without_effect_is_explained(descriptions: Descriptions, monkeypat
             "`python` has no effect in the runner container, which installs the client's packages in its own Python",
             "`options.COUNT` has no effect on scripts, because Rashomon sets $COUNT itself: rename it",
             "`options.size` has no effect because no request has the placeholder {size}: remove it",
-            "`http.refused` has no effect without `flows` or `recording`: for operations, use `not_done`",
+            "`http.values` has no effect without `operations`: remove it",
             "`http.login.0` has no effect because no request in `operations` or `flows` has `as: ann`: remove this step",
             "`http.recording.accept.0.by` has no effect next to `pairs`, since a race has no fault: remove it",
         ]

@@ -130,8 +130,8 @@ def test_the_replicas_themselves_are_left_alone(tmp_path: Path, campaign: str, s
         ),
         (
             "run: ls",
-            READ + ', append: {request: "POST /{key}", body: "v={value}"}',
-            snapshot("'append' has no {value}: a placeholder in `body` must be the entire string"),
+            READ + ', append: {request: "POST /{key}", body: "v=1"}',
+            snapshot("'append' has no {value}: add it to `request` or `body`"),
         ),
         (
             "run: ls",

@@ -229,6 +229,7 @@ def _run_here(cases: Sequence[RunSpec], directory: Path, results: Path) -> Campa
             require_abilities(cases)
             runner.client_bugs = client_bugs = check_clients(cases, results)
         runner.run()
+        client_bugs |= _GuardedClientCheck(results, interrupt).check_after(runner.runs, cases)
     if interrupt.is_set():
         raise KeyboardInterrupt
     return CampaignResults(runner.runs, client_bugs)

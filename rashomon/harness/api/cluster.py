@@ -56,7 +56,7 @@ def cluster(
       determines the functions that clients can call, the checkers, and the operations of `InteractiveCluster.workload`.
     - `seed`: determines the workload's operations and the random choices of faults.
     - `clients`, `checks`, `require`, `recovery_seconds`: the same as the campaign keys with these names.
-    - `check_client`: whether to run `rashomon check-client` first, if the system description is new or has changed.
+    - `check_client`: whether to check the client of a new or changed system description, as `rashomon run` does.
     - `name`: the name of the run in reports and in the name of its directory.
     - `results`: the directory that the run directory is written to.
 

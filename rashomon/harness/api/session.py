@@ -16,6 +16,7 @@ from rashomon.harness.engine.interactive import InteractivePhases, WorkEnded
 from rashomon.harness.errors import BadInput, RashomonError, RunFailed
 from rashomon.harness.report import ensure_index, write_index
 from rashomon.harness.run_result import RunResult
+from rashomon.harness.runs.client_check import ClientCheck
 from rashomon.harness.runs.directories import make_run_directory
 from rashomon.harness.runs.harness_log import only_to_files
 from rashomon.harness.runs.run import NoProgress, run
@@ -98,6 +99,7 @@ class ClusterSession:
                     make_phases=self._make_phases,
                     client_bug=self.client_bugs.get(self.spec.system.name),
                 )
+                result = self._with_checked_client(result)
                 _try_to_write_index(directory.parent)
         except RashomonError as error:
             self._result.set_exception(run_error(self.spec, error, directory))
@@ -105,6 +107,13 @@ class ClusterSession:
             self._result.set_exception(error)
         else:
             self._result.set_result(result)
+
+    def _with_checked_client(self, result: RunResult) -> RunResult:
+        """Check the client thoroughly if it could have caused a finding, and return the result with that verdict."""
+        runs = [result]
+        if self._checks_client and not result.interrupted:
+            self.client_bugs |= ClientCheck(self._results, self._interrupt).check_after(runs, [self.spec])
+        return runs[0]
 
     def _make_phases(self, *args: Any, **kwargs: Any) -> InteractivePhases:
         self._phases = InteractivePhases(*args, **kwargs)

@@ -244,6 +244,8 @@ def _count_replicas(entry: CampaignEntry, named: SystemSpec, system: System, *ke
         raise validation_error(f"`names` lists {len(entry.names)} of {entry.replicas} replicas: name them all", "names")
     if system.default_parts and "replicas" not in entry.model_fields_set:
         return sum(system.default_parts.values())
+    if system.listed_replicas and "replicas" not in entry.model_fields_set and system.replicas is None:
+        return system.listed_replicas
     number = system.replicas
     if number is None or entry.replicas == 1:
         return entry.replicas

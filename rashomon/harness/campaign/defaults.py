@@ -50,6 +50,7 @@ def complete_case(case: RunSpec, system: System) -> RunSpec:
             "checks": _complete_checks(case, system),
             "patient_final_reads": case.scenario is None,  # a scenario lists all of its reads itself
             "verifies_recovery": case.scenario is None,
+            "recognizes_refusals": case.requests_may_be_wrong,
             "avoids_stopped_replicas": True,
             "faults_follow_data": system.sends_data_in_responses,
             "probe_resends": case.clients.resend or not (system.redirects_to_leader and case.clients.mode == "pinned"),

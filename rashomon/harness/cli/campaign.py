@@ -13,7 +13,7 @@ from rich.text import Text
 
 from rashomon.harness.campaign.case_names import without_shared_parts
 from rashomon.harness.cli.case import print_network, run_case
-from rashomon.harness.cli.check_client import check_new_clients
+from rashomon.harness.cli.check_client import PrintedClientCheck, check_new_clients
 from rashomon.harness.cli.options import is_verbose
 from rashomon.harness.cli.output.ci import (
     CLIENT_CHECK_BLOCKED,
@@ -81,6 +81,7 @@ def run_campaign(
     runs = runner.runs
     try:
         runner.run()
+        failed_clients += map(short_name, PrintedClientCheck(out, results, interrupt).check_after(runs, cases))
     finally:
         fields.update(
             run_fields(runs), campaign=campaign, failed_clients=failed_clients, interrupted=interrupt.is_set()

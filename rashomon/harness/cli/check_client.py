@@ -23,18 +23,9 @@ from rashomon.harness.cli.output.terminal import console, print_finding, print_i
 from rashomon.harness.cli.output.verdict import print_advice, print_verdict
 from rashomon.harness.clusters.capabilities import require_namespaces
 from rashomon.harness.database_url import is_database_url
-from rashomon.harness.errors import (
-    BadInput,
-    RashomonError,
-)
+from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_BAD_INPUT, EXIT_VIOLATION, BadInput, RashomonError
 from rashomon.harness.run_result import RunResult
-from rashomon.harness.runs.client_check import (
-    CheckedClients,
-    ClientCheck,
-    describe_client_bug,
-    describe_unusable_operation,
-    supports_single_replica,
-)
+from rashomon.harness.runs.client_check import CheckedClients, ClientCheck, ClientVerdict, supports_single_replica
 from rashomon.harness.sources import is_description_path, short_name
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
@@ -53,7 +44,7 @@ def check_client_command(system: str, results: Path) -> None:
 
     The command starts a single replica and sends operations to it while the clients' connections are reset, delayed and
     refused. The replica is never stopped, so a violation usually points to a bug in the client. `rashomon run` performs
-    this check automatically before the first run of a new or changed system, unless the system needs several replicas.
+    this check automatically after a finding that the client could have caused, unless the system needs several replicas.
 
     Example (Redis and its Python client must be installed):
 
@@ -85,24 +76,28 @@ class PrintedClientCheck(ClientCheck):
         self._out = out
 
     def run_case(self, title: str, case: RunSpec) -> tuple[RunResult | RashomonError, Path]:
+        return run_with_progress(self._out, case, self.results, self.interrupt, title=title)
+
+    def show_verdict(
+        self, title: str, case: RunSpec, outcome: RunResult | RashomonError, verdict: ClientVerdict
+    ) -> None:
         out = self._out
-        outcome, directory = run_with_progress(out, case, self.results, self.interrupt, title=title)
         if isinstance(outcome, RashomonError):
             print_title(out, title, case)
-            print_failure(out, outcome, directory)
-            return outcome, directory
-        problem = None if outcome.interrupted else describe_unusable_operation(outcome) or describe_client_bug(outcome)
-        if problem is None and outcome.verdict == "valid" and not is_verbose():
-            name, operations = escape(short_name(case.system.name)), counted(outcome.operations.ok, "ok operation")
-            out.print(f"The client of {name} [green]passed its check[/] ({operations}).")
-            print_advice(out, outcome, verbose=False)
+            assert verdict.directory is not None
+            print_failure(out, outcome, verdict.directory)
+        elif verdict.exit_code == EXIT_AS_EXPECTED and (case.probes_client or not is_verbose()):
+            _print_success(out, case, outcome)
         else:
             print_title(out, title, case)
-            _print_result(out, outcome, problem)
-        return outcome, directory
+            _print_result(out, outcome, verdict)
+        if verdict.hint:
+            print_indented(out, f"    {escape(verdict.hint)}", "      ")
 
-    def show_hint(self, hint: str) -> None:
-        print_indented(self._out, f"    {escape(hint)}", "      ")
+    def show_lack_of_peers(self, system: str) -> None:
+        print_plain(
+            self._out, f"A single replica of {short_name(system)} does not work, so its client got no thorough check."
+        )
 
     def show_earlier_failure(self, system: str, problem: str) -> None:
         title = f"the client of {escape(short_name(system))} failed its check"
@@ -134,8 +129,24 @@ def check_new_clients(
     return checked.blocking.exit_code if checked.blocking else 0, checked.bug_by_system
 
 
-def _print_result(out: Console, result: RunResult, sentence: str | None) -> None:
-    if sentence is None:
+def _print_success(out: Console, case: RunSpec, result: RunResult) -> None:
+    name = escape(short_name(case.system.name))
+    operations = counted(result.operations.ok, "ok operation")
+    if not case.probes_client:
+        out.print(f"The client of {name} [green]passed its check[/] ({operations}).")
+        print_advice(out, result, verbose=False)
+        return
+    out.print(f"The client of {name} [green]works[/] with {counted(case.replicas, 'replica')} ({operations}).")
+    if result.verdict == "violation":
+        print_plain(out, f"  This check had no faults, but already shows a violation: {result.report}")
+
+
+def _print_result(out: Console, result: RunResult, verdict: ClientVerdict) -> None:
+    sentence = verdict.problem
+    if verdict.is_misunderstanding:
+        print_indented(out, f"  [bold yellow]unknown[/]: {escape(sentence)}", "    ")
+        return
+    if verdict.exit_code not in (EXIT_BAD_INPUT, EXIT_VIOLATION):
         # Omit warnings about outages, which this check causes on purpose.
         print_verdict(out, replace(result, caveats=[]), verbose=is_verbose())
         return

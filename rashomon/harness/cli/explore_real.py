@@ -14,7 +14,7 @@ from rich.console import Console
 from rich.markup import escape
 
 from rashomon.harness.campaign.requirements import check_requirements
-from rashomon.harness.cli.check_client import check_new_clients
+from rashomon.harness.cli.check_client import PrintedClientCheck, check_new_clients
 from rashomon.harness.cli.options import interruptible, select_cases
 from rashomon.harness.cli.output.ci import (
     announce_exploration,
@@ -43,6 +43,7 @@ from rashomon.harness.explore.saved_searches import describe_retried_seeds
 from rashomon.harness.files import locked
 from rashomon.harness.outcome import CommandOutcome, Tally
 from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummarySection
+from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.runs.directories import campaign_directory, make_results_directory
 from rashomon.harness.runs.stale_read_chance import MISSED_CHANCE
 from rashomon.harness.sources import short_name, source_of
@@ -107,6 +108,8 @@ def explore_real(
                 fields.update(directory=str(directory), resume_notes=notes, interrupted=interrupt.is_set())
     remarks = [*_describe_regressions(search, runs_before), *_describe_coverage(search)]
     printer.print_remaining()
+    if not interrupt.is_set():
+        client_bugs |= _check_clients_after(out, search, results)
     _print_summary(out, search, outcome, directory, remarks)
     summary = _summarize(title, search, outcome.tallies, directory, campaign)
     summary.notes += [*notes, *remarks, *printer.notes]
@@ -118,6 +121,15 @@ def explore_real(
         fields["error"] = f"{describe_failures(failures)}: {search.state.runs[-1].reason}"
         summary.sections.append(SummarySection("The search failed", fields["error"].splitlines()))
     return publish_exploration(summary, outcome, directory, first.campaign, fields)
+
+
+def _check_clients_after(out: Console, search: Search, results: Path) -> dict[str, str]:
+    """Check the clients that could have caused a finding. Return the bug of each faulty client by its system."""
+    findings = [finding for finding in search.state.findings if Path(finding.folder).is_dir()]
+    runs = [read_results(Path(finding.folder), []) for finding in findings]
+    cases = [case for plan in search.plans for case in plan.subject.cases]
+    with interruptible() as interrupt:
+        return PrintedClientCheck(out, results, interrupt).check_after(runs, cases)
 
 
 def _require_separate_clusters(subjects: Sequence[Subject]) -> None:

@@ -51,7 +51,7 @@ def record(system: System, replicas: int, file: Path, port: int | None) -> None:
         cluster = stack.enter_context(make_cluster("local", replicas, system))
         cluster.begin_run("recording", seed=0)
         connect = cluster.network.connect_from(CLIENT)
-        to_replica = partial(connect, (cluster.replicas[0], system.http.port), _CONNECT_SECONDS)
+        to_replica = partial(connect, (cluster.replicas[0], system.http.first_port), _CONNECT_SECONDS)
         proxy = RecordingProxy(to_replica, system.http.tls, partial(_store, writer))
         with interruptible() as interrupt, closing(proxy), accepting(listener, proxy.serve):
             _announce(system, listener.getsockname()[1], file)
@@ -84,7 +84,7 @@ def _published_port(system: System) -> int | None:
     service = system.preview().services.get(system.description.replicas[0], {})
     for entry in as_list(service.get("ports")):
         text = f"{entry.get('published')}:{entry.get('target')}" if isinstance(entry, dict) else str(entry)
-        match = re.search(rf"(?:^|:)(\d+)(?:-\d+)?:{system.http.port}(?:/tcp)?$", text)
+        match = re.search(rf"(?:^|:)(\d+)(?:-\d+)?:{system.http.first_port}(?:/tcp)?$", text)
         if match and 0 < int(match[1]) < 2**16:
             return int(match[1])
     return None

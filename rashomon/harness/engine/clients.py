@@ -44,12 +44,14 @@ class Clients:
         has_standbys: bool = False,
         delays_retries: bool = True,
         functions_without_request_id: Collection[str] = (),
+        recognizes_refusals: bool = False,
     ) -> None:
         """Create the clients. They send the operations of `scenario`, or the workload's operations if there is no
         scenario.
 
         If `leaders` is given, clients send operations to a current leader (see `LeaderSelector`). If `members` is
-        given, they use only current cluster members. `has_standbys` is passed to `ReplicaActivity`.
+        given, they use only current cluster members. `has_standbys` and `recognizes_refusals` are passed to
+        `ReplicaActivity`.
         """
         self.outcomes = OutcomeCounts()
         self._spec = spec
@@ -68,7 +70,7 @@ class Clients:
             resend_unknown or spec.resend,
             leaders,
             members if used == tuple(replicas) else None,
-            ReplicaActivity(has_standbys),
+            ReplicaActivity(has_standbys, recognizes_refusals),
             delays_retries,
             functions_without_request_id,
         )

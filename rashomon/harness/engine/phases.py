@@ -146,6 +146,7 @@ class Phases:
             has_standbys=cluster.leader_role is not None,
             delays_retries=not spec.require,
             functions_without_request_id=cluster.functions_without_request_id if spec.clients.resend else (),
+            recognizes_refusals=spec.recognizes_refusals,
         )
         context = RunContext(
             spec.cluster,

@@ -11,6 +11,7 @@ the string itself.
 | `IndexError (mistake in client.py:14): list index out of range` | a bug in the client                                |
 | `RuntimeError: status 500: no leader`                           | an HTTP status that the description does not list  |
 | `RuntimeError: status 500 for GET /kv/{key}: no leader`         | the same, with the request from the description    |
+| `RuntimeError: status 200 for PUT /kv: declined: {"ok": false}` | a response that the description declares a refusal |
 | `cannot connect: TimeoutError: timed out`                       | the operation was never sent                       |
 
 Any other string is valid too, and becomes the `name` of an error that has no other fields.
@@ -36,6 +37,8 @@ REFUSED = "connection refused"
 """The error of an operation that was sent to a built-in replica that was not listening."""
 DESCRIPTION = "the description"
 """The place of an error that the `http` section of a description causes."""
+LISTED_REFUSAL = "declined:"
+"""The start of the message for a response that a description lists under `refused`, or omits from `acknowledged`."""
 TOO_EARLY = "though `timeout` is"
 """The phrase that identifies an error message from `early_timeout`."""
 
@@ -183,17 +186,27 @@ class OperationError(NamedTuple):
         return _NEEDS_OTHER_REPLICAS.search(str(self)) is not None
 
     @property
+    def is_listed_refusal(self) -> bool:
+        """Whether the description declares that the response is a refusal."""
+        return self.http_status is not None and self.message.startswith(LISTED_REFUSAL)
+
+    @property
+    def objects_to_request(self) -> bool:
+        """Whether the HTTP status finds fault with the request itself, so that neither a fault nor a role explains it."""
+        return self.http_status in (400, 401, 403, 404, 405, 415, 422) and not self.is_listed_refusal
+
+    @property
     def is_refusal(self) -> bool:
         """Whether a running replica seems to have declined the operation on purpose, as a standby does."""
         if self.http_status is not None:
-            return 300 <= self.http_status < 500 or self.http_status == 503
+            return 300 <= self.http_status < 500 or self.http_status == 503 or self.is_listed_refusal
         return not (self.is_network_error or self.is_timeout or self.was_abandoned or self.may_be_client_bug)
 
     @property
     def may_be_temporary(self) -> bool:
         """Whether a correct request can get this error from a system that is still starting, or that has no leader."""
         if self.http_status is not None:
-            return self.http_status in (502, 503, 504)
+            return self.http_status in (502, 503, 504) or self.is_listed_refusal
         is_silent = self.is_network_error or self.is_timeout or self.was_abandoned
         return not self.is_mistake and (is_silent or self.suggests_missing_replicas)
 

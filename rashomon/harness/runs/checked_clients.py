@@ -1,4 +1,4 @@
-"""Remembers which clients of external systems passed or failed `rashomon check-client`, until their files change."""
+"""Remembers which clients of external systems passed or failed their checks, until their files change."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 from rashomon.harness.clusters.records import state_directory
 from rashomon.harness.files import write_atomically
 from rashomon.harness.sources import is_description_path, source_of
-from rashomon.harness.spec.run import Named
+from rashomon.harness.spec.run import Named, RunSpec
 
 PASSED = "checked-clients-4"
 """The name of the directory that holds an empty marker file for each client that passed the check.
@@ -18,6 +18,10 @@ again.
 """
 FAILED = f"{PASSED}-failed"
 """The name of the directory with a JSON file for each client that failed the check: `[workload, bug description]`."""
+PASSED_ON_CLUSTER = "checked-on-cluster-1"
+"""Like `PASSED`, for the short check on a healthy cluster, if that check has written to every replica of several."""
+_PASSED_ON_ONE = f"{PASSED_ON_CLUSTER}-one"
+_NEEDS_PEERS = f"{PASSED}-needs-peers"
 _VIRTUAL = "-virtual"
 """Ends the names of these directories for checks in virtual time. Such a check has fewer operations, so its success does not
 count for real time. A failure in real time may be due to the machine's load, so it does not count for virtual time.
@@ -69,3 +73,26 @@ def has_passed(system: str, in_virtual_time: bool = False) -> bool:
     if not is_description_path(system) or source_of(system).find() is None:
         return False
     return marker_file(system).exists() or (in_virtual_time and marker_file(system, PASSED + _VIRTUAL).exists())
+
+
+def mark_passed_on_cluster(case: RunSpec) -> None:
+    marker_file(case.system.name, PASSED_ON_CLUSTER if meets_followers(case) else _PASSED_ON_ONE).touch()
+
+
+def has_passed_on_cluster(case: RunSpec) -> bool:
+    directories = [PASSED_ON_CLUSTER] if meets_followers(case) else [PASSED_ON_CLUSTER, _PASSED_ON_ONE]
+    return any(marker_file(case.system.name, directory).exists() for directory in directories)
+
+
+def meets_followers(case: RunSpec) -> bool:
+    """Return whether the clients of a case write to every replica, and there are several."""
+    return case.replicas > 1 and case.clients.mode == "pinned"
+
+
+def mark_needs_peers(system: str) -> None:
+    """Remember that a single replica does not work, because finding that out takes long."""
+    marker_file(system, _NEEDS_PEERS).touch()
+
+
+def needs_peers(system: str) -> bool:
+    return marker_file(system, _NEEDS_PEERS).exists()

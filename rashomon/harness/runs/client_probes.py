@@ -27,7 +27,7 @@ from rashomon.node.protocol import Outcome
 
 _WRITES = ("write", "append", "add", "enqueue")
 _READS = ("read", "dequeue")
-_REPLICATION_TIMEOUT_SECONDS = 2.0
+REPLICATION_TIMEOUT_SECONDS = 2.0
 """If a written value is not visible through another replica after this time, the probe assumes that it never will be."""
 _PAUSE_SECONDS = 0.02
 _OPERATIONS_PER_REPLICA = 12
@@ -43,16 +43,23 @@ _RETRY_FACTOR = 3
 """A client is assumed to retry reads if a missing key costs this many times as many requests as an existing key."""
 
 
+def write_and_read_among(functions: Collection[str]) -> tuple[str, str] | None:
+    """Return a function that stores a value under a key and a function that shows it, or None if one is missing."""
+    write = next((f for f in _WRITES if f in functions), None)
+    read = next((f for f in _READS if f in functions), None)
+    return None if write is None or read is None else (write, read)
+
+
 def probe_clients(cluster: RealCluster, functions: Collection[str], timeout_seconds: float) -> Iterator[Event]:
     """Send a few operations from the workload's `functions`, and yield a history event for each suspicious client
     behavior.
 
     Call this after all clients have stopped and all faults are healed. It writes only to keys that no workload uses.
     """
-    write = next((f for f in _WRITES if f in functions), None)
-    read = next((f for f in _READS if f in functions), None)
-    if write is None or read is None or len(cluster.replicas) < 2:
+    pair = write_and_read_among(functions)
+    if pair is None or len(cluster.replicas) < 2:
         return
+    write, read = pair
     with closing(cluster.connect(timeout_seconds)) as connections:
         probe = _ClientProbe(cluster, connections, write, read)
         if contacted := probe.find_misdirected(read) or probe.find_misdirected(write):
@@ -119,11 +126,11 @@ class _ClientProbe:
             without_value = sum(self._requests(self._read, replica, key, _READS_PER_SAMPLE).values())
             if empty_read.type != "ok" or self._send(self._write, writer, key).type != "ok":
                 continue
-            deadline = time.monotonic() + _REPLICATION_TIMEOUT_SECONDS
+            deadline = time.monotonic() + REPLICATION_TIMEOUT_SECONDS
             while (outcome := self._send(self._read, replica, key)) == empty_read and time.monotonic() < deadline:
                 time.sleep(_PAUSE_SECONDS)
             if outcome == empty_read and (self._read == "dequeue" or self._send(self._read, writer, key) != empty_read):
-                yield found_apart(writer, replica, _REPLICATION_TIMEOUT_SECONDS)
+                yield found_apart(writer, replica, REPLICATION_TIMEOUT_SECONDS)
                 return
             with_value = sum(self._requests(self._read, replica, key, _READS_PER_SAMPLE).values())
             if self._read == "read" and 0 < _RETRY_FACTOR * with_value <= without_value:

@@ -6,7 +6,7 @@ import json
 import secrets
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
 
@@ -15,7 +15,7 @@ from rashomon.faults.services import targets_of
 from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.campaign.defaults import functions_of
 from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.checkers.run.client_observations import requests_sent, shared_state
+from rashomon.harness.checkers.run.client_observations import misunderstanding, requests_sent, shared_state
 from rashomon.harness.checkers.run.conditions import STAYED_INSIDE, condition_event
 from rashomon.harness.checkers.run.invariants import BROKEN_INVARIANT, INVARIANTS_KEPT
 from rashomon.harness.checkers.run.liveness import STALL_IN_LOGS, observation
@@ -41,12 +41,13 @@ from rashomon.harness.engine.watched_triggers import triggered_streams
 from rashomon.harness.errors import RashomonError, announce
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.flows.phases import FlowPhases
-from rashomon.harness.history.events import HARNESS, HistoryWriter
+from rashomon.harness.history.events import HARNESS, Event, HistoryWriter
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.invariants.recorded_actions import check_recorded_actions
 from rashomon.harness.report.log_summary import describe_stall_from_logs
 from rashomon.harness.runs.client_probes import probe_clients
 from rashomon.harness.runs.kept_data import save_data
+from rashomon.harness.runs.meaning_probe import find_misunderstanding
 from rashomon.harness.runs.results import RunRecord
 from rashomon.harness.runs.sent_messages import write_sent_messages
 from rashomon.harness.runs.violation_watch import ViolationDisplay, ViolationWatch
@@ -161,7 +162,7 @@ class RealRun:
         order = step_order(spec, cluster)
 
         def is_enough() -> bool:
-            if cluster.network.blocked_connections():
+            if cluster.network.blocked_connections() or (spec.probes_client and phases.seconds["recovery"] is not None):
                 return True
             # The name of an anomaly can still change during the final reads. If the case expects a specific anomaly, a
             # violation therefore ends only the work phase early, and the later phases run in full.
@@ -190,9 +191,8 @@ class RealRun:
             with suppress(NetworkError):  # the network has failed, and the run will be marked as tainted
                 if not system.is_embedded and (requests := cluster.max_requests()) is not None:
                     history.append(requests_sent(requests))
-                if system.has_own_client and self._should_probe_clients(phases, watch):
-                    for event in probe_clients(cluster, functions_of(spec.workload.name), spec.clients.timeout_seconds):
-                        history.append(event)
+                for event in self._probe_client(cluster, phases, watch):
+                    history.append(event)
         except (ClusterError, RashomonError):
             if not cluster.network.blocked_connections():  # otherwise the error is only a consequence
                 raise
@@ -239,15 +239,17 @@ class RealRun:
             return partial(PhasesWithoutIdleTime, leaders=leaders, has_violation=watch.found.is_set)
         return Phases
 
-    def _should_probe_clients(self, phases: Phases, watch: ViolationWatch) -> bool:
-        """Return whether to test which replicas the user's client really contacts.
-
-        This requires that each client is pinned to one replica, the cluster is responding, and the run was not
-        interrupted.
-        """
+    def _probe_client(self, cluster: RealCluster, phases: Phases, watch: ViolationWatch) -> Iterator[Event]:
+        """Probe the client after the workload, unless the cluster does not respond or the run was interrupted."""
+        spec = self.spec
         is_responding = phases.seconds["recovery"] is not None or watch.ends_run
-        is_pinned = self.spec.clients.mode == "pinned"
-        return is_pinned and is_responding and not self.interrupt.is_set()
+        if not is_responding or self.interrupt.is_set():
+            return
+        if spec.probes_client:
+            if text := find_misunderstanding(cluster, spec):
+                yield misunderstanding(text)
+        elif cluster.system.has_own_client and spec.clients.mode == "pinned":
+            yield from probe_clients(cluster, functions_of(spec.workload.name), spec.clients.timeout_seconds)
 
     def _note_leaders(self) -> None:
         """Add a note if several replicas claimed to be the leader at once. A fault may then have hit the wrong leader."""

@@ -164,6 +164,8 @@ class RunSpec(ExtensibleSpec):
         "skip_idle_time",
         "must_succeed_after",
         "must_read",
+        "recognizes_refusals",
+        "probes_client",
     )
 
     campaign: str = Field(description="The name of the campaign that the run belongs to.")
@@ -256,6 +258,16 @@ class RunSpec(ExtensibleSpec):
         default=True,
         description="Whether the test of the recovery, which tries all replicas, may resend an operation with an unknown "
         "outcome. It is false for a protocol with pinned clients, whose replicas may recognize only their own requests.",
+    )
+    recognizes_refusals: bool = Field(
+        default=False,
+        description="Whether the final reads do not wait for a former leader that refuses like the other followers, even if "
+        "the outcome of such a refusal is unknown. New runs of external systems set it.",
+    )
+    probes_client: bool = Field(
+        default=False,
+        description="Whether the run checks the client on a healthy cluster. Instead of the final reads, it then tests whether "
+        "the client understands the responses of each replica.",
     )
     server_emulation: Literal[1, 2, 3] = Field(
         default=1,

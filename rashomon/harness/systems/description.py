@@ -23,6 +23,8 @@ _MODEL_METHODS = ("model_dump", "model_validate")
 """The prefixes that pydantic does not allow in the name of a field."""
 _ONLY_FOR_STARTED = ("prepare", "assemble", "user", "assertions")
 _ADDRESS = re.compile(r"([\w.-]+|\[[\w.:%]+\])(:\d{1,5})?")
+_LEADER = "leader"
+_FOLLOWER = "follower"
 PROGRAM_SUFFIXES = (".py", ".js", ".mjs", ".cjs", ".ts", ".jar", ".sh", ".rb", ".pl", ".php", ".lua", ".exs", ".dll")
 
 
@@ -154,11 +156,12 @@ class Description(BaseModel):
         description="The Python interpreter that runs the client class and has its libraries installed, such as the "
         "interpreter of a virtual environment. Scripts get it as `$PYTHON`. The default is the interpreter that runs Rashomon.",
     )
-    leader_role: str | None = Field(
+    leader_role: str | bool | list[str | int] | None = Field(
         default=None,
-        description="The value that the client's `role` method or HTTP operation returns for the leader (primary). With this "
-        "key, faults can use the target `leader`, and `clients: {mode: leader}` sends all operations to the leader. If a "
-        "sharded system has several leaders, faults target one of them. By default, no replica is treated as the leader.",
+        description="The value that the client's `role` method or HTTP operation returns for the leader (primary), such as "
+        "`leader` or `true`. If `role` returns the leader's name, write `$ME`, or list the replicas' own names in order. "
+        "With this key, faults can use the target `leader`, and `clients: {mode: leader}` sends all operations to the leader. "
+        "If a sharded system has several leaders, faults target one of them. By default, no replica is treated as the leader.",
     )
     converges: bool = Field(
         default=True,
@@ -203,6 +206,47 @@ class Description(BaseModel):
         """Whether the replica is a mere placeholder, because the database runs in the process of its client."""
         script = re.sub("#.*", "", self.run).strip() if isinstance(self.run, str) else ""
         return bool(self.client and _PLACEHOLDER_SCRIPT.fullmatch(script))
+
+    @field_validator("leader_role", mode="before")
+    @classmethod
+    def _has_role(cls, role: Any) -> Any:
+        is_list = isinstance(role, list) and role and all(type(name) in (str, int) for name in role)
+        if not (is_list or isinstance(role, str | bool | None)):
+            raise validation_error(
+                "write the leader's role in quotes, `true`, `$ME`, or a list of the replicas' own names"
+            )
+        return role
+
+    @property
+    def leader_name(self) -> str | None:
+        """The role that statuses and faults give the leader. It is `leader` if `leader_role` is not a name for a role."""
+        role = self.leader_role
+        if role is None or (isinstance(role, str) and "$ME" not in role):
+            return role
+        return _LEADER
+
+    def role_of(self, replica: str, reported: Any) -> str | None:
+        """Return the role of a replica, from the result of the client's `role`."""
+        if self.leader_name == self.leader_role:
+            if isinstance(reported, bool) and self.leader_role in ("true", "false"):
+                return str(reported).lower()
+            return None if reported is None else str(reported)
+        expected = self.leader_role[int(replica[1:]) - 1] if isinstance(self.leader_role, list) else self.leader_role
+        is_leader = str(reported).lower() == str(expected).replace("$ME", replica).lower()
+        return _LEADER if is_leader else _FOLLOWER
+
+    @property
+    def lists_by_key(self) -> dict[str, list[Any]]:
+        """The keys that have an entry for each replica."""
+        values = {"http.port": self.http and self.http.port, "leader_role": self.leader_role}
+        return {key: value for key, value in values.items() if isinstance(value, list)}
+
+    def problem_of_lists(self, replicas: int) -> str | None:
+        """Return a message if a key that has an entry for each replica has too few."""
+        for key, value in self.lists_by_key.items():
+            if len(value) < replicas:
+                return f"`{key}` lists only {len(value)} of {replicas} replicas: add the others, or use fewer replicas"
+        return None
 
     @model_validator(mode="after")
     def _has_one_client(self) -> Description:
@@ -269,7 +313,7 @@ class Description(BaseModel):
         )
         if self.run and self.kinds:
             raise validation_error("with `kinds`, each kind has its own `run`: move this script into a kind", "run")
-        if self.leader_role in self.kinds and not self.kinds[self.leader_role].clients:
+        if self.leader_name in self.kinds and not self.kinds[self.leader_name].clients:
             raise validation_error("replicas with `clients: false` can't be the leader: remove this key", "leader_role")
         if not (self.starts_replicas or self.compose or self.addresses):
             problem = "empty" if "run" in self.model_fields_set else "missing"

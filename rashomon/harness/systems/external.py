@@ -132,7 +132,10 @@ class ExternalSystem(System):
     def detached_cluster(self, kind: str | None, replicas: int | None) -> tuple[str, int]:
         if self.default_parts and replicas not in (None, len(self.parts)):
             raise BadInput(f"{self.path.name} has replicas of different kinds: set their numbers there, under `kinds`")
-        return "local", replicas or self.replicas or len(self.parts) or 3
+        count = replicas or self.replicas or len(self.parts) or self.listed_replicas or 3
+        if problem := self.description.problem_of_lists(count):
+            raise BadInput(f"{self.path.name}: {problem}")
+        return "local", count
 
     def with_defaults(self, case: RunSpec) -> RunSpec:
         if self.description.assertions and case.checks.assertions is None:
@@ -144,6 +147,8 @@ class ExternalSystem(System):
 
     def problem_of_case(self, case: RunSpec) -> str | None:
         description = self.description
+        if problem := description.problem_of_lists(case.replicas):
+            return f"{self.path.name}: {problem}"
         if problem := problem_of_assertions(description.assertions, case, self.path.name, self.services(case.replicas)):
             return problem
         return problem_of_kinds(description.kinds, case, self.path.name) if description.starts_replicas else None
@@ -337,7 +342,7 @@ class ExternalSystem(System):
     def recording(cls) -> Recording:
         """Read the files of `http.recording`. Raises `BadInput`."""
         assert cls.http is not None
-        return read_recording(cls.recording_files(), cls.http.port)
+        return read_recording(cls.recording_files(), cls.http.first_port)
 
     def check_recording(self) -> None:
         if self.recording_files():
@@ -452,7 +457,7 @@ class ExternalSystem(System):
         client = ExternalClient(self.status_socket_path, options=self.client_options)
         try:
             client.open(place.replica, timeout_seconds)
-            role = client.role()
+            role = self.description.role_of(place.replica, client.role())
             is_leader = role is not None and role == self.leader_role
             members = {"members": client.members()} if self.changes_members else {}
             return {"role": role, "leader": place.replica if is_leader else None, **members}

@@ -114,13 +114,12 @@ class ExternalClient(Client):
             self._socket.settimeout(2 * self._response_timeout_seconds)
         return self._format.outcome(operation, self._request(self._format.request(operation, request)))
 
-    def role(self) -> str | None:
+    def role(self) -> Any:
         """Return the result of the client class's `role` method, or None if it has no such method.
 
         Raises `OSError` if the replica does not respond.
         """
-        role = self._request_result({"role": True})
-        return None if role is None else str(role)
+        return self._request_result({"role": True})
 
     def members(self) -> list[str]:
         """Return the current members, from the client class's `members` method. Raises `OSError` if the replica does

@@ -81,7 +81,7 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
         problem = client.problem_of_call("connect", 2, "host, timeout") or client.problem_of_call("role", 0)
         if problem is not None:
             raise document.error(problem, ("client",))
-    if description.leader_role and methods is not None and "role" not in methods:
+    if description.leader_name and methods is not None and "role" not in methods:
         kind = "an operation" if client is None else "a method"
         raise document.error(f"`leader_role` needs {kind} `role` that returns a replica's role", ("leader_role",))
     if description.compose and not (path.parent / description.compose).is_file():
@@ -108,6 +108,7 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
         members["uses_request_ids"] = bool(with_id)
         members["functions_without_request_id"] = frozenset(description.http.operations.keys() - with_id)
     members["replicas"] = len(description.replicas or description.addresses) or None
+    members["listed_replicas"] = min(map(len, description.lists_by_key.values()), default=None)
     members["changes_members"] = bool(description.run) and {"members", "join", "leave"} <= (methods or frozenset())
     members["has_program_clocks"] = members["records_syncs"] = members["can_be_watched"] = not description.addresses
     members["assertions"], members["http"] = description.assertions, description.http
@@ -124,7 +125,7 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
         members["membership_requirements"] = "a description without `kinds`"
     if description.addresses:
         members |= {"is_attached": True, "begin_run_erases": True}
-    members["leader_role"] = description.leader_role
+    members["leader_role"] = description.leader_name
     if not description.compose:
         return type(path.stem, (ExternalSystem,), members)
     system: type[ComposeSystem] = type(path.stem, (ComposeSystem,), members)

@@ -63,8 +63,8 @@ def _ignored_options(description: Description) -> Iterator[IgnoredKey]:
 
 
 def _ignored_in_http(http: HttpDescription) -> Iterator[IgnoredKey]:
-    if http.refused and not http.flow_names:
-        yield IgnoredKey(("http", "refused"), "without `flows` or `recording`: for operations, use `not_done`")
+    if http.values != "json" and not http.operations:
+        yield IgnoredKey(("http", "values"), "without `operations`: remove it")
     yield from _ignored_logins(http)
     for name, flow in http.flows.items():
         yield from _ignored_in_flow(flow, ("http", "flows", name))

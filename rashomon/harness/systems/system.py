@@ -210,6 +210,8 @@ class System(ABC):
     """Maps each replica to the purpose that the campaign assigns to it, such as `server` or `spare`. Set before a run
     begins. If the mapping is empty, all replicas are servers.
     """
+    listed_replicas: ClassVar[int | None] = None
+    """The default number of replicas, if the system has a setting that lists a value for each."""
     last_error: str = ""
     """The error from the last readiness check that failed, for use in error messages. Empty if the error is unknown."""
 

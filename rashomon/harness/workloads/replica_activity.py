@@ -7,7 +7,7 @@ import threading
 from collections.abc import Collection
 from typing import NamedTuple
 
-from rashomon.harness.history.operation_errors import is_connect_failure
+from rashomon.harness.history.operation_errors import OperationError, is_connect_failure
 from rashomon.node.protocol import Outcome
 
 _MAX_ERRORS_PER_REPLICA = 20
@@ -34,11 +34,14 @@ class ReplicaActivity:
     first fault. That can include connection errors, for example when a PostgreSQL client requests a writable session.
     """
 
-    def __init__(self, has_standbys: bool = False) -> None:
-        """Create an empty record. `has_standbys` says whether the system has a leader. Without a leader, no error
-        counts as a standby error.
+    def __init__(self, has_standbys: bool = False, recognizes_refusals: bool = False) -> None:
+        """Create an empty record. `has_standbys` says whether the system has a leader. Without a leader, only a response
+        that the description lists under `refused` can be a standby error.
+
+        Unless `recognizes_refusals` is set, no error with an unknown outcome is a standby error.
         """
         self._has_standbys = has_standbys
+        self._recognizes_refusals = recognizes_refusals
         self._lock = threading.Lock()
         self._served: dict[str, int] = {}
         """For each replica that has completed an operation, the invocation time of its last success."""
@@ -58,7 +61,7 @@ class ReplicaActivity:
         with self._lock:
             if outcome.type == "ok":
                 self._served[replica] = called
-            elif self._has_standbys and self._standby_errors is None and outcome.type == "fail":
+            elif self._standby_errors is None and self._may_come_from_standby(outcome):
                 errors = self._early_errors.setdefault(replica, {})
                 if len(errors) < _MAX_ERRORS_PER_REPLICA:
                     errors.setdefault(_kind_of_error(outcome), called)
@@ -116,7 +119,15 @@ class ReplicaActivity:
         return replica in self._working_after_healing
 
     def _is_standby_error(self, outcome: Outcome) -> bool:
-        return outcome.type == "fail" and _kind_of_error(outcome) in (self._standby_errors or ())
+        return _kind_of_error(outcome) in (self._standby_errors or ()) and self._may_come_from_standby(outcome)
+
+    def _may_come_from_standby(self, outcome: Outcome) -> bool:
+        if outcome.type == "fail":
+            return self._has_standbys
+        if not self._recognizes_refusals:
+            return False
+        error = OperationError.parse(outcome.error or "")
+        return error.is_refusal if self._has_standbys else error.is_listed_refusal
 
 
 def _kind_of_error(outcome: Outcome) -> str:

@@ -16,7 +16,7 @@ from rashomon.harness.checkers.flows.fields import template_of, varies
 from rashomon.harness.checkers.flows.merging import FlowCause, MergedCause
 from rashomon.harness.checkers.flows.notes import listed
 from rashomon.harness.checkers.flows.observers import observers_without_data
-from rashomon.harness.checkers.flows.refusals import as_text, describe_response
+from rashomon.harness.checkers.flows.refusals import describe_response
 from rashomon.harness.checkers.flows.serial import (
     REPETITIONS,
     SERVER_ERROR,
@@ -35,6 +35,7 @@ from rashomon.harness.history.flow_trials import (
     Schedule,
     TrialMessage,
 )
+from rashomon.harness.history.response_patterns import as_text
 from rashomon.harness.text import counted, join_names
 
 _MAX_ROWS = 6

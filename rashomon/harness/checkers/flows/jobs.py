@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from rashomon.harness.checkers.flows.fields import FieldPath, own_data
-from rashomon.harness.checkers.flows.refusals import as_text, values_at
 from rashomon.harness.history.flow_trials import FlowPlan, FlowTrial
+from rashomon.harness.history.response_patterns import as_text, values_at
 
 
 class JobState(NamedTuple):

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-import json
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
+from msgspec.structs import asdict
+
 from rashomon.harness.checkers.flows.fields import template_of, unordered, varies
 from rashomon.harness.history.flow_trials import ActionResponse, FlowPlan, FlowTrial, ObservedValue, RefusalPattern
+from rashomon.harness.history.response_patterns import as_text, matches
 from rashomon.harness.text import shorten
 
 DECLARED = "refused"
@@ -87,10 +89,6 @@ def graphql_error(body: Any) -> str | None:
     return None
 
 
-def as_text(body: Any) -> str:
-    return body if isinstance(body, str) else json.dumps(body, ensure_ascii=False)
-
-
 def describe_response(status: int | None, body: object, location: str = "") -> str:
     text = shorten(" ".join(as_text(body).split()), 120)
     if status is None:
@@ -106,25 +104,10 @@ def describe_exchange(response: ActionResponse | ObservedValue) -> str:
     return f"{text}, for {shorten(request, 120)}" if request else text
 
 
-def values_at(data: Any, path: Sequence[str]) -> Iterator[Any]:
-    """Yield the values at a path. `*` or a number stands for every element of an array, and a final array for its elements."""
-    if not path:
-        yield from data if isinstance(data, list) else [data]
-    elif isinstance(data, dict) and path[0] in data:
-        yield from values_at(data[path[0]], path[1:])
-    elif isinstance(data, list) and (path[0] == "*" or path[0].lstrip("-").isdecimal()):
-        for element in data:
-            yield from values_at(element, path[1:])
-
-
 def _matches(pattern: RefusalPattern, response: ActionResponse | ObservedValue) -> bool:
-    return (
-        response.status is not None
-        and pattern.status in (None, response.status)
-        and pattern.location in response.location
-        and (not pattern.text or pattern.text in as_text(response.body))
-        and all(value in values_at(response.body, path.split(".")) for path, value in pattern.body.items())
-    )
+    if response.status is None:
+        return False
+    return matches(asdict(pattern), response.status, response.body, response.location)
 
 
 def _locations(action: str, parts: int, trial: FlowTrial) -> list[str]:

@@ -55,6 +55,7 @@ from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.client_observations import (
     CONTACTED_REPLICAS,
     FOUND_APART,
+    MISUNDERSTANDING,
     REPEATED_READS,
     REQUESTS,
     SHARED_STATE,
@@ -88,7 +89,7 @@ class ClientErrors(Checker):
     - The client raises an exception that indicates a bug while no fault is active.
     - The client cannot read a key that has not been written yet.
     - The client returns results while no replica is reachable.
-    - The client leaves a response unread.
+    - The client leaves a response unread, or the client check shows that it misunderstands one.
     - The run stalls after the faults are healed, and errors in the client's own code could be the cause.
     - The clients were too overloaded to send some operations.
     """
@@ -107,6 +108,9 @@ class ClientErrors(Checker):
     def _check_for_bugs(
         self, history: Sequence[Event], options: CheckOptions, errors: Sequence[ErrorCount], found_nothing: set[str]
     ) -> CheckResult:
+        if options.requests_may_be_wrong and (sentence := _misunderstanding_in(history)):
+            statistics = {MISUNDERSTANDING: sentence, "doubt": sentence}
+            return CheckResult(self.name, "unknown", sentence, statistics=statistics)
         if errors and options.requests_may_be_wrong and (unusable := find_unusable_operation(history)):
             statistics = {"unusable": unusable.f, "doubt": unusable.sentence, "stall_doubt": unusable.sentence}
             return CheckResult(self.name, "unknown", unusable.sentence, statistics=statistics, unmet=OPERATIONS_WORKED)
@@ -198,6 +202,16 @@ class ClientErrors(Checker):
         if notes:
             valid.statistics["note"] = notes
         return valid
+
+
+def _misunderstanding_in(history: Sequence[Event]) -> str | None:
+    """Return the message of the probe that follows the last operation, if it has found something."""
+    for event in reversed(history):
+        if event.get("process") not in (HARNESS, NEMESIS):
+            break
+        if event.get("f") == MISUNDERSTANDING:
+            return str(event["value"])
+    return None
 
 
 def _describe_overload(errors: Sequence[ErrorCount]) -> str | None:

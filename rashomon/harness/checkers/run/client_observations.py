@@ -11,6 +11,7 @@ SHARED_STATE = "shared state"
 CONTACTED_REPLICAS = "asked replicas"
 REPEATED_READS = "repeated reads"
 FOUND_APART = "found apart"
+MISUNDERSTANDING = "misunderstanding"
 
 
 def requests_sent(max_requests_by_replica: Mapping[str, int]) -> Event:
@@ -49,3 +50,8 @@ def found_apart(writer: str, reader: str, seconds: float) -> Event:
     """Return an event that says that a value written through one replica could not be read through another replica."""
     text = f"a value written through {writer} could not be read through {reader} within {seconds:g} s"
     return {"type": "info", "process": HARNESS, "f": FOUND_APART, "value": text}
+
+
+def misunderstanding(text: str) -> Event:
+    """Return an event that says which response the client misunderstands, and how to fix that."""
+    return {"type": "info", "process": HARNESS, "f": MISUNDERSTANDING, "value": text}

@@ -12,10 +12,9 @@ from rashomon.harness.checkers.run.operation_evidence import MANY
 from rashomon.harness.history.events import HARNESS, NEMESIS, Event
 from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.history.operations import TRANSACTION
+from rashomon.harness.text import join_names
 
 _MIN_ERRORS = 3
-_WRONG_REQUEST_STATUSES = frozenset({400, 401, 403, 404, 405, 415, 422})
-"""The HTTP statuses that object to the request itself, so that a fault does not explain them."""
 
 
 class UnusableOperation(NamedTuple):
@@ -23,10 +22,17 @@ class UnusableOperation(NamedTuple):
     symptom: str
     may_be_temporary: bool
     """Whether the system may only be slow to start."""
+    is_too_slow: bool = False
+    """Whether some replicas let every attempt time out, and the others only refused."""
 
     @property
     def sentence(self) -> str:
         """The symptom, and what to do about it."""
+        if self.is_too_slow:
+            return (
+                f"{self.symptom}. The system may be too slow for this load: raise `clients.timeout_seconds`, or lower "
+                "`clients.concurrency` or `clients.rate_per_second`"
+            )
         slow = ". If the system is only slow, add a `ready` script, use fewer clients, or raise their timeout"
         return (
             f"{self.symptom}. No fault explains that, so the description or its client is probably wrong: compare the "
@@ -77,7 +83,7 @@ def _unexplained_failures(history: Sequence[Event], ignored: Collection[str]) ->
         elif kind != "invoke" and _function_of(event) not in ignored:
             error = _error_of(event)
             is_explained = has_fault and (active or is_recovering or error.may_be_temporary)
-            if not is_explained or error.http_status in _WRONG_REQUEST_STATUSES:
+            if not is_explained or error.objects_to_request:
                 yield event
 
 
@@ -89,8 +95,23 @@ def _describe(f: str, failures: Sequence[Event]) -> UnusableOperation:
     error = count_errors(failures)[0]
     requests = filter(None, (_error_of(event).request for event in failures))
     request = next(requests, "with writes" if f == TRANSACTION else "")
-    symptom = (
-        f"`{f}`{request and f' ({request})'} has never succeeded: {error.count:,} of {len(failures):,} attempts ended "
-        f"with {error.text.rstrip('.')}"
-    )
+    start = f"`{f}`{request and f' ({request})'} has never succeeded"
+    if slow := _replicas_that_time_out(failures):
+        symptom = f"{start}: every request to {join_names(slow)} timed out, and the other replicas refused it"
+        return UnusableOperation(f, symptom, may_be_temporary=True, is_too_slow=True)
+    symptom = f"{start}: {error.count:,} of {len(failures):,} attempts ended with {error.text.rstrip('.')}"
     return UnusableOperation(f, symptom, error.typical.may_be_temporary)
+
+
+def _replicas_that_time_out(failures: Sequence[Event]) -> list[str]:
+    """Return the replicas on which every attempt timed out, if the other replicas refused every attempt, as followers do."""
+    slow, refusing = set[str](), set[str]()
+    for event in failures:
+        error = _error_of(event)
+        if error.is_refusal:
+            refusing.add(str(event.get("replica")))
+        elif error.is_timeout and not error.is_mistake:
+            slow.add(str(event.get("replica")))
+        else:
+            return []
+    return sorted(slow) if refusing and slow.isdisjoint(refusing) else []

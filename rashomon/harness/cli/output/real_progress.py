@@ -13,10 +13,9 @@ from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.cli.output.terminal import VERDICT_STYLE, print_finding, print_indented, print_plain
 from rashomon.harness.explore.exploration import ExplorationBudget
 from rashomon.harness.explore.real.estimate import estimate_first_pass
-from rashomon.harness.explore.real.outcomes import LOSSES
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.search import Search
-from rashomon.harness.explore.real.state import RealFinding, SearchState
+from rashomon.harness.explore.real.state import LOSSES, RealFinding, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.request_steps import describe_request, name_of
 from rashomon.harness.text import counted, join_names

@@ -49,7 +49,7 @@ def add_finding(
 def count_attempt(version: Version, finding: RealFinding, trial: Trial, outcome: RunOutcome) -> bool:
     """Count a run of a version of a finding. Return whether the run showed the finding."""
     version.tried += 1
-    has_shown = not set(outcome.anomalies).isdisjoint(finding.anomalies)
+    has_shown = not set(outcome.anomalies).isdisjoint(finding.main_anomalies)
     if has_shown:
         version.showed.append(trial.entry["seeds"])
         _note_accompanying(finding, outcome)

@@ -13,6 +13,7 @@ from rashomon.harness.checkers.linearizable.checker import Linearizable
 from rashomon.harness.checkers.run.client_errors import OVERLOAD
 from rashomon.harness.explore.real.estimate import expected_seconds
 from rashomon.harness.explore.real.races import flow_findings, unfinished_flow
+from rashomon.harness.explore.real.state import LOSSES
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.events import SavedHistory
 from rashomon.harness.history.request_steps import find_steps
@@ -23,8 +24,6 @@ from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.stale_read_chance import MISSED_CHANCE
 from rashomon.harness.spec.run import RunSpec
 
-LOSSES = frozenset({"lost write", "lost element", "lost entry", "lost mail"})
-"""The anomalies that only the recovery time distinguishes from stale reads."""
 _MAY_BE_LATE = "The run was interrupted before the replicas had time to recover, so what seems lost may only be late."
 
 

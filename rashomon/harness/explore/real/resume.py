@@ -70,14 +70,14 @@ def save_state(directory: Path, state: SearchState) -> None:
 
 def _campaign_text(finding: RealFinding, directory: Path) -> str:
     best = finding.best
+    tolerated = sorted({*finding.anomalies, *finding.accompanying} - {*finding.main_anomalies})
     campaign = {
         "name": best.entry["name"],
         "description": f"{', '.join(finding.anomalies)}: {finding.reproduction}",
         **best.entry,
         "systems": relative_system(best.entry["systems"], directory),
         "seeds": best.showed or best.entry["seeds"],
-        "expect": {"violation": finding.anomalies}
-        | ({"tolerate": finding.accompanying} if finding.accompanying else {}),
+        "expect": {"violation": finding.main_anomalies} | ({"tolerate": tolerated} if tolerated else {}),
         "until_violation": True,
     }
     if finding.is_final:  # its run ends by itself

@@ -14,6 +14,8 @@ from rashomon.harness.outcome import ExecutedRun, SetAside, Tally
 from rashomon.harness.text import counted
 
 REPETITIONS = 4
+LOSSES = frozenset({"lost write", "lost element", "lost entry", "lost mail"})
+"""The anomalies that only the recovery time distinguishes from stale reads."""
 
 Purpose = Literal[
     "shape", "moment", "flow", "step", "control", "isolation", "first try", "repetition", "reduction", "regression"
@@ -122,6 +124,11 @@ class RealFinding(BaseModel):
     """The anomalies that a run with this finding has shown before its first fault."""
     is_final: bool = False
     """Whether the run itself has repeated the finding, and `best` cannot be reduced, as with a race in a flow."""
+
+    @property
+    def main_anomalies(self) -> list[str]:
+        """The anomalies of which a repetition must show one. A milder anomaly does not stand in for a loss of data."""
+        return [name for name in self.anomalies if name in LOSSES] or self.anomalies
 
     @property
     def absent_without_faults(self) -> list[str]:

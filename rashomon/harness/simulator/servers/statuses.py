@@ -76,7 +76,7 @@ class StatusPoller:
         self.runner.request(_CLIENT, name, {"role": True}, PING_SECONDS, partial(self._on_role, name, replica.wakings))
 
     def _on_role(self, name: str, wakings: int, response: Response) -> None:
-        role = None if response.get("ok") is None else str(response["ok"])
+        role = self._system.description.role_of(name, response.get("ok"))
         status = {"role": role, "leader": name if role == self._system.leader_role is not None else None}
 
         def on_members(members: Response) -> None:

@@ -7,9 +7,13 @@ standard library and its neighbors.
 from __future__ import annotations
 
 import json
+import runpy
 import time
-from contextlib import closing
+from collections.abc import Callable
+from contextlib import closing, suppress
+from functools import cache
 from http.client import HTTPException
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING or __package__:
@@ -30,6 +34,9 @@ STEP = "http step"
 """The function of an operation that sends the request in its value. See `rashomon.harness.systems.http.steps`."""
 LITERAL = "http literal"
 """The function of an operation that sends a recorded request as it is. Its body is encoded as Latin-1."""
+LAST_RESPONSE = "http last response"
+"""The function of an operation that sends nothing, and returns the response to the previous operation or None."""
+_VALUE_ARGUMENTS = ("value", "old", "new")
 _responsive_hosts: set[str] = set()
 """The replicas that have passed a health check."""
 
@@ -42,12 +49,13 @@ class HttpOperations:
 
     def connect(self, host: str, timeout: float) -> None:
         self._timeout = timeout
+        self._last_response: ServiceResponse | None = None
         self._users: dict[str, http_requests.HttpUser] = {}
         self.sender = http_requests.UserRequests(self.options, host)
         try:
             self.sender.connection.open(time.monotonic() + timeout)
         except ConnectionRefusedError as error:
-            raise ConnectionRefusedError(f"nothing listens at port {self.options['port']}") from error
+            raise ConnectionRefusedError(f"nothing listens at port {self.sender.connection.port}") from error
 
     def close(self) -> None:
         self.sender.close()
@@ -96,19 +104,30 @@ class HttpOperations:
         if function == LITERAL:
             with closing(self.sender):
                 return self._send_literal(**arguments["value"])
+        last, self._last_response = self._last_response, None
+        if function == LAST_RESPONSE:
+            return last and _as_plain_data(last, arguments["key"])
         operation: OperationTemplate = self.options["operations"][function]
         if operation["takes_value"]:
             arguments = {**arguments, **arguments["value"]}
         operation = {**operation, "arguments": list(arguments)}
         user = self._users.setdefault(operation["user"], http_requests.HttpUser({}, {}))
         values.update(arguments)
-        response = self.sender.send_logged_in(operation, user, values)
-        is_refused = response.status != 401 and self.sender.asks_for_login(operation, response)
-        has_fixed_result = str(response.status) in operation["results"] and not is_refused
+        if self.options["values"] == "strings":
+            values.update({name: _as_string(arguments[name]) for name in _VALUE_ARGUMENTS if name in arguments})
+        response = self._last_response = self.sender.send_logged_in(operation, user, values)
+        key = arguments.get("key", "")
+        self._check_refusal(function, response, key)
+        needs_login = response.status != 401 and self.sender.asks_for_login(operation, response)
+        if not needs_login and _matches_any(operation["missing"], response, key):
+            return None
+        has_fixed_result = str(response.status) in operation["results"] and not needs_login
         if not has_fixed_result:
             if 300 <= response.status < 500 and response.status not in (429, *operation["final"]):
                 self.sender.distrust_login(operation["user"], user)  # a lost session must not look like a stall
             self._check_status(function, response)
+            if operation["acknowledged"] and not _matches_any(operation["acknowledged"], response, key):
+                raise _refusal(response, operation)
         saved = self.sender.save(operation, user, response) if response.status < 400 else {}
         if operation["passes_on"] and saved:
             return {name: saved[name] for name in operation["passes_on"]}
@@ -116,7 +135,7 @@ class HttpOperations:
             return operation["results"][str(response.status)]
         if operation["next"] is not None:
             return self._read_pages(function, operation, user, values, response)
-        return None if operation["result"] is None else _result(response, operation)
+        return None if operation["result"] is None else self._result(function, response, key)
 
     def _read_pages(
         self,
@@ -130,7 +149,7 @@ class HttpOperations:
         pages = http_pages.ListPages(operation, self.sender.path_of(operation, user, values))
         while not pages.is_past_end(response):
             self._check_status(function, response)
-            pages.add(response, _result(response, operation))
+            pages.add(response, self._result(function, response, values["key"]))
             if not pages.path:
                 break
             began = time.monotonic()
@@ -143,7 +162,33 @@ class HttpOperations:
                     f"the pages had not ended after {pages.count:,} of them and {self._timeout:g} s: check `next`, ask for "
                     "larger pages, or raise `clients.timeout_seconds`"
                 ) from None
+            self._check_refusal(function, response, values["key"])
         return pages.values
+
+    def _check_refusal(self, function: str, response: ServiceResponse, key: str) -> None:
+        """Raise an exception if a response is listed under `refused`. The status may still prove that nothing was done."""
+        if function == "role" or response.status in self.options["not_done"]:
+            return
+        if _matches_any(self.options["refused"], response, key):
+            raise _refusal(response, self.options["operations"][function])
+
+    def _result(self, function: str, response: ServiceResponse, key: str) -> Any:
+        operation: OperationTemplate = self.options["operations"][function]
+        path, text = operation["result"], operation["result_text"]
+        assert path is not None
+        try:
+            body = _parsed_body(response) if text and not path else json.loads(response.body)
+            body = body.strip() if text and isinstance(body, str) else body
+            result = templates.select(body, [key if part == "{key}" else part for part in path.split(".")])
+        except (ValueError, LookupError) as error:
+            problem = f"has no `{path}`" if isinstance(error, LookupError) else "is not JSON"
+            raise _unusable(response, operation, problem) from None
+        if not text and (self.options["values"] != "strings" or function == "role"):
+            return result
+        try:
+            return _from_string(result, text or "{value}", key)
+        except ValueError:
+            raise _unusable(response, operation, f"has a result that is not like `{text}`") from None
 
     def _check_status(self, function: str, response: ServiceResponse) -> None:
         """Raise an exception if the status of a response indicates an error."""
@@ -194,10 +239,7 @@ class HttpOperations:
             result["request"] = f"{request['method']} {path}"
             result["asks_for_login"] = self.sender.asks_for_login(request, response)
             result["error"] = self.sender.failure_of(request, path, response)
-            try:
-                result["body"] = json.loads(response.body)
-            except ValueError:
-                result["body"] = response.body.decode("utf-8", "replace")
+            result["body"] = _parsed_body(response)
             try:
                 result["saved"] = self.sender.save(request, state, response) if response.status < 400 else {}
             except UnusableResponse as error:
@@ -209,13 +251,66 @@ class HttpOperations:
         return result
 
 
-def _result(response: ServiceResponse, operation: OperationTemplate) -> Any:
-    path = operation["result"]
-    assert path is not None
+def _refusal(response: ServiceResponse, operation: OperationTemplate) -> RuntimeError:
+    start = operation_errors.unexpected_status(response.status, request=operation["request"])
+    return RuntimeError(f"{start}: {operation_errors.LISTED_REFUSAL} {http_requests.quote_body(response)}")
+
+
+def _unusable(response: ServiceResponse, operation: OperationTemplate, problem: str) -> UnusableResponse:
+    start = operation_errors.unexpected_status(response.status, request=operation["request"])
+    body = http_requests.quote_body(response) or "it is empty"
+    return UnusableResponse(f"{start}: the response {problem}: {body}")
+
+
+def _parsed_body(response: ServiceResponse) -> Any:
     try:
-        return templates.select(json.loads(response.body), path.split("."))
-    except (ValueError, LookupError) as error:
-        problem = f"has no `{path}`" if isinstance(error, LookupError) else "is not JSON"
-        start = operation_errors.unexpected_status(response.status, request=operation["request"])
-        body = http_requests.quote_body(response) or "it is empty"
-        raise UnusableResponse(f"{start}: the response {problem}: {body}") from None
+        return json.loads(response.body)
+    except ValueError:
+        return response.body.decode("utf-8", "replace")
+
+
+def _as_plain_data(response: ServiceResponse, key: str) -> dict[str, Any]:
+    location = response.headers.get("Location", "")
+    return {"key": key, "status": response.status, "body": _parsed_body(response), "location": location}
+
+
+def _as_string(value: Any) -> Any:
+    """Return a value as a string from which `_from_string` restores it. Null, which stands for no value, stays null."""
+    if isinstance(value, str):
+        try:
+            json.loads(value)
+        except ValueError:
+            return value
+    return None if value is None else json.dumps(value)
+
+
+def _from_string(result: Any, text: str, key: str) -> Any:
+    """Return the value that a string embeds like `text`, or the values of a list. Raises `ValueError` for another string."""
+    if isinstance(result, list):
+        return [_from_string(element, text, key) for element in result]
+    if not isinstance(result, str):
+        return result
+    before, _, after = (part.replace("{key}", key) for part in text.partition("{value}"))
+    if not (result.startswith(before) and result[len(before) :].endswith(after)):
+        raise ValueError(result)
+    value = result[len(before) : len(result) - len(after)]
+    with suppress(ValueError):
+        return json.loads(value)
+    return value
+
+
+def _matches_any(patterns: list[dict[str, Any]], response: ServiceResponse, key: str) -> bool:
+    if not patterns:
+        return False
+    body = _parsed_body(response)
+    location = response.headers.get("Location", "")
+    return any(_matcher()(pattern, response.status, body, location, key) for pattern in patterns)
+
+
+@cache
+def _matcher() -> Callable[..., bool]:
+    """Load the function that matches a pattern. An import at the top would add system calls to stored runs in virtual time."""
+    matches: Callable[..., bool] = runpy.run_path(str(Path(__file__).parents[2] / "history/response_patterns.py"))[
+        "matches"
+    ]
+    return matches

@@ -99,8 +99,13 @@ class UserRequests:
             if self._options["tls"]:
                 public = _header(self.headers({}, self._options["options"]), "host")
                 tls_name = urlsplit(f"//{public}").hostname or host
-            self._connection_by_host[host] = DeadlineConnection(host, self._options["port"], tls_name)
+            self._connection_by_host[host] = DeadlineConnection(host, self._port_of(host), tls_name)
         return self._connection_by_host[host]
+
+    def _port_of(self, host: str) -> int:
+        ports = self._options["port"]
+        port: int = ports[int(host[1:]) - 1] if isinstance(ports, list) else ports
+        return port
 
     def close(self) -> None:
         for connection in self._connection_by_host.values():
@@ -242,7 +247,7 @@ class UserRequests:
             raise NotDone(f"{request['request']} was not sent, because its user has not saved {{{missing[0]}}}")
         headers = self.headers(request["headers"], values)
         body = self._encode_body(request, values, headers)
-        host, port = self._host, self._options["port"]
+        host = self._host
         scheme = "https" if self._options["tls"] else "http"
         schemes = (scheme, _header(headers, "x-forwarded-proto"))
         for _ in range(_MAX_REDIRECTS + 1):
@@ -254,7 +259,7 @@ class UserRequests:
             sent = _with_cookies(headers, user) if request["sends_cookies"] else headers
             response = connection.exchange(request["method"], path, body, sent)
             self._keep_cookies(user, response)
-            target = _redirect_target(f"{scheme}://{host}:{port}{path}", response)
+            target = _redirect_target(f"{scheme}://{host}:{connection.port}{path}", response)
             if (
                 target is None
                 or target.scheme not in schemes
@@ -310,7 +315,7 @@ class UserRequests:
 
     def _replica_of(self, target: SplitResult, host: str, headers: Mapping[str, bytes]) -> str:
         """Return the replica to which `host` redirects, or "" if the target is somewhere else."""
-        replicas = {f"{name}:{self._options['port']}": name for name in [host, *os.environ.get("REPLICAS", "").split()]}
+        replicas = {f"{name}:{self._port_of(name)}": name for name in [host, *os.environ.get("REPLICAS", "").split()]}
         replicas.update({value.decode(): host for name, value in headers.items() if name.lower() == "host"})
         return replicas.get(target.netloc) or replicas.get(f"{target.netloc}:{self.connection.default_port}", "")
 

@@ -67,6 +67,12 @@ class OperationTemplate(RequestTemplate):
 
     result: str | None
     """The dotted path of the result in the JSON response, or None if the body holds no result."""
+    result_text: str
+    """The string in which the result is embedded as `{value}`, or ""."""
+    missing: list[dict[str, Any]]
+    """The patterns of the responses for a key that does not exist."""
+    acknowledged: list[dict[str, Any]]
+    """The patterns of the responses that report success. If there are none, the status decides."""
     results: dict[str, Any]
     """Fixed results, by status."""
     passes_on: list[str]

@@ -6,7 +6,7 @@ import difflib
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import cached_property
-from typing import Any
+from typing import Any, Literal
 from urllib.parse import unquote
 
 from pydantic import BaseModel, ConfigDict, Field, field_validator, model_validator
@@ -71,7 +71,8 @@ class HttpOperation(HttpRequest):
         default=None,
         description="The location of the operation's result in the JSON response, as a dotted path such as `data.value`. "
         "A number selects an element of an array, and `*` every element, so `orders.*.item` is the array of the orders' items. "
-        'An empty string (`""`) selects the whole response. By default, the operation has no result. Operations that '
+        'An empty string (`""`) selects the whole response, and `{key}` a field that is named after the key. '
+        "By default, the operation has no result. Operations that "
         "return a value, such as `read` and `cas`, need `result` or `results`.",
     )
     results: dict[int, Any] = Field(
@@ -79,6 +80,22 @@ class HttpOperation(HttpRequest):
         description="Maps HTTP status codes to fixed results. With `{404: null}`, a missing key reads as null. With "
         "`{200: true, 412: false}`, the status says whether a `cas` succeeded. A response with a listed status counts as "
         "a successful operation, and its body is ignored.",
+    )
+    result_text: str = Field(
+        default="",
+        pattern=r"^$|\{value\}",
+        description='The string in which the result is embedded, such as `"v{value}"` or `"{key} = {value}"`. With '
+        '`result: ""`, the response may then be plain text.',
+    )
+    missing: list[RefusedResponse] = Field(
+        default=[],
+        description="The [responses](#responses) which say that the key does not exist, such as "
+        "`[{body: {error: not found}}]`. The result is then null.",
+    )
+    acknowledged: list[RefusedResponse] = Field(
+        default=[],
+        description="The [responses](#responses) that report success, such as `[{body: {ok: true}}]`. After any other "
+        "response that is not in `missing` or `results`, the outcome is unknown. By default, a status below 300 is enough.",
     )
     next: NextPage | None = Field(
         default=None,
@@ -89,9 +106,11 @@ class HttpOperation(HttpRequest):
     )
 
     @model_validator(mode="after")
-    def _has_first_page(self) -> HttpOperation:
+    def _is_complete(self) -> HttpOperation:
         if self.next is not None and self.result is None:
             raise validation_error("`next` needs `result`, which selects the array of each page", "next")
+        if self.result_text and self.result is None:
+            raise validation_error('`result_text` needs `result`, which may be `""`', "result_text")
         page = self.next.page if self.next else ""
         if page and not re.search(rf"[?&]{re.escape(page)}=[0-9]+(&|$)", unquote(self.request)):
             raise validation_error(f"add the number of the first page to `request`, as in `?{page}=1`", "request")
@@ -99,17 +118,18 @@ class HttpOperation(HttpRequest):
 
     @property
     def placeholders(self) -> set[str]:
-        # Arguments within longer strings of the body are sent as they are.
+        # `HttpDescription` decides whether arguments within longer strings of the body are filled in.
         return self.certain_placeholders | self._placeholders_in_files
+
+    def sends_outside_strings(self, needs: OperationNeeds) -> bool:
+        """Return whether the request sends all needed arguments, even without those within longer strings of the body."""
+        return self._placeholders_in_files.union(self._sent_arguments).issuperset(needs.arguments)
 
     def unmet_need(self, needs: OperationNeeds) -> str | None:
         """Return what this request lacks for an operation with these needs, or None."""
         for argument in needs.arguments:
-            if argument in self._sent_arguments | self._placeholders_in_files:
-                continue
-            if argument in placeholders_in(self.body):
-                return f"{{{argument}}}: a placeholder in `body` must be the entire string"
-            return f"{{{argument}}}: add it to `request` or `body`"
+            if argument not in self._sent_arguments | self._placeholders_in_files | placeholders_in(self.body):
+                return f"{{{argument}}}: add it to `request` or `body`"
         if needs.has_result and self.result is None and not self.results:
             return '`result`: give its path in the response, or `result: ""` for the whole response'
         return None
@@ -140,7 +160,9 @@ class HttpDescription(BaseModel):
 
     model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
-    port: int = Field(ge=1, le=65535, description="The TCP port on which every replica serves HTTP.")
+    port: int | list[int] = Field(
+        description="The TCP port on which every replica serves HTTP, or a list with the ports of `n1`, `n2`, and so on."
+    )
     tls: bool = Field(
         default=False,
         description="Whether the port serves HTTPS. Certificates are not verified, so they can be self-signed. A `Host` in "
@@ -169,8 +191,14 @@ class HttpDescription(BaseModel):
     )
     refused: list[RefusedResponse] = Field(
         default=[],
-        description="The responses with which the application refuses an action of a flow although their status does not "
-        "say so, such as `[{body: {ok: false}}, {location: /error}]`.",
+        description="The [responses](#responses) with which the system refuses a request, such as "
+        "`[{body: {ok: false}}, {location: /error}]`. The outcome of a refused operation is unknown, because a leader that "
+        "steps down may refuse a write that still takes effect. A refused action of a flow must have no effect.",
+    )
+    values: Literal["json", "strings"] = Field(
+        default="json",
+        description='With `strings`, operations send the value 5 as `"5"`, and the result `"5"` counts as 5. Use it for a '
+        "store that accepts or returns only strings.",
     )
     not_done: list[int] = Field(
         default=[],
@@ -182,6 +210,18 @@ class HttpDescription(BaseModel):
         description='HTTP headers of every request, for example for authentication: `{Authorization: "Bearer $API_TOKEN"}`. '
         "A header is left out until its values have been saved.",
     )
+
+    @field_validator("port", mode="before")
+    @classmethod
+    def _has_ports(cls, port: Any) -> Any:
+        ports = port if isinstance(port, list) and port else [port]
+        if not all(type(number) is int and 0 < number < 2**16 for number in ports):
+            raise validation_error("write a number from 1 to 65535, or one for each replica, as in [8001, 8002, 8003]")
+        return port
+
+    @property
+    def first_port(self) -> int:
+        return self.port[0] if isinstance(self.port, list) else self.port
 
     def requests(self) -> Iterator[HttpRequest]:
         """Yield every request of the description."""
@@ -229,7 +269,7 @@ class HttpDescription(BaseModel):
         """Return the options of `executables/http_operations.py`, except for those of the system."""
         login = [{**self.request_for_client(step), "is_login": True} for step in self.login]
         return {
-            **self.model_dump(include={"port", "tls", "headers", "not_done"}),
+            **self.model_dump(include={"port", "tls", "headers", "not_done", "refused", "values"}),
             "login": {user: [step for step in login if step["user"] == user] for user in self.users_with_login},
             "operations": {name: self._operation_for_client(name) for name in self.operations},
             "secret_names": sorted(self.secret_names),
@@ -283,22 +323,40 @@ class HttpDescription(BaseModel):
         # `role` is also the health check, and a standby must not report the role of the leader to which it redirects.
         is_role = name == "role"
         saved = _saved_by([*self.login, *self.operations.values()])  # what flows save is ordinary text here
+        request = self.request_for_client(operation)
+        embedded = self._embedded_arguments(name)
+        # Otherwise a read could not return the value that was written with its type.
+        may_be_text = self.values == "strings" or bool(embedded)
         return {
-            **self.request_for_client(operation),
+            **request,
             "result": operation.result,
+            "result_text": operation.result_text,
+            "missing": [pattern.model_dump() for pattern in operation.missing],
+            "acknowledged": [pattern.model_dump() for pattern in operation.acknowledged],
             "results": operation.model_dump(mode="json", include={"results"})["results"],
             "passes_on": sorted({used for other in self.operations for used in self._taken_from(other).get(name, ())}),
             "takes_value": bool(self._taken_from(name)),
             "next": operation.next.model_dump(exclude_defaults=True) if operation.next else None,
             "needs": sorted(saved & (operation.placeholders | placeholders_in(operation.body))),
-            "in_strings": sorted(saved & placeholders_in(operation.body)),
+            "in_strings": sorted((saved & placeholders_in(operation.body)) | embedded),
             "final": [*self.not_done, *operation.results, *(range(300, 309) if is_role else ())],
             "needs_body": operation.result is not None and not operation.results,
             "is_operation": True,
-            "is_text": False,  # a read must return the value that was written, with its type
+            "is_text": request["is_text"] and may_be_text,
             "logs_in_first": not is_role,
             "sends_cookies": bool(self.login),
         }
+
+    def _embedded_arguments(self, name: str) -> set[str]:
+        """Return the arguments that are filled in within longer strings of an operation's body.
+
+        If the request is complete without them, such text is sent as it is, because it may be a query's own syntax.
+        """
+        operation = self.operations[name]
+        needs = _needs_of(name, self.operations)
+        if not needs or any(map(operation.sends_outside_strings, needs)):
+            return set()
+        return placeholders_in(operation.body).intersection(HTTP_ARGUMENTS).difference(_GENERATED)
 
     def _taken_from(self, name: str) -> dict[str, set[str]]:
         """Return the saved values that an operation gets through the history, by the operation that saves them."""

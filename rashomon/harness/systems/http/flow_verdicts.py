@@ -1,4 +1,4 @@
-"""The schemas of `refused` and `accept`, with which a description influences the verdict of its flows."""
+"""The schemas of response patterns and of `accept`, with which a description influences a verdict."""
 
 from __future__ import annotations
 
@@ -10,13 +10,15 @@ from rashomon.harness.yaml_document import validation_error
 
 
 class RefusedResponse(BaseModel):
-    """A response with which the application refuses an action. All keys that are given must match."""
+    """A pattern for HTTP responses, such as a refusal. All keys that are given must match."""
 
     model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
     status: int | None = Field(default=None, ge=100, le=599, description="The HTTP status.")
     body: dict[str, str | bool | int | float | None] = Field(
-        default={}, description="Values in the JSON, by path, such as `{ok: false}` or `{error.code: CONFLICT}`."
+        default={},
+        description="Values in the JSON, by path, such as `{ok: false}` or `{error.code: CONFLICT}`. For an operation, the "
+        'path `""` is the whole body, `{key}` is a field that is named after the key, and `null` also matches an absent field.',
     )
     text: str = Field(default="", description="A part of the body, such as `Please try again`.")
     location: str = Field(default="", description="A part of the header `Location`, such as `/error`.")
@@ -24,7 +26,7 @@ class RefusedResponse(BaseModel):
     @model_validator(mode="after")
     def _has_condition(self) -> RefusedResponse:
         if not (self.status or self.body or self.text or self.location):
-            raise validation_error("a refusal needs `status`, `body`, `text` or `location`, as in {body: {ok: false}}")
+            raise validation_error("a response needs `status`, `body`, `text` or `location`, as in {body: {ok: false}}")
         return self
 
 

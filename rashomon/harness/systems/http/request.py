@@ -112,8 +112,9 @@ class HttpRequest(BaseModel):
     body: Any = Field(
         default=None,
         description='The body, which is sent as JSON. A string that is exactly one placeholder, such as `"{value}"`, is '
-        "replaced by that value, with its type. In `operations`, only saved values are replaced within longer strings. "
-        "Elsewhere, a string is sent as plain text if the header `Content-Type` names another type than JSON.",
+        "replaced by that value, with its type. Placeholders also work within longer strings, except for the arguments of an "
+        "operation that sends all of them elsewhere too. A string is sent as plain text if the header `Content-Type` names "
+        "another type than JSON. An operation's whole value stays JSON, unless `values` is `strings`.",
     )
     form: dict[str, Any] | None = Field(
         default=None,

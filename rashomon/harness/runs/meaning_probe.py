@@ -1,0 +1,185 @@
+"""Tests on a healthy cluster whether the client understands the responses of every replica.
+
+Each replica gets writes to keys that no workload uses, and all replicas are asked for these keys. A misunderstanding would
+otherwise look like a lost write, or like a value that nobody wrote.
+"""
+
+from __future__ import annotations
+
+import itertools
+import json
+import time
+from collections.abc import Sequence
+from contextlib import closing
+from dataclasses import dataclass, field
+from typing import Any
+
+from rashomon.faults.parallel import in_parallel
+from rashomon.harness.campaign.defaults import functions_of
+from rashomon.harness.clusters.cluster import RealCluster
+from rashomon.harness.engine.monitor import role_of
+from rashomon.harness.history.operation_errors import OperationError
+from rashomon.harness.runs.client_probes import REPLICATION_TIMEOUT_SECONDS, write_and_read_among
+from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.systems.client import Connections, RequestId
+from rashomon.harness.systems.executables.clients import PROBE_KEY
+from rashomon.harness.systems.executables.http_operations import LAST_RESPONSE
+from rashomon.harness.systems.http.observed import (
+    ObservedResponse,
+    as_flow_yaml,
+    distinguishing_pattern,
+    strict_pattern,
+)
+from rashomon.harness.text import join_names
+from rashomon.harness.workloads import WORKLOADS, workloads_with_operation
+from rashomon.node.protocol import Outcome
+
+_WRITES_PER_REPLICA = 2
+_FIRST_VALUE = 4_711_001
+_PAUSE_SECONDS = 0.05
+
+
+@dataclass
+class _ProbeWrite:
+    """An acknowledged write."""
+
+    replica: str
+    key: str
+    value: int
+    response: ObservedResponse | None
+    """None unless the description has `http`."""
+    results: list[Any] = field(default_factory=list)
+    """The results of the reads that have shown the value."""
+
+
+def find_misunderstanding(cluster: RealCluster, spec: RunSpec) -> str | None:
+    """Return what the client misunderstands and how to fix it, or None. Call this after the clients have stopped."""
+    functions = write_and_read_among(functions_of(spec.workload.name))
+    if functions is None or WORKLOADS[spec.workload.name] not in workloads_with_operation(functions[0]):
+        return None  # a user's workload may give these functions another meaning
+    probe = _MeaningProbe(cluster, spec.clients.timeout_seconds, *functions)
+    replicas = _replicas_of_clients(cluster, spec)
+    writes = probe.write_through(replicas)
+    probe.read_back(writes, replicas)
+    problem = _describe_refusals(writes)
+    if functions[0] == "write":  # other reads return collections or sums
+        problem = problem or _describe_strings(writes) or probe.describe_missing_key(writes)
+    return problem
+
+
+def _replicas_of_clients(cluster: RealCluster, spec: RunSpec) -> Sequence[str]:
+    if spec.clients.replica:
+        return [spec.clients.replica]
+    members = [replica for replica in cluster.serving_replicas if replica in cluster.known_members]
+    if spec.clients.mode == "leader" and cluster.leader_role:
+        return [replica for replica in members if role_of(cluster, replica) == cluster.leader_role]
+    return members
+
+
+class _MeaningProbe:
+    def __init__(self, cluster: RealCluster, timeout_seconds: float, write: str, read: str) -> None:
+        self._cluster = cluster
+        self._timeout_seconds = timeout_seconds
+        self._write = write
+        self._read = read
+        self._numbers = itertools.count(_FIRST_VALUE)
+
+    def write_through(self, replicas: Sequence[str]) -> list[_ProbeWrite]:
+        """Send a few writes to each replica, and return those that the client takes for acknowledged."""
+        writes = []
+
+        def write_to(replica: str) -> None:
+            with closing(self._cluster.connect(self._timeout_seconds)) as connections:
+                for number in range(_WRITES_PER_REPLICA):
+                    key = f"{PROBE_KEY}-{replica}-{number}"
+                    value = next(self._numbers)
+                    if self._send(connections, replica, self._write, key, value).type != "ok":
+                        return
+                    writes.append(_ProbeWrite(replica, key, value, self._last_response(connections, replica, key)))
+
+        in_parallel(write_to, replicas)
+        return sorted(writes, key=lambda write: write.key)
+
+    def read_back(self, writes: Sequence[_ProbeWrite], replicas: Sequence[str]) -> None:
+        """Read on all replicas, until each value has been seen or the replicas have had time to catch up."""
+        deadline = time.monotonic() + REPLICATION_TIMEOUT_SECONDS
+
+        def read_from(replica: str) -> None:
+            with closing(self._cluster.connect(self._timeout_seconds)) as connections:
+                while unseen := [write for write in writes if not write.results]:
+                    for write in unseen:
+                        outcome = self._send(connections, replica, self._read, write.key)
+                        if outcome.type == "ok" and str(write.value) in json.dumps(outcome.result):
+                            write.results.append(outcome.result)
+                        elif OperationError.parse(outcome.error or "").is_timeout:
+                            return
+                    if time.monotonic() > deadline:
+                        return
+                    time.sleep(_PAUSE_SECONDS)
+
+        in_parallel(read_from, replicas)
+
+    def describe_missing_key(self, writes: Sequence[_ProbeWrite]) -> str | None:
+        """Return a message if a read over HTTP finds a value under a key that was never written."""
+        replica = next((write.replica for write in writes if write.results and write.response), None)
+        http = self._cluster.system.http
+        if replica is None or http is None:
+            return None
+        key = f"{PROBE_KEY}-0"
+        with closing(self._cluster.connect(self._timeout_seconds)) as connections:
+            outcome = self._send(connections, replica, self._read, key)
+            if outcome.type != "ok" or outcome.result is None:
+                return None
+            response = self._last_response(connections, replica, key)
+        if response is None or any(str(write.value) in str(response) for write in writes):
+            return None  # the store mixes up keys
+        pattern = strict_pattern([response])
+        path = http.operations[self._read].result or ""
+        if path in response.fields and not pattern.get("text"):
+            pattern["body"] = {**pattern.get("body", {}), path: response.fields[path]}
+        problem = f"a read of a key that was never written returned {json.dumps(outcome.result):.60}, from `{response}`"
+        if not pattern:
+            return f"{problem}. `result` must select null for a missing key"
+        return f"{problem}. If that means no such key, add this to `read`: missing: {as_flow_yaml([pattern])}"
+
+    def _send(self, connections: Connections, replica: str, f: str, key: str, value: int | None = None) -> Outcome:
+        request = RequestId("meaning", next(self._numbers))
+        return connections.send(replica, {"f": f, "key": key, "value": value}, request)
+
+    def _last_response(self, connections: Connections, replica: str, key: str) -> ObservedResponse | None:
+        if self._cluster.system.http is None:
+            return None
+        response = self._send(connections, replica, LAST_RESPONSE, key).result
+        return ObservedResponse(replica, **response) if response else None
+
+
+def _describe_refusals(writes: Sequence[_ProbeWrite]) -> str | None:
+    """Return a message if the writes through some replicas have no effect, and get another response than those that do."""
+    effective = [write.response for write in writes if write.response and write.results]
+    working = {response.replica for response in effective}
+    ineffective = [write.response for write in writes if write.response and write.replica not in working]
+    if not (effective and ineffective):
+        return None
+    first_replica = [response for response in ineffective if response.replica == ineffective[0].replica]
+    pattern = distinguishing_pattern(ineffective, effective) or distinguishing_pattern(first_replica, effective)
+    if pattern is None:
+        return None
+    refusing = sorted({response.replica for response in ineffective if response.matches(pattern)})
+    return (
+        f"writes to {join_names(refusing)} count as acknowledged, but never take effect. {refusing[0]} responded "
+        f"`{ineffective[0]}`, whereas {effective[0].replica} responded `{effective[0]}`. If the first response is a refusal, "
+        f"add this to `http`: refused: {as_flow_yaml([pattern])}"
+    )
+
+
+def _describe_strings(writes: Sequence[_ProbeWrite]) -> str | None:
+    """Return a message if every read has returned its number within a string."""
+    seen = [write for write in writes if write.results]
+    if not seen or not all(isinstance(result, str) for write in seen for result in write.results):
+        return None
+    write = seen[0]
+    problem = f"the number {write.value} was written, but a read returned the string {json.dumps(write.results[0]):.80}"
+    if write.response is None:
+        return f"{problem}. Make `read` return the value with the type that it was written with"
+    text = write.results[0].replace(str(write.value), "{value}").replace(write.response.key, "{key}").strip()
+    return f"{problem}. Add this to `read`: result_text: {json.dumps(text)}"

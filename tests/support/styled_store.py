@@ -1,0 +1,138 @@
+"""A linearizable store with the HTTP API of one of several styles. n1 has all data, and the other replicas are its followers.
+
+python3 styled_store.py NAME STYLE [BUG]    listens on port 8000, or with the style `query` on 8001, 8002, ...
+"""
+
+from __future__ import annotations
+
+import json
+import sys
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from urllib.parse import parse_qsl, urlsplit
+
+EXAMPLES = {
+    "envelope": """
+        curl -X PUT http://localhost:8000/kv/color \\
+             -H 'Content-Type: application/json' -d '{"value": "red"}' | jq .
+        curl -s localhost:8000/kv/color
+        curl localhost:8000/status
+        curl -X POST localhost:8000/shutdown
+    """,
+    "field": """
+        $ curl -XPOST localhost:11000/key -d '{"user1": "batman"}'
+        $ curl -XGET localhost:11000/key/user1
+    """,
+    "query": """
+        Store with `curl 'localhost:8001/set?key=a&value=b'`, and load with `curl 'localhost:8002/get?key=a'`.
+        `curl localhost:8001/leader` names the leader.
+    """,
+    "raw": "curl -L http://127.0.0.1:8000/my-key -XPUT -d hello",
+    "command": """
+        curl localhost:8000/execute --json '{"command": "SET foo bar"}'
+        curl localhost:8000/execute --json '{"command": "GET foo"}'
+    """,
+}
+
+
+class Store:
+    """The methods that are named after a style return the status and the body of the response to a request."""
+
+    def __init__(self, name, style, values, bug=""):
+        self.name, self.style, self.values, self.bug = name, style, values, bug
+        self.leads = name == "n1" and bug != "no-leader"
+        self.paths = []
+
+    def respond(self, method, url, body):
+        self.paths.append(url.path)
+        if self.bug == "login":
+            return 401, {"error": "log in first"}
+        try:
+            return getattr(self, self.style)(method, url, body)
+        except (ValueError, LookupError):
+            return 400, "bad request"
+
+    def envelope(self, method, url, body):
+        if url.path == "/status":
+            return 200, {"id": self.name, "is_leader": self.leads, "term": 3}
+        if not url.path.startswith("/kv/"):
+            return 404, "no such page"
+        if not self.leads and not (self.bug == "drops" and method == "PUT"):
+            return 200, {"ok": False, "error": "not leader", "leader": "n1"}
+        if method == "PUT":
+            value = json.loads(body)["value"]
+            if not isinstance(value, str):
+                return 400, {"ok": False, "error": "the value must be a string"}
+            if self.leads:
+                self.values[url.path] = value
+            return 200, {"ok": True, "node": int(self.name[1:])}
+        if url.path not in self.values:
+            return 200, {"ok": False, "error": "no such key"}
+        return 200, {"ok": True, "data": {"value": self.values[url.path]}}
+
+    def field(self, method, url, body):
+        if method == "GET":
+            key = url.path.split("/")[2]
+            return 200, {key: self.values.get(key, "") if self.leads or self.bug != "apart" else ""}
+        if not self.leads:
+            return 500, ""
+        self.values.update(json.loads(body))
+        return 200, ""
+
+    def query(self, method, url, body):
+        query = dict(parse_qsl(url.query))
+        if url.path == "/leader":
+            return 200, {"leader": "n1"}
+        if not self.leads:
+            return 200, f"{self.name} is not the leader\n"
+        if url.path == "/set":
+            self.values[query["key"]] = query["value"]
+            return 200, "done\n"
+        key = query["key"]
+        return 200, f"{key} = {self.values[key]}\n" if key in self.values else f"{key} was not found\n"
+
+    def raw(self, method, url, body):
+        if self.bug == "no-leader":
+            return 503, "no leader"
+        if method == "PUT":
+            self.values[url.path] = body
+            return 204, ""
+        return (200, self.values[url.path]) if url.path in self.values else (404, "")
+
+    def command(self, method, url, body):
+        verb, key, *value = json.loads(body)["command"].split()
+        if not self.leads:
+            return 200, {"code": 7, "result": None}
+        if verb == "SET":
+            self.values[key] = value[0]
+        return 200, {"code": 0, "result": self.values.get(key) if verb == "GET" else None}
+
+
+class Handler(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+
+    def serve(self):
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
+        status, content = self.server.store.respond(self.command, urlsplit(self.path), body)
+        data = (content if isinstance(content, str) else json.dumps(content)).encode()
+        self.send_response(status)
+        self.send_header("Content-Length", str(len(data)))
+        self.end_headers()
+        self.wfile.write(data)
+
+    do_GET = do_PUT = do_POST = serve
+
+    def log_message(self, *_):
+        pass
+
+
+def server_of(store, host, port):
+    server = ThreadingHTTPServer((host, port), Handler)
+    server.store = store
+    return server
+
+
+if __name__ == "__main__":
+    name, style, *bug = sys.argv[1:]
+    port = 8000 + int(name[1:]) if style == "query" else 8000
+    server_of(Store(name, style, {}, *bug), "0.0.0.0", port).serve_forever()

@@ -1,0 +1,30 @@
+"""The final reads do not wait for a former leader that now responds like the other followers."""
+
+from __future__ import annotations
+
+import pytest
+
+from rashomon.harness.workloads.replica_activity import ReplicaActivity
+from rashomon.node.protocol import Outcome
+
+UNLISTED = "RuntimeError: status 409 for GET /kv/{key}: the leader is n%d"
+LISTED = "RuntimeError: status 200 for GET /kv/{key}: declined: the leader is n%d"
+
+
+@pytest.mark.parametrize(
+    ("error", "has_standbys", "recognizes_refusals", "is_healthy"),
+    [
+        (UNLISTED, True, True, True),
+        (LISTED, False, True, True),
+        (UNLISTED, False, True, False),
+        (UNLISTED, True, False, False),
+        ("TimeoutError: timed out after %d s", True, True, False),
+    ],
+)
+def test_the_refusal_of_a_follower_is_a_healthy_response(error, has_standbys, recognizes_refusals, is_healthy):
+    activity = ReplicaActivity(has_standbys, recognizes_refusals)
+    activity.record("n1", Outcome.ok(None), 0)
+    activity.record("n2", Outcome.info(error % 1), 0)
+    activity.healed(10**9)
+    assert activity.is_healthy_response(Outcome.info(error % 2)) == is_healthy
+    assert not activity.is_healthy_response(Outcome.info("RuntimeError: status 503 for GET /kv/{key}: starting"))
