@@ -21,6 +21,7 @@ from rashomon.harness.cli.compose.summary import (
 )
 from rashomon.harness.cli.new_system import clients
 from rashomon.harness.cli.new_system.clients import BUILTIN_CLIENTS, BUILTIN_REQUESTS, NewClient
+from rashomon.harness.cli.new_system.examples import client_from_examples, suggest_examples
 from rashomon.harness.cli.new_system.replicas import ComposeSetup, Ports, ReplicaSetup
 from rashomon.harness.cli.new_system.templates import HEADING, as_yaml
 from rashomon.harness.errors import BadInput
@@ -39,6 +40,9 @@ _PORT = 8000
               "n1 n2 n3.")  # fmt: skip
 @click.option("--addresses", metavar="HOST:PORT,...", help="The addresses of replicas that are already running.")
 @click.option("--replicas", metavar="SERVICE,...", help="The services in COMPOSE_FILE that clients talk to.")
+@click.option("--examples", type=click.Path(path_type=Path), metavar="FILE",
+              help="A text file with `curl` commands that write and read a key, such as a README. The cluster is then started, "
+              "and its HTTP API is learned from the responses.")  # fmt: skip
 @click.option("--client", type=_CLIENTS,
               help="How clients talk to the system: `http`, `python` (a class that you complete), or the client of a built-in "
               "system. Default: http, unless an image in COMPOSE_FILE is recognized.")  # fmt: skip
@@ -54,6 +58,7 @@ def init_command(
     script: str | None,
     addresses: str | None,
     replicas: str | None,
+    examples: Path | None,
     client: str | None,
     port: int | None,
     recordings: tuple[Path, ...],
@@ -69,6 +74,8 @@ def init_command(
     \b
     # Be prompted for everything.
     rashomon init
+    # Learn the API of a replicated store from its README.
+    rashomon init docker-compose.yml --name store --examples README.md
     # Describe an application and its database.
     rashomon init docker-compose.yml
     # Search a recording of the application's use for races.
@@ -82,12 +89,17 @@ def init_command(
         raise BadInput("a compose file, --run and --addresses are mutually exclusive: use only one of them")
     if recordings and (not compose_file or client not in (None, "http")):
         raise BadInput("--recording is for an HTTP application: name its compose file, and leave out --client")
+    if examples and (recordings or client not in (None, "http")):
+        raise BadInput("--examples learns the HTTP requests of a store: leave out --recording and --client")
     try:
         start = _read_compose_file(compose_file, replicas) if compose_file else _prompt_for_setup(script, addresses)
         name = _prompt("Name of the system", name, start.system or Path.cwd().name)
         name = re.sub(r"[^A-Za-z0-9_-]+", "-", name).strip("-") or "system"
         if recordings:
             _init_recording(start, name, port, recordings)
+            return
+        if examples:
+            _init_from_examples(start, name, port, examples)
             return
         question = "Type of client (python: a class that you complete)"
         client = _prompt(question, client, start.client, _CLIENTS)
@@ -96,7 +108,16 @@ def init_command(
         new_client = _prompt_for_client(name, client, port, start)
     except click.Abort as error:
         raise KeyboardInterrupt("before anything was written") from error
+    if client == "http" and not start.system and (advice := suggest_examples(start, (compose_file or Path()).parent)):
+        new_client.remarks.append(advice)
     _write_system(name, start, new_client)
+
+
+def _init_from_examples(start: ReplicaSetup, name: str, port: int | None, examples: Path) -> None:
+    _require_new(Path(), [f"{name}.yaml", f"break-{name}.yaml"])  # before a cluster is started
+    if start.compose:
+        start = start._replace(compose=start.compose._replace(databases=[]))
+    _write_system(name, start, client_from_examples(examples, start, port), is_tried=True)
 
 
 def _prompt_for_client(name: str, kind: str, port: int | None, start: ReplicaSetup) -> NewClient:
@@ -136,8 +157,10 @@ def _prompt_for_requests(start: ReplicaSetup) -> dict[str, str]:
     }
 
 
-def _write_system(name: str, start: ReplicaSetup, client: NewClient) -> None:
-    """Write the description, the client and the campaign, and print the next steps."""
+def _write_system(name: str, start: ReplicaSetup, client: NewClient, is_tried: bool = False) -> None:
+    """Write the description, the client and the campaign, and print the next steps. If the description `is_tried`, its
+    cluster has already been started.
+    """
     texts = {f"{name}.yaml": HEADING + as_yaml(start.keys) + client.keys}
     if client.code:
         texts[f"{name}_client.py"] = client.code
@@ -151,7 +174,10 @@ def _write_system(name: str, start: ReplicaSetup, client: NewClient) -> None:
         click.echo(f"wrote {', '.join(texts)}, which are not ready for a run; after the changes above:")
     else:
         click.echo(f"wrote {', '.join(texts)}; next:")
-    click.echo(f"  rashomon up {name}.yaml            # start the system, to check the description")
+    if is_tried and not client.missing:
+        click.echo(f"  rashomon explore {name}.yaml       # search for bugs")
+    else:
+        click.echo(f"  rashomon up {name}.yaml            # start the system, to check the description")
     if not client.missing:
         click.echo(f"  rashomon run break-{name}.yaml     # inject faults, and check the history")
 
@@ -266,6 +292,12 @@ def _describe_ports(ports: Ports | None) -> str:
 # Files
 
 
+def _require_new(directory: Path, names: Sequence[str]) -> None:
+    for name in names:
+        if os.path.lexists(directory / name):
+            raise BadInput(f"{name} already exists, so nothing was written: choose another --name")
+
+
 def write_new_files(directory: Path, texts: Mapping[str, str]) -> None:
     """Write all files or none. Raises `BadInput` if one exists already."""
     written: list[Path] = []
@@ -278,5 +310,5 @@ def write_new_files(directory: Path, texts: Mapping[str, str]) -> None:
         for path in written:
             path.unlink(missing_ok=True)
         if isinstance(error, FileExistsError):
-            raise BadInput(f"{name} already exists, so nothing was written: choose another --name") from error
+            _require_new(directory, [name])
         raise

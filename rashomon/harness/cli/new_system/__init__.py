@@ -2,5 +2,6 @@
 
 replicas.py    how the replicas are started or found, and a first campaign that suits them
 clients.py     the client's keys and class, and what the user has to add
+examples.py    the requests that `--examples` learns
 templates.py   the text of the new files
 """

@@ -1,0 +1,149 @@
+"""`rashomon init --examples`: reads the examples, has the cluster's API learned, and prints what was found."""
+
+from __future__ import annotations
+
+import re
+import shlex
+import tempfile
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import click
+
+from rashomon.harness.cli.new_system.clients import NewClient
+from rashomon.harness.cli.new_system.replicas import ReplicaSetup
+from rashomon.harness.cli.new_system.templates import as_yaml
+from rashomon.harness.errors import BadInput
+from rashomon.harness.examples.candidates import write_candidates
+from rashomon.harness.examples.curl import CurlExample, FoundExamples, find_examples
+from rashomon.harness.examples.learning import LearnedDescription, Lesson, learn
+from rashomon.harness.history.formats.text import open_text
+from rashomon.harness.history.values import visible
+from rashomon.harness.runner.choice import runner_for_systems
+from rashomon.harness.systems.compose.format import ComposeService, as_list
+from rashomon.harness.text import counted
+
+_MAX_CHARACTERS = 2_000_000
+_MAX_LISTED = 8
+_USUAL_PORTS = (8000, 8080, 80)
+_TWO_LINES = "curl -X PUT localhost:8000/kv/foo -d bar` and `curl localhost:8000/kv/foo"
+
+
+def suggest_examples(start: ReplicaSetup, directory: Path) -> str | None:
+    """Return a sentence that suggests `--examples`, if a README in the directory has a command that may write a key."""
+    for path in sorted(directory.glob("[Rr][Ee][Aa][Dd][Mm][Ee]*")):
+        try:
+            if write_candidates(_find_in_file(path, start).usable):
+                option = f"--examples {shlex.quote(str(path))}"
+                return f"{path} has `curl` commands. To learn the requests from them, remove the new files and add {option}."
+        except BadInput:
+            continue
+    return None
+
+
+def client_from_examples(path: Path, start: ReplicaSetup, port: int | None) -> NewClient:
+    """Learn the requests of a store from the examples in a file. Raises `BadInput` or `ClusterError`."""
+    found = _find_in_file(path, start)
+    if found.left_out:
+        _say(f"Left out of {path}:", *(f"  {phrase}" for phrase in found.left_out[:_MAX_LISTED]))
+    if len(found.left_out) > _MAX_LISTED:
+        _say(f"  and {len(found.left_out) - _MAX_LISTED} more")
+    if not write_candidates(found.usable):
+        lack = "`curl` command for this machine or project"
+        lack = "command that seems to write a key and a value" if found.usable else f"usable {lack}"
+        raise BadInput(f"{path} has no {lack}: name a file with a write and a read, such as `{_TWO_LINES}`")
+    commands = counted(len(found.usable), "command")
+    if "addresses" in start.keys:
+        _ask_before_writing(start.keys["addresses"], commands)
+    else:
+        _say(f"Starting the cluster to try {commands} of {path} ...")
+    learned = _learn(start, found.usable, port)
+    remarks = ["Learned:", *(f"  {visible(line)}" for line in learned.summary)]
+    return NewClient(learned.text, remarks=remarks, missing=[f"{visible(problem)}." for problem in learned.problems])
+
+
+def _find_in_file(path: Path, start: ReplicaSetup) -> FoundExamples:
+    try:
+        with open_text(path) as file:
+            text = file.read(_MAX_CHARACTERS + 1)
+    except OSError as error:
+        raise BadInput(f"cannot read {path} ({error.strerror}): name a text file with `curl` commands") from None
+    if len(text) > _MAX_CHARACTERS:
+        raise BadInput(
+            f"{path} has more than {_MAX_CHARACTERS:,} characters: copy its `curl` commands to a smaller file"
+        )
+    return find_examples(text, path.parent, set(_own_hosts(start)))
+
+
+def _own_hosts(start: ReplicaSetup) -> Iterator[str]:
+    for address in start.keys.get("addresses", ()):
+        yield re.sub(r":\d+$", "", address)
+    for service in start.compose.project.services.values() if start.compose else ():
+        yield service.name
+        yield from (str(service.keys[key]) for key in ("container_name", "hostname") if key in service.keys)
+
+
+def _ask_before_writing(addresses: Sequence[str], commands: str) -> None:
+    question = (
+        f"Send variations of {commands} to {', '.join(addresses)}? They leave new keys behind, and may overwrite the keys "
+        "of the examples."
+    )
+    try:
+        has_agreed = click.confirm(question, default=False)
+    except click.Abort as error:
+        if not isinstance(error.__context__, EOFError):
+            raise
+        click.echo()
+        has_agreed = False
+    if not has_agreed:
+        raise BadInput("nothing was sent or written. To agree without a terminal, put `echo y |` before the command")
+
+
+def _learn(start: ReplicaSetup, examples: list[CurlExample], port: int | None) -> LearnedDescription:
+    """Run the experiments on a draft description, in the runner container if the Compose project needs it."""
+    is_tls = all(example.is_tls for example in examples)
+    http = {"port": _USUAL_PORTS[0], "tls": is_tls, "operations": {"role": {"request": "GET /"}}}
+    instances = (
+        [service for service in start.compose.replicas for _ in range(service.instances)] if start.compose else []
+    )
+    likely_ports = [[port]] if port else [_likely_ports(start, examples, service) for service in instances or [None]]
+    # The paths in a description are relative to its directory.
+    with tempfile.NamedTemporaryFile("w", encoding="utf-8", dir=".", prefix="draft-", suffix=".yaml") as draft:
+        draft.write(as_yaml({**start.keys, "http": http}))
+        draft.flush()
+        name = str(Path(draft.name).resolve())
+        lesson = Lesson(name, examples, likely_ports, not port, [service.name for service in instances], is_tls)
+        if runner := runner_for_systems([name], [], _say):
+            from rashomon.harness.runner.calls import call  # the Docker SDK is slow to import
+
+            return call(runner, learn, lesson)
+        return learn(lesson)
+
+
+def _likely_ports(start: ReplicaSetup, examples: Sequence[CurlExample], service: ComposeService | None) -> list[int]:
+    """Return the ports on which a replica may serve the examples, with the most likely one first."""
+    if "addresses" in start.keys and (own_port := urlsplit(f"//{start.keys['addresses'][0]}").port):
+        return [own_port]  # every port of a replica leads to its address
+    writes_first = [*(write.example for write in write_candidates(examples)), *examples]
+    stated = [example.port for example in writes_first if example.port]
+    if service is None or start.compose is None:
+        return list(dict.fromkeys([*stated, *_USUAL_PORTS]))
+    target_by_published = _published_ports(service)
+    mapped = [target_by_published[port] for port in stated if port in target_by_published]
+    ports = [*mapped, *stated, start.compose.guess.port_of(service), *service.ports, *_USUAL_PORTS]
+    return list(dict.fromkeys(filter(None, ports)))
+
+
+def _published_ports(service: ComposeService) -> dict[int, int]:
+    target_by_published = {}
+    for entry in as_list(service.keys.get("ports")):
+        text = f"{entry.get('published')}:{entry.get('target')}" if isinstance(entry, dict) else str(entry)
+        if match := re.search(r"(?:^|:)(\d+)(?:-\d+)?:(\d+)(?:/tcp)?$", text):
+            target_by_published[int(match[1])] = int(match[2])
+    return target_by_published
+
+
+def _say(*lines: str) -> None:
+    for line in lines:
+        click.echo(visible(line))

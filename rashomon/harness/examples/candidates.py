@@ -1,0 +1,236 @@
+"""Guesses which words of the examples are the key and the value. Experiments decide among the guesses."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+from itertools import permutations
+from typing import Any, NamedTuple
+from urllib.parse import parse_qsl
+
+from rashomon.harness.examples.curl import CurlExample, words_of
+
+_MAX_WRITES = 40
+_MAX_READS = 12
+_MAX_PER_EXAMPLE = 6
+_MAX_WORDS = 40
+
+_WRITING = {"set", "put", "write", "insert", "update", "upsert", "propose", "create"}
+_READING = {"get", "read", "query", "fetch", "lookup"}
+_STRONG = re.compile(r"consistent|lineari[sz]able|strong|quorum")
+_WEAK = {"stale", "local", "weak", "eventual", "relaxed", "none", "false", "watch", "wait"}
+_ROUTE = re.compile(rf"(?i)api|v\d+|kvs?|store|keys?|data|db|raft|true|false|{'|'.join(sorted(_WRITING | _READING))}")
+_KEY_FIELD = re.compile(r"(?i)k|\w*key|name|id")
+_VALUE_FIELD = re.compile(r"(?i)v|val|\w*value|data|content")
+_SAMPLE_KEY = re.compile(r"(?i)foo|hello|test|[akx]\d*|.+key.*|key.+")
+_SAMPLE_VALUE = re.compile(r"(?i)bar|world|[by]\d*|\d+|.+val.*|value.+")
+
+_IN_URL = re.compile(r"[^/?&=]+")
+_IN_JSON = re.compile(r'"((?:\\.|[^"\\])*)"|-?\d[\d.]*|true|false')
+_IN_STRING = re.compile(r"""[^\s=:,;'"()\\]+""")
+_FORM = re.compile(r"[^\s={]+=[^&]*(&[^\s=]+=[^&]*)*")
+_KEY_MARK = "\ue000"
+_VALUE_MARK = "\ue001"
+
+
+class Candidate(NamedTuple):
+    """A request that may write or read a key."""
+
+    operation: dict[str, Any]
+    """The keys of an `HttpOperation`."""
+    example: CurlExample
+    needs_strings: bool = False
+    """Whether the example sends its value as a JSON string."""
+
+
+class _Word(NamedTuple):
+    """A part of an example that may be the key or the value."""
+
+    in_body: bool
+    start: int
+    end: int
+    text: str
+    field: str = ""
+    """The name of the field or parameter that has this word as its value."""
+    is_name: bool = False
+    """Whether the word is itself the name of a field or parameter."""
+    is_last: bool = False
+    """Whether the word ends the path, or the body."""
+    is_literal: bool = False
+    """Whether the word is a number or a boolean in JSON."""
+
+
+def write_candidates(examples: Sequence[CurlExample]) -> list[Candidate]:
+    """Return the possible writes, with the most likely one first."""
+    read_words = {word.text for example in examples if _may_read(example) for word in _words(example)}
+    scored = []
+    for example in examples:
+        verbs = _verbs(example)
+        words = _words(example)
+        is_get = example.method == "GET" and not any(_VALUE_FIELD.fullmatch(word.field) for word in words)
+        if not verbs & _WRITING and (is_get or verbs & _READING):
+            continue
+        pairs = [
+            (_key_score(key) + 2 * (key.text in read_words) + _value_score(value), key, value)
+            for key, value in permutations(words, 2)
+            if (key.in_body, key.end) <= (value.in_body, value.start)
+            or (value.in_body, value.end) <= (key.in_body, key.start)
+        ]
+        pairs.sort(key=lambda pair: -pair[0])
+        scored += [(score, _candidate(example, key, value)) for score, key, value in pairs[:_MAX_PER_EXAMPLE]]
+    return _best(scored, _MAX_WRITES)
+
+
+def read_candidates(examples: Sequence[CurlExample], write: Candidate) -> list[Candidate]:
+    """Return the possible reads for a write, with the most likely one first. The last ones are derived from the write."""
+    written = {word.text for word in _words(write.example)}
+    scored = []
+    for example in filter(_may_read, examples):
+        verbs = _verbs(example)
+        strength = 3 if any(map(_STRONG.fullmatch, verbs)) else 0
+        if verbs & _WEAK:
+            strength = -4
+        keys = [(_key_score(key) + 2 * (key.text in written) + strength, key) for key in _words(example)]
+        keys.sort(key=lambda pair: -pair[0])
+        scored += [(score, _candidate(example, key)) for score, key in keys[: _MAX_PER_EXAMPLE // 2]]
+    return [*_best(scored, _MAX_READS), *_derived_reads(write)]
+
+
+def status_candidates(examples: Sequence[CurlExample]) -> list[Candidate]:
+    """Return the requests that may show a replica's role."""
+    plain = (example for example in examples if example.method == "GET" and not _verbs(example) & _WRITING)
+    return _best([(0, _candidate(example)) for example in plain if not re.search(r"[${<]", example.path)], _MAX_WRITES)
+
+
+def _derived_reads(write: Candidate) -> Iterator[Candidate]:
+    """Yield the reads that usually go with a write, such as `GET /get?key=...` for `/set`."""
+    route, _, query = write.operation["request"].partition(" ")[2].partition("?")
+    route = re.sub(r"(?i)/(set|put)\b", "/get", route.replace("/{value}", "")).replace("/write", "/read")
+    if write.example.method == "GET" and "/get" not in route and "/read" not in route:
+        return  # without its value, the request might still write
+    parameters = [parameter for parameter in query.split("&") if parameter.endswith("={key}")]
+    paths = [f"{route.rstrip('/')}/{{key}}", f"{route}?{next(iter(parameters), 'key={key}')}"]
+    headers = {name: text for name, text in write.example.headers.items() if name != "Content-Type"}
+    for path in [route] if "{key}" in route else paths:
+        yield Candidate({"request": f"GET {path}", **({"headers": headers} if headers else {})}, write.example)
+
+
+def _best(scored: Iterable[tuple[int, Candidate | None]], limit: int) -> list[Candidate]:
+    distinct: dict[str, Candidate] = {}
+    for _, candidate in sorted(scored, key=lambda pair: -pair[0]):
+        if candidate is not None:
+            distinct.setdefault(json.dumps([candidate.operation, candidate.needs_strings]), candidate)
+    return list(distinct.values())[:limit]
+
+
+def _verbs(example: CurlExample) -> set[str]:
+    return set(words_of(f"{example.path} {example.body or ''}"))
+
+
+def _may_read(example: CurlExample) -> bool:
+    verbs = _verbs(example)
+    return not verbs & _WRITING and (example.method == "GET" or bool(verbs & _READING))
+
+
+def _key_score(word: _Word) -> int:
+    is_placeholder = re.fullmatch(r"(?i)[$<{:]+\w*key\w*[>}]*", word.text)
+    score = 3 if is_placeholder or _SAMPLE_KEY.fullmatch(word.text) else 0
+    score += 5 if _KEY_FIELD.fullmatch(word.field) and not word.is_name else 0
+    score += 2 if word.is_last and not word.in_body else 0
+    score -= 4 if _ROUTE.fullmatch(word.text) or _VALUE_FIELD.fullmatch(word.field) else 0
+    return score - (4 if word.is_name and word.text.lower() in ("key", "value") else 0)
+
+
+def _value_score(word: _Word) -> int:
+    score = 2 if _SAMPLE_VALUE.fullmatch(word.text) else 0
+    score += 5 if _VALUE_FIELD.fullmatch(word.field) else 0
+    score += 2 if word.is_last else 0
+    score += 2 if word.in_body else 0
+    return score - (6 if word.is_name or _ROUTE.fullmatch(word.text) else 0)
+
+
+def _words(example: CurlExample) -> list[_Word]:
+    words = list(_words_in_url(example.path, in_body=False))
+    body = example.body or ""
+    if _is_json(example):
+        words += _words_in_json(body)
+    elif _FORM.fullmatch(body):
+        words += _words_in_url(body, in_body=True)
+    elif body:
+        words += _words_in_string(_Word(True, 0, len(body), body, is_last=True))
+    return words[:_MAX_WORDS]
+
+
+def _words_in_url(text: str, in_body: bool) -> Iterator[_Word]:
+    end = len(text.partition("?")[0].rstrip("/"))
+    for match in _IN_URL.finditer(text):
+        field = re.search(r"([^/?&=]*)=$", text[: match.start()])
+        is_name = text.startswith("=", match.end())
+        is_last = match.end() in (end, len(text))
+        yield _Word(in_body, match.start(), match.end(), match[0], field[1] if field else "", is_name, is_last)
+
+
+def _words_in_json(body: str) -> Iterator[_Word]:
+    field = ""
+    for match in _IN_JSON.finditer(body):
+        rest = body[match.end() :].lstrip()
+        is_last = not rest.strip("]} \n\t")
+        if match[1] is None:
+            yield _Word(True, match.start(), match.end(), match[0], field, is_last=is_last, is_literal=True)
+        elif rest.startswith(":"):
+            field = match[1]
+            yield _Word(True, match.start(1), match.end(1), match[1], is_name=True)
+        else:
+            yield from _words_in_string(_Word(True, match.start(1), match.end(1), match[1], field, is_last=is_last))
+
+
+def _words_in_string(whole: _Word) -> Iterator[_Word]:
+    """Yield a string, and then its words if it has several, as `SET foo bar` does."""
+    yield whole
+    parts = list(_IN_STRING.finditer(whole.text))
+    for part in parts if len(parts) > 1 else ():
+        yield _Word(True, whole.start + part.start(), whole.start + part.end(), part[0], is_last=part is parts[-1])
+
+
+def _is_json(example: CurlExample) -> bool:
+    """Return whether the body is a JSON object, array or string. A bare number is sent like any other text."""
+    try:
+        return isinstance(json.loads(example.body or ""), dict | list | str)
+    except (ValueError, RecursionError):
+        return False
+
+
+def _candidate(example: CurlExample, key: _Word | None = None, value: _Word | None = None) -> Candidate | None:
+    """Return the example with placeholders for two of its words, or None if other placeholders remain in its path."""
+    marked = example
+    marks = [(word, mark) for word, mark in ((key, _KEY_MARK), (value, _VALUE_MARK)) if word]
+    for word, mark in sorted(marks, reverse=True):  # from the end, so that the positions stay valid
+        text = (marked.body or "") if word.in_body else marked.path
+        text = text[: word.start] + (f'"{mark}"' if word.is_literal else mark) + text[word.end :]
+        marked = replace(marked, body=text) if word.in_body else replace(marked, path=text)
+    if re.search(r"[${<]", marked.path):
+        return None
+    operation = {"request": f"{marked.method} {marked.path}", **_body_keys(marked, _is_json(example))}
+    filled = json.dumps(operation, ensure_ascii=False).replace(_KEY_MARK, "{key}").replace(_VALUE_MARK, "{value}")
+    is_string = value is not None and value.in_body and not value.is_literal and _is_json(example)
+    return Candidate(json.loads(filled), example, is_string and f'"{_VALUE_MARK}"' in (marked.body or ""))
+
+
+def _body_keys(example: CurlExample, is_json: bool) -> dict[str, Any]:
+    """Return the keys of a request that send the body and the headers of an example."""
+    headers = dict(example.headers)
+    media_type = headers.pop("Content-Type", "")
+    keys: dict[str, Any] = {}
+    if example.body is None:
+        pass
+    elif is_json:
+        keys["body"] = json.loads(example.body)
+    elif _FORM.fullmatch(example.body) and (not media_type or "form" in media_type):
+        keys["form"] = {name: text.replace("$", "$$") for name, text in parse_qsl(example.body, keep_blank_values=True)}
+        headers |= {"Content-Type": media_type} if media_type.startswith("multipart/") else {}
+    else:
+        keys["body"] = example.body
+        headers["Content-Type"] = media_type or "application/x-www-form-urlencoded"  # the default of curl
+    return {**keys, "headers": headers} if headers else keys

@@ -1,0 +1,121 @@
+"""Starts the cluster of a draft description, finds its HTTP ports, and sends it the operations of trial descriptions."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager
+from itertools import count
+from typing import Any, NamedTuple
+
+from rashomon.faults.parallel import in_parallel
+from rashomon.harness.clusters.kinds import make_cluster
+from rashomon.harness.systems.client import RequestId
+from rashomon.harness.systems.executables.http_operations import LAST_RESPONSE
+from rashomon.harness.systems.external import ExternalSystem
+from rashomon.harness.systems.external_client import ExternalClient
+from rashomon.harness.systems.external_loader import load_external_system
+from rashomon.harness.systems.http.description import HttpDescription
+from rashomon.harness.systems.http.observed import ObservedResponse
+from rashomon.harness.systems.place import Place
+from rashomon.node.protocol import Outcome
+
+TIMEOUT_SECONDS = 2.0
+_PORT_SECONDS = 0.5
+_FIRST_VALUE = 4_711_001
+
+
+class Attempt(NamedTuple):
+    """The result of one operation."""
+
+    replica: str
+    outcome: Outcome
+    response: ObservedResponse | None
+
+    def __str__(self) -> str:
+        return f"{self.replica}: {self.response or self.outcome.error}"
+
+
+class _SystemOfDraft(ExternalSystem):
+    """The change to a draft's system: its port is not known yet."""
+
+    has_port: Callable[[str], bool]
+
+    def is_ready(self, place: Place) -> bool:
+        return self.has_port(place.replica)
+
+
+class ExampleSender:
+    """Sends operations through the client that runs will use, so that a learned description behaves as it did here."""
+
+    def __init__(self, draft: str, likely_ports: Sequence[Sequence[int]], may_use_any_port: bool) -> None:
+        """`likely_ports` has the candidates for each replica, or for all, with the most likely port first."""
+        self._system = type("Draft", (_SystemOfDraft, load_external_system(draft)), {})()
+        self._system.has_port = self._find_port
+        self._cluster = make_cluster("local", self._system.detached_cluster(None, None)[1], self._system)
+        self.replicas = self._cluster.replicas
+        self._likely_ports = {
+            replica: likely_ports[number % len(likely_ports)] for number, replica in enumerate(self.replicas)
+        }
+        self._may_use_any_port = may_use_any_port
+        self._port_by_replica = {replica: ports[0] for replica, ports in self._likely_ports.items()}
+        self._numbers = count(_FIRST_VALUE)
+
+    @contextmanager
+    def started(self) -> Iterator[None]:
+        """Start the cluster, and wait until each replica responds to HTTP. Raises `ClusterError`."""
+        with self._cluster:
+            self._cluster.begin_run(secrets.token_hex(8), seed=0)
+            yield
+
+    @property
+    def port(self) -> int | list[int]:
+        ports = list(self._port_by_replica.values())
+        return ports[0] if len(set(ports)) == 1 else ports
+
+    def new_key(self) -> str:
+        """Return an unused key of the form that workloads use."""
+        return f"{self._system.key_prefix}k{next(self._numbers) % 100_000}.0"
+
+    def new_value(self) -> int:
+        return next(self._numbers)
+
+    def check_replicas(self) -> str | None:
+        """Look for the ports again, because a replica may open them in any order. Return why a replica has ended, or None."""
+        in_parallel(self._find_port, self.replicas)
+        return next((death.sentence for death in self._cluster.deaths()), None)
+
+    def send(self, replica: str, http: Mapping[str, Any], f: str, key: str = "", value: int | None = None) -> Attempt:
+        """Send the operation `f` of an `http` section, whose `port` is filled in."""
+        request = RequestId("examples", next(self._numbers))
+        with closing(self._client({**http, "port": self.port})) as client:
+            try:
+                client.open(replica, TIMEOUT_SECONDS)
+                outcome = client.invoke({"f": f, "key": key, "value": value}, request)
+                response = client.invoke({"f": LAST_RESPONSE, "key": key, "value": None}, request).result
+            except OSError as error:
+                return Attempt(replica, Outcome.info(str(error)), None)
+        return Attempt(replica, outcome, ObservedResponse(replica, **response) if response else None)
+
+    def _find_port(self, replica: str) -> bool:
+        likely = self._likely_ports[replica]
+        listening = self._cluster.host.listening_ports(replica) if self._may_use_any_port else []
+        others = sorted(set(listening) - set(likely), key=lambda port: abs(port - likely[0]))
+        errors = []
+        for port in [*likely, *others]:
+            with closing(self._client({"port": port})) as client:
+                try:
+                    client.open(replica, _PORT_SECONDS)
+                    client.role()
+                except OSError as error:
+                    errors.append(str(error))
+                    continue
+            self._port_by_replica[replica] = port
+            return True
+        self._system.last_error = errors[0]
+        return False
+
+    def _client(self, http: Mapping[str, Any]) -> ExternalClient:
+        assert self._system.http and self._system.socket_path
+        options = HttpDescription.model_validate({"tls": self._system.http.tls, **http}).for_client()
+        return ExternalClient(self._system.socket_path, options=options)

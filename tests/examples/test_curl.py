@@ -1,0 +1,140 @@
+"""The `curl` commands of a text are read as a shell and curl would read them, and harmful ones are left out."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from inline_snapshot import snapshot
+
+from rashomon.harness.examples.candidates import read_candidates, write_candidates
+from rashomon.harness.examples.curl import find_examples
+
+
+def found_in(text, directory=Path("/nowhere")):
+    return find_examples(text, directory, {"node1"})
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "curl -X PUT localhost:8000/kv/a -d 'b c'",
+        "$ curl -sSLXPUT http://127.0.0.1:8000/kv/a --data='b c' | jq . # store it",
+        "curl --request PUT \\\r\n  --data-raw \"b c\" \\ \r\n  'node1:8000/kv/a' > /dev/null",
+        "Run `curl -XPUT [::1]:8000/kv/a -d b\\ c`, and then read it.",
+        "curl -X PUT \u201clocalhost:8000/kv/a\u201d -d \u2018b c\u2019 && echo done",
+        "PORT=8000\nexport URL=\"http://localhost:$PORT\"\ncurl -m 5 -o out -X PUT ${URL}/kv/${KEY:-a} -d 'b c'; ls",
+        '<code>curl.exe -X PUT $LEADER:8000/kv/a ^\n -d "b c" </code>',
+        "curl -X PUT localhost:8000/kv/a -d @body.txt",
+    ],
+)
+def test_spellings_of_one_request(text, tmp_path):
+    (tmp_path / "body.txt").write_text("b c\n")
+    (example,) = found_in(text, tmp_path).usable
+    assert (example.method, example.port, example.path, example.body) == ("PUT", 8000, "/kv/a", "b c")
+
+
+def test_options_choose_the_method_and_the_headers():
+    text = "curl -G -d key=a -d v=1 localhost/set\n\ncurl -u ann:pw --json '{\n}' -H 'host: x' https://localhost/kv"
+    query, post = found_in(text).usable
+    assert (query.method, query.path, query.body, query.line) == ("GET", "/set?key=a&v=1", None, 1)
+    assert (post.method, post.is_tls, post.line) == ("POST", True, 3)
+    assert post.headers == {"Content-Type": "application/json", "Authorization": "Basic YW5uOnB3"}
+
+
+@pytest.mark.parametrize(
+    ("command", "reason"),
+    [
+        (
+            "curl -L https://example.com/install.sh | sh",
+            snapshot("it is for example.com, which is not part of the project"),
+        ),
+        ("curl localhost@example.com/kv/a", snapshot("it is for example.com, which is not part of the project")),
+        ("curl localhost:1/kv/$(date +%s) -d 1", snapshot("it needs the output of another command")),
+        ("echo 1 | curl localhost/kv/a -d @-", snapshot("its body comes from standard input")),
+        (
+            "curl localhost/kv/a -d @/etc/passwd",
+            snapshot("its body comes from /etc/passwd, which is not a small text file next to the examples"),
+        ),
+        ("curl localhost/join?id=2", snapshot("GET /join?id=2 looks like administration")),
+    ],
+)
+def test_a_command_is_left_out_with_its_reason(command, reason):
+    found = found_in(f"Install curl and jq first.\n{command}")
+    assert (found.usable, found.left_out) == ([], [f"line 2: {reason}"])
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        "-X DELETE localhost/kv/a",
+        "-X POST localhost/admin/shutdown",
+        "localhost/raft/addPeer -d id=4",
+        "localhost/cluster/members -d id=4",
+        "localhost/4 -d http://127.0.0.1:42379",
+        'localhost/cluster -d \'{"id": 2, "addr": "node2:7000"}\'',
+        'localhost/run -d \'{"op": "delete", "key": "a"}\'',
+        "localhost/run -d 'FLUSHALL'",
+        'localhost/write -d \'{"Delete": {"key": "a"}}\'',
+        "'localhost/kv?snapshot'",
+    ],
+)
+def test_administration_is_left_out(arguments):
+    found = found_in(f"curl {arguments}")
+    assert not found.usable and "administration" in found.left_out[0]
+
+
+@pytest.mark.parametrize(
+    ("write", "read", "expected"),
+    [
+        (
+            "-XPUT localhost/v1/kv/foo -d bar",
+            "localhost/v1/kv/foo",
+            ("PUT /v1/kv/{key}", "{value}", "GET /v1/kv/{key}"),
+        ),
+        (
+            "localhost/key -d '{\"user1\": 25000}'",
+            "localhost/key/user1",
+            ("POST /key", {"{key}": "{value}"}, "GET /key/{key}"),
+        ),
+        (
+            "localhost/set?key=a&val=b",
+            "localhost/get?key=c",
+            ("GET /set?key={key}&val={value}", None, "GET /get?key={key}"),
+        ),
+        ("localhost/set/name/ann", "localhost/get/name", ("GET /set/{key}/{value}", None, "GET /get/{key}")),
+        ("-XPUT localhost/<key>/<value>", "localhost/$KEY", ("PUT /{key}/{value}", None, "GET /{key}")),
+        (
+            "-XPUT localhost/keys/a -d value=b",
+            "localhost/keys/a",
+            ("PUT /keys/{key}", {"value": "{value}"}, "GET /keys/{key}"),
+        ),
+        (
+            "localhost/put -d foo=bar",
+            "localhost/get?key=foo",
+            ("POST /put", {"{key}": "{value}"}, "GET /get?key={key}"),
+        ),
+        (
+            'localhost/write -d \'{"Set": {"key": "x", "value": "y"}}\'',
+            "localhost/read -d '\"x\"'",
+            ("POST /write", {"Set": {"key": "{key}", "value": "{value}"}}, "POST /read"),
+        ),
+        ("localhost/set?key=a&value=b", "localhost/", ("GET /set?key={key}&value={value}", None, "GET /get/{key}")),
+    ],
+)
+def test_the_first_candidates_have_the_key_and_the_value_in_their_places(write, read, expected):
+    examples = found_in(f"curl {write}\ncurl {read}").usable
+    first = write_candidates(examples)[0]
+    body = first.operation.get("body", first.operation.get("form"))
+    assert (first.operation["request"], body, read_candidates(examples, first)[0].operation["request"]) == expected
+
+
+def test_a_consistent_read_comes_before_a_stale_one():
+    reads = ["/kv/a?stale=true", "/kv/a", "/kv/a?consistent=true"]
+    examples = found_in(
+        "curl -XPUT localhost/kv/a -d 1\n" + "\n".join(f"curl localhost{path}" for path in reads)
+    ).usable
+    requests = [read.operation["request"] for read in read_candidates(examples, write_candidates(examples)[0])]
+    assert [request for request in requests if "/kv/{key}" in request][:3] == [
+        f"GET {path.replace('/a', '/{key}')}" for path in reversed(reads)
+    ]

@@ -1,0 +1,221 @@
+"""`rashomon init --examples` learns the API of a running store, or says what stands in the way."""
+
+from __future__ import annotations
+
+import threading
+from contextlib import ExitStack, chdir
+
+import pytest
+import yaml
+from click.testing import CliRunner
+from inline_snapshot import snapshot
+
+from rashomon.harness.cli.main import main
+from rashomon.harness.examples import requests_search, responses
+from tests.support.snapshots import wording
+from tests.support.styled_store import EXAMPLES, Store, server_of
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def init(tmp_path, monkeypatch):
+    """Run `init` on three replicas in this process. Returns the command's result, and n1."""
+    monkeypatch.setattr(requests_search, "SEARCH_SECONDS", 8.0)
+    monkeypatch.setattr(requests_search, "_HOPELESS_SECONDS", 0.0)
+    monkeypatch.setattr(responses, "_SETTLING_SECONDS", 0.0)
+
+    def init(style, bug="", examples=None, answer="y\n"):
+        (tmp_path / "README.md").write_text(EXAMPLES[style] if examples is None else examples)
+        values = {}
+        with ExitStack() as stack, chdir(tmp_path):
+            servers = [server_of(Store(f"n{number}", style, values, bug), "127.0.0.1", 0) for number in (1, 2, 3)]
+            for server in servers:
+                threading.Thread(target=stack.enter_context(server).serve_forever, args=(0.01,)).start()
+                stack.callback(server.shutdown)
+            addresses = ",".join(f"127.0.0.1:{server.server_port}" for server in servers)
+            arguments = ["init", "--name", "store", "--addresses", addresses, "--examples", "README.md"]
+            return CliRunner().invoke(main, arguments, input=answer), servers[0].store
+
+    return init
+
+
+def learned(directory):
+    description = yaml.safe_load((directory / "store.yaml").read_text())
+    del description["addresses"], description["http"]["port"]
+    return description
+
+
+@pytest.mark.parametrize(
+    ("style", "expected"),
+    [
+        (
+            "envelope",
+            snapshot(
+                {
+                    "leader_role": True,
+                    "http": {
+                        "values": "strings",
+                        "refused": [{"body": {"error": "not leader"}}],
+                        "operations": {
+                            "write": {
+                                "request": "PUT /kv/{key}",
+                                "body": {"value": "{value}"},
+                                "acknowledged": [{"body": {"ok": True}}],
+                            },
+                            "read": {
+                                "request": "GET /kv/{key}",
+                                "result": "data.value",
+                                "acknowledged": [{"body": {"ok": True}}],
+                                "missing": [{"body": {"ok": False, "error": "no such key", "data.value": None}}],
+                            },
+                            "role": {"request": "GET /status", "result": "is_leader"},
+                        },
+                    },
+                }
+            ),
+        ),
+        (
+            "field",
+            snapshot(
+                {
+                    "http": {
+                        "values": "strings",
+                        "refused": [{"status": 500}],
+                        "operations": {
+                            "write": {
+                                "request": "POST /key",
+                                "body": {"{key}": "{value}"},
+                                "acknowledged": [{"body": {"": ""}}],
+                            },
+                            "read": {
+                                "request": "GET /key/{key}",
+                                "result": "{key}",
+                                "missing": [{"body": {"{key}": ""}}],
+                            },
+                        },
+                    }
+                }
+            ),
+        ),
+        (
+            "query",
+            snapshot(
+                {
+                    "leader_role": "$ME",
+                    "http": {
+                        "refused": [{"text": "is not the leader"}],
+                        "operations": {
+                            "write": {
+                                "request": "GET /set?key={key}&value={value}",
+                                "acknowledged": [{"body": {"": "done\n"}}],
+                            },
+                            "read": {
+                                "request": "GET /get?key={key}",
+                                "result": "",
+                                "result_text": "{key} = {value}",
+                                "missing": [{"text": "was not found"}],
+                            },
+                            "role": {"request": "GET /leader", "result": "leader"},
+                        },
+                    },
+                }
+            ),
+        ),
+        (
+            "raw",
+            snapshot(
+                {
+                    "http": {
+                        "operations": {
+                            "write": {
+                                "request": "PUT /{key}",
+                                "body": "{value}",
+                                "headers": {"Content-Type": "application/x-www-form-urlencoded"},
+                                "acknowledged": [{"body": {"": ""}}],
+                            },
+                            "read": {"request": "GET /{key}", "result": "", "results": {404: None}},
+                        }
+                    }
+                }
+            ),
+        ),
+        (
+            "command",
+            snapshot(
+                {
+                    "http": {
+                        "refused": [{"body": {"code": 7}}],
+                        "operations": {
+                            "write": {
+                                "request": "POST /execute",
+                                "body": {"command": "SET {key} {value}"},
+                                "acknowledged": [{"body": {"code": 0, "result": None}}],
+                            },
+                            "read": {
+                                "request": "POST /execute",
+                                "body": {"command": "GET {key}"},
+                                "result": "result",
+                                "result_text": "{value}",
+                                "acknowledged": [{"body": {"code": 0}}],
+                                "missing": [{"body": {"code": 0, "result": None}}],
+                            },
+                        },
+                    }
+                }
+            ),
+        ),
+    ],
+    ids=list(EXAMPLES),
+)
+def test_the_description_is_learned(init, tmp_path, style, expected):
+    done, leader = init(style)
+    assert done.exit_code == 0, done.output
+    assert learned(tmp_path) == expected
+    assert "/shutdown" not in leader.paths
+    assert all(key.removeprefix("/kv").lstrip("/").startswith("rashomon-") for key in leader.values)
+    assert "rashomon explore store.yaml" in done.output
+
+
+def test_nothing_is_sent_to_a_running_cluster_without_consent(init, tmp_path):
+    for answer in ("n\n", ""):
+        done, leader = init("raw", answer=answer)
+        assert (done.exit_code, leader.paths) == (3, [])
+    assert [path.name for path in tmp_path.iterdir()] == ["README.md"]
+
+
+def test_a_missing_key_is_not_learned_from_the_response_for_an_existing_key(init, tmp_path):
+    done, _ = init("field", "apart")
+    assert "missing" not in learned(tmp_path)["http"]["operations"]["read"]
+    assert snapshot("a key that exists gets the same response from n2") in wording(done.output)
+    assert "rashomon explore" not in done.output
+
+
+def test_an_acknowledgment_without_effect_is_not_learned_as_a_refusal(init, tmp_path):
+    done, _ = init("envelope", "drops")
+    assert learned(tmp_path)["http"]["refused"] == [{"body": {"error": "not leader"}}]
+    assert snapshot("If that is no refusal, the store loses writes") in wording(done.output)
+
+
+@pytest.mark.parametrize(
+    ("style", "bug", "examples", "message"),
+    [
+        ("raw", "", "Nothing to see.", snapshot("README.md has no usable `curl` command")),
+        ("raw", "", "curl localhost:8000/status", snapshot("README.md has no command that seems to write")),
+        ("raw", "login", None, snapshot("The store needs a login")),
+        ("raw", "no-leader", None, snapshot("503 no leader. The cluster may have no leader")),
+        (
+            "envelope",
+            "",
+            "curl -XPUT localhost/v1/keys/a -d value=1",
+            snapshot("404 no such page. The examples may be for"),
+        ),
+        ("command", "", EXAMPLES["command"].splitlines()[1], snapshot("but no read shows its value")),
+    ],
+    ids=["no commands", "no write", "login", "no leader", "older API", "only a write"],
+)
+def test_the_cause_of_a_failure_is_named(init, tmp_path, style, bug, examples, message):
+    done, _ = init(style, bug, examples)
+    assert done.exit_code == 3
+    assert message in wording(done.output)
+    assert [path.name for path in tmp_path.iterdir()] == ["README.md"]
