@@ -183,6 +183,10 @@ def test_a_poll_that_goes_back() -> None:
     )
 
 
+def test_a_poll_that_returns_an_offset_twice() -> None:
+    assert verdict(send("a", 0), poll(0, [0, "a"], [0, "a"])) == "violation"
+
+
 def test_a_long_response_is_shortened_to_the_wrong_part() -> None:
     pairs = [[number, number] for number in range(100)]
     calls = [*(send(*pair) for pair in pairs), poll(0, *pairs), poll(0, *pairs[:50], *pairs[51:])]

@@ -71,6 +71,16 @@ def test_a_violation_that_was_expected_passes_and_its_absence_fails(tmp_path: Pa
     assert cases[1].find("failure") is not None
 
 
+def test_a_pass_on_one_kind_of_cluster_does_not_replace_a_failure_on_another(tmp_path: Path) -> None:
+    for cluster, verdict in (("docker", "violation"), ("simulated", "valid")):
+        run = write_results(
+            tmp_path / cluster, case="a", cluster=cluster, verdict=verdict, as_expected=verdict == "valid"
+        )
+        path = write_junit(tmp_path, [run])
+    cases = ElementTree.parse(path).getroot().iter("testcase")
+    assert sorted(case.find("failure") is None for case in cases) == [False, True]
+
+
 def test_commands_share_the_file_of_a_campaign(tmp_path: Path) -> None:
     """Three runs with different cases write at the same time. Then one of the cases is written again."""
     directories = [write_results(tmp_path / name, verdict="valid", as_expected=True) for name in ("a", "b", "c")]
