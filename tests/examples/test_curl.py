@@ -12,7 +12,7 @@ from rashomon.harness.examples.curl import find_examples
 
 
 def found_in(text, directory=Path("/nowhere")):
-    return find_examples(text, directory, {"node1"})
+    return find_examples(text, directory, lambda host: host == "node1")
 
 
 @pytest.mark.parametrize(

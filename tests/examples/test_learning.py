@@ -191,6 +191,13 @@ def test_a_missing_key_is_not_learned_from_the_response_for_an_existing_key(init
     assert "rashomon explore" not in done.output
 
 
+def test_an_error_of_a_forwarding_replica_is_not_learned_as_a_missing_key(init, tmp_path):
+    done, _ = init("raw", "hides-404", "curl store-1:80/a -XPUT -d b")
+    read = learned(tmp_path)["http"]["operations"]["read"]
+    assert (read["results"], "missing" in read) == ({404: None}, False)
+    assert "rashomon explore" in done.output
+
+
 def test_an_acknowledgment_without_effect_is_not_learned_as_a_refusal(init, tmp_path):
     done, _ = init("envelope", "drops")
     assert learned(tmp_path)["http"]["refused"] == [{"body": {"error": "not leader"}}]

@@ -96,6 +96,8 @@ class Store:
         if method == "PUT":
             self.values[url.path] = body
             return 204, ""
+        if self.bug == "hides-404" and url.path not in self.values and not self.name.endswith("3"):
+            return 503, "the leader is unreachable"
         return (200, self.values[url.path]) if url.path in self.values else (404, "")
 
     def command(self, method, url, body):

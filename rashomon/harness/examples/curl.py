@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 import re
 import shlex
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 from urllib.parse import quote
@@ -74,8 +74,8 @@ class _LeftOut(Exception):
     """A command must not be sent, or cannot be."""
 
 
-def find_examples(text: str, directory: Path, own_hosts: Collection[str] = ()) -> FoundExamples:
-    """Return the commands of a text that are for loopback or `own_hosts`. `@file` names a file in `directory`."""
+def find_examples(text: str, directory: Path, is_own_host: Callable[[str], bool]) -> FoundExamples:
+    """Return the commands of a text that are for loopback or the project's hosts. `@file` names a file in `directory`."""
     found = FoundExamples()
     text = text.replace("\r\n", "\n").translate(_TYPOGRAPHY)
     variables: dict[str, str] = {}
@@ -91,7 +91,7 @@ def find_examples(text: str, directory: Path, own_hosts: Collection[str] = ()) -
         position = start.start()
         words = [_expand(word, variables) for word in _words(text[start.end() : start.end() + _MAX_COMMAND_LENGTH])]
         try:
-            if example := _parse(line, words, directory, own_hosts):
+            if example := _parse(line, words, directory, is_own_host):
                 found.usable.append(example)
         except _LeftOut as reason:
             found.left_out.append(f"line {line}: {reason}")
@@ -129,7 +129,7 @@ def _options(words: list[str]) -> Iterator[tuple[str, str]]:
             yield "url", word
 
 
-def _parse(line: int, words: list[str], directory: Path, own_hosts: Collection[str]) -> CurlExample | None:
+def _parse(line: int, words: list[str], directory: Path, is_own_host: Callable[[str], bool]) -> CurlExample | None:
     """Return the request of a command, or None if the words are prose. Raises `_LeftOut`."""
     options = list(_options(words))
     given = dict(options)
@@ -138,7 +138,7 @@ def _parse(line: int, words: list[str], directory: Path, own_hosts: Collection[s
     if url is None or not re.search(r"[/:$]|localhost", address):
         return None
     scheme, login, host, port, path = url.groups("")
-    if not (_LOOPBACK.fullmatch(host.lower()) or host in own_hosts or re.search(r"[$<{]", host)):
+    if not (_LOOPBACK.fullmatch(host.lower()) or is_own_host(host) or re.search(r"[$<{]", host)):
         raise _LeftOut(f"it is for {shorten(host, 40)}, which is not part of the project")
     if any("$(" in word or "`" in word for word in words):
         raise _LeftOut("it needs the output of another command")

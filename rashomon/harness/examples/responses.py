@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
@@ -12,6 +13,7 @@ from rashomon.harness.examples.requests_search import WorkingRequests
 from rashomon.harness.examples.sender import Attempt, ExampleSender
 from rashomon.harness.systems.http.observed import (
     ObservedResponse,
+    ResponsePattern,
     distinguishing_pattern,
     strict_pattern,
 )
@@ -21,6 +23,8 @@ _SETTLING_SECONDS = 15.0
 _REPLICATION_SECONDS = 1.0
 _POLL_SECONDS = 0.05
 _NOT_FOUND = 404
+_SAYS_MISSING = re.compile(r"(?i)not.?found|no.?such|exist|missing|(unknown|no|invalid).?(key|value)|empty")
+_UNKNOWN_MISSING_KEY = "Cannot tell how the store says that a key does not exist"
 
 
 @dataclass
@@ -136,33 +140,43 @@ def _interpret(survey: _Survey, requests: WorkingRequests) -> LearnedResponses:
 
 def _learn_missing_key(survey: _Survey, path: str, learned: LearnedResponses) -> Callable[[ObservedResponse], bool]:
     """Learn how a replica says that a key does not exist. Return the test for such a response."""
-    responses = _responses(survey.missing)
-    if len(responses) < len(survey.missing):
-        silent = next(attempt for attempt in survey.missing if attempt.response is None)
-        learned.problems.append(f"Cannot tell how the store says that a key does not exist: {silent}")
+    # A replica that forwards the read may turn the leader's response into another error.
+    responses = list(filter(_may_mean_missing, _responses(survey.missing)))
+    responses = [response for response in responses if response.status == responses[0].status]
+    pattern = _pattern_of_missing_key(responses, path) if responses else {}
+    if not pattern:
+        learned.problems.append(f"{_UNKNOWN_MISSING_KEY}: {survey.missing[0]}")
         return lambda _: False
     first = responses[0]
-    pattern = strict_pattern(responses)
-    has_empty_result = all(response.matches({"body": {path: first.fields.get(path)}}) for response in responses)
-    if first.status < 300 and has_empty_result and "text" not in pattern:
-        pattern["body"] = {**pattern.get("body", {}), path: first.fields.get(path)}
-    if first.status >= 300:
-        pattern = {"status": first.status, **pattern}
-    is_telling = pattern and (first.status in (_NOT_FOUND, *range(200, 300)) or pattern.get("text") or first.body)
-    if not is_telling or not all(response.matches(pattern) for response in responses):
-        learned.problems.append(f"Cannot tell how the store says that a key does not exist: {_quote(first)}")
-        return lambda _: False
+    read_keys = learned.keys_by_operation["read"]
     others = (*_responses(survey.failed_reads), *survey.values)
     if alike := next((response for response in others if response.matches(pattern)), None):
         learned.problems.append(
-            f"Cannot tell how the store says that a key does not exist, because a key that exists gets the same response "
-            f"from {_quote(alike)}. The replicas may not have formed a cluster, or only the leader may serve reads"
+            f"{_UNKNOWN_MISSING_KEY}, because a key that exists gets the same response from {_quote(alike)}. The replicas "
+            "may not have formed a cluster, or only the leader may serve reads"
         )
     elif pattern in ({"status": first.status}, {"status": first.status, "body": {"": ""}}):
-        learned.keys_by_operation["read"]["results"] = LearnedKey({first.status: None}, _quote(first))
-    elif "acknowledged" in learned.keys_by_operation["read"] or not all(map(_returns_null, survey.missing)):
-        learned.keys_by_operation["read"]["missing"] = LearnedKey([pattern], _quote(first))
+        read_keys["results"] = LearnedKey({first.status: None}, _quote(first))
+    elif "acknowledged" in read_keys or not all(map(_returns_null, survey.missing)):
+        read_keys["missing"] = LearnedKey([pattern], _quote(first))
     return lambda response: response.matches(pattern)
+
+
+def _may_mean_missing(response: ObservedResponse) -> bool:
+    """Return whether a response can be trusted to mean no such key. Other errors may also have other causes."""
+    return response.status < 300 or response.status == _NOT_FOUND or _SAYS_MISSING.search(str(response)) is not None
+
+
+def _pattern_of_missing_key(responses: Sequence[ObservedResponse], path: str) -> ResponsePattern:
+    first = responses[0]
+    pattern = strict_pattern(responses)
+    if first.status >= 300:
+        is_specific = pattern or first.status == _NOT_FOUND
+        return {"status": first.status, **pattern} if is_specific else {}
+    empty_result = {path: first.fields.get(path)}
+    if "text" not in pattern and all(response.matches({"body": empty_result}) for response in responses):
+        pattern["body"] = {**pattern.get("body", {}), **empty_result}
+    return pattern
 
 
 def _learn_refusals(

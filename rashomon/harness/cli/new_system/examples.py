@@ -5,7 +5,8 @@ from __future__ import annotations
 import re
 import shlex
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -73,15 +74,14 @@ def _find_in_file(path: Path, start: ReplicaSetup) -> FoundExamples:
         raise BadInput(
             f"{path} has more than {_MAX_CHARACTERS:,} characters: copy its `curl` commands to a smaller file"
         )
-    return find_examples(text, path.parent, set(_own_hosts(start)))
+    return find_examples(text, path.parent, partial(_is_own_host, start))
 
 
-def _own_hosts(start: ReplicaSetup) -> Iterator[str]:
-    for address in start.keys.get("addresses", ()):
-        yield re.sub(r":\d+$", "", address)
-    for service in start.compose.project.services.values() if start.compose else ():
-        yield service.name
-        yield from (str(service.keys[key]) for key in ("container_name", "hostname") if key in service.keys)
+def _is_own_host(start: ReplicaSetup, host: str) -> bool:
+    """Return whether a host belongs to the project. Without a Compose file, any name without a domain may be a replica."""
+    if start.compose:
+        return any(service.is_named_in(host) for service in start.compose.project.services.values())
+    return "." not in host or any(host == re.sub(r":\d+$", "", address) for address in start.keys.get("addresses", ()))
 
 
 def _ask_before_writing(addresses: Sequence[str], commands: str) -> None:

@@ -98,7 +98,8 @@ def as_flow_yaml(value: Any) -> str:
     """Format a value as YAML on one line."""
     text: str = yaml.safe_dump([value], default_flow_style=True, sort_keys=False, allow_unicode=True, width=10_000)
     line = text.strip()[1:-1]
-    return json.dumps(value, ensure_ascii=False) if "\n" in line else line
+    is_awkward = "\n" in line or "? '' :" in line  # PyYAML writes an empty key like that
+    return json.dumps(value, ensure_ascii=False) if is_awkward else line
 
 
 def _conditions(responses: Sequence[ObservedResponse], others: Sequence[ObservedResponse]) -> Iterator[ResponsePattern]:
