@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.examples.candidates import read_candidates, write_candidates
+from rashomon.harness.examples.candidates import read_candidates, status_candidates, write_candidates
 from rashomon.harness.examples.curl import find_examples
 
 
@@ -61,7 +61,9 @@ def test_options_choose_the_method_and_the_headers():
 )
 def test_a_command_is_left_out_with_its_reason(command, reason):
     found = found_in(f"Install curl and jq first.\n{command}")
-    assert (found.usable, found.left_out) == ([], [f"line 2: {reason}"])
+    (phrase,) = found.left_out
+    assert not found.usable and phrase.startswith("line 2: ")
+    assert phrase.removeprefix("line 2: ") == reason
 
 
 @pytest.mark.parametrize(
@@ -77,6 +79,12 @@ def test_a_command_is_left_out_with_its_reason(command, reason):
         "localhost/run -d 'FLUSHALL'",
         'localhost/write -d \'{"Delete": {"key": "a"}}\'',
         "'localhost/kv?snapshot'",
+        "localhost/step-down",
+        "localhost/shut_down",
+        "localhost/cleardb",
+        "-XPUT 'localhost/kv/a?_method=DELETE' -d 1",
+        'localhost/exec -d \'{"sql": "DELETE FROM kv WHERE 1"}\'',
+        "localhost/exec -d q=DROP+TABLE+kv",
     ],
 )
 def test_administration_is_left_out(arguments):
@@ -138,3 +146,29 @@ def test_a_consistent_read_comes_before_a_stale_one():
     assert [request for request in requests if "/kv/{key}" in request][:3] == [
         f"GET {path.replace('/a', '/{key}')}" for path in reversed(reads)
     ]
+
+
+@pytest.mark.parametrize(
+    "value", [r'"one\ntwo"', r'"\u0041bc d"', "1e5", "-1.5e-3", '"a=b: \\"c\\""', "[[], {}]", "null"]
+)
+def test_any_json_value_gives_candidates(value):
+    assert write_candidates(found_in(f"curl -XPUT localhost/kv/a -d '{{\"value\": {value}}}'").usable)
+
+
+def test_only_a_request_about_the_status_is_sent_unchanged():
+    examples = found_in(
+        "curl localhost/explode\ncurl localhost/status/nuke\ncurl localhost/raft/status?pretty=1"
+    ).usable
+    assert [candidate.operation["request"] for candidate in status_candidates(examples)] == [
+        "GET /raft/status?pretty=1"
+    ]
+
+
+def test_a_hidden_file_is_not_read(tmp_path):
+    (tmp_path / ".aws").mkdir()
+    (tmp_path / ".aws/credentials").write_text("secret")
+    assert not found_in("curl localhost/kv/a -d @.aws/credentials", tmp_path).usable
+
+
+def test_variables_cannot_exceed_the_limit_on_a_command():
+    assert found_in(f"A={'x' * 3000}\ncurl localhost/$A/$A").left_out == ["line 2: it has more than 4,000 characters"]

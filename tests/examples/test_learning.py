@@ -67,7 +67,9 @@ def learned(directory):
                                 "request": "GET /kv/{key}",
                                 "result": "data.value",
                                 "acknowledged": [{"body": {"ok": True}}],
-                                "missing": [{"body": {"ok": False, "error": "no such key", "data.value": None}}],
+                                "missing": [
+                                    {"status": 200, "body": {"ok": False, "error": "no such key", "data.value": None}}
+                                ],
                             },
                             "role": {"request": "GET /status", "result": "is_leader"},
                         },
@@ -91,7 +93,7 @@ def learned(directory):
                             "read": {
                                 "request": "GET /key/{key}",
                                 "result": "{key}",
-                                "missing": [{"body": {"{key}": ""}}],
+                                "missing": [{"status": 200, "body": {"{key}": "", "error": None, "message": None}}],
                             },
                         },
                     }
@@ -114,7 +116,7 @@ def learned(directory):
                                 "request": "GET /get?key={key}",
                                 "result": "",
                                 "result_text": "{key} = {value}",
-                                "missing": [{"text": "was not found"}],
+                                "missing": [{"status": 200, "text": "was not found"}],
                             },
                             "role": {"request": "GET /leader", "result": "leader"},
                         },
@@ -158,7 +160,7 @@ def learned(directory):
                                 "result": "result",
                                 "result_text": "{value}",
                                 "acknowledged": [{"body": {"code": 0}}],
-                                "missing": [{"body": {"code": 0, "result": None}}],
+                                "missing": [{"status": 200, "body": {"code": 0, "result": None}}],
                             },
                         },
                     }

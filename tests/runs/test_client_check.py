@@ -82,6 +82,14 @@ def test_the_advice_for_a_missing_key_can_be_followed(tmp_path):
 
 
 @pytest.mark.long
+def test_the_check_waits_for_the_first_election(tmp_path):
+    require_networks()
+    describe(tmp_path, "envelope slow-election", ENVELOPE)
+    code, output = run(tmp_path)
+    assert code == 2 and "refused: [{body: {ok: false}}]" in output, output
+
+
+@pytest.mark.long
 def test_a_follower_that_acknowledges_and_drops_writes_is_a_violation(tmp_path):
     require_networks()
     describe(tmp_path, "envelope drops", f"{ENVELOPE}  refused: [{{body: {{error: not leader}}}}]\n")

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import sys
+import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qsl, urlsplit
 
@@ -39,8 +40,12 @@ class Store:
 
     def __init__(self, name, style, values, bug=""):
         self.name, self.style, self.values, self.bug = name, style, values, bug
-        self.leads = name == "n1" and bug != "no-leader"
         self.paths = []
+        self.elected_at = time.monotonic() + (6 if bug == "slow-election" else 0)
+
+    @property
+    def leads(self):
+        return self.name == "n1" and self.bug != "no-leader" and time.monotonic() >= self.elected_at
 
     def respond(self, method, url, body):
         self.paths.append(url.path)

@@ -12,8 +12,14 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.systems.description import Description
 from rashomon.harness.systems.executables.http_requests import UserRequests
-from rashomon.harness.systems.http.observed import ObservedResponse, distinguishing_pattern, strict_pattern
+from rashomon.harness.systems.http.observed import (
+    ObservedResponse,
+    distinguishing_pattern,
+    pattern_of_missing_key,
+    strict_pattern,
+)
 from tests.support.http_service import described, exchange, service, session_of
+from tests.support.snapshots import wording
 
 ENVELOPE = """
 refused: [{body: {error: not leader}}]
@@ -44,6 +50,7 @@ def send(directory, http, f, status, body, value=None):
         ("read", 200, {"ok": True}, {"ok": None}),
         ("read", 500, b"no such key", {"ok": None}),
         ("read", 500, b"disk on fire", "info"),
+        ("read", 503, {"ok": True}, "info"),
         ("read", 200, {"ok": True, "error": "not leader"}, "refused"),
     ],
 )
@@ -79,7 +86,9 @@ def test_a_value_within_a_longer_string(tmp_path):
     assert send(tmp_path, http, "append", 200, b"", 5)[1] == '{"query": "{ kv {value} }"}'
     assert send(tmp_path, http, "read", 200, b"k5.0 = 5\n")[0] == {"ok": 5}
     error = OperationError.parse(send(tmp_path, http, "read", 200, b"try again")[0]["info"])
-    assert error.is_mistake and snapshot("has a result that is not like `{key} = {value}`: try again") in error.message
+    assert error.is_mistake and snapshot("has a result that is not like `{key} = {value}`: try again") in wording(
+        error.message
+    )
 
 
 def test_each_replica_can_have_a_port(tmp_path):
@@ -121,6 +130,7 @@ def responses(*bodies, first=1):
         ([{"redirect": "n1:80"}], [{}], {"text": '"redirect"'}),
         ([{"index": -1}, {"index": -1}], [{"index": 7}], {"body": {"index": -1}}),
         ([{"ok": True, "node": 3}], [{"ok": True, "node": 1}, {"ok": True, "node": 2}], None),
+        ([{"ok": True, "node": 2}], [{"ok": True, "node": 1}], None),
         (["stored on n2", "stored on n3"], ["stored on n1"], None),
     ],
 )
@@ -131,3 +141,22 @@ def test_a_refusal_differs_in_more_than_the_name_of_its_replica(refusals, succes
 def test_a_strict_pattern_leaves_out_what_a_failover_changes():
     body = {"ok": True, "error": "", "term": 1, "leader": "alpha", "message": "stored at index 5"}
     assert strict_pattern(responses(body)) == {"body": {"ok": True, "error": ""}, "text": "stored at index"}
+
+
+@pytest.mark.parametrize("missing", [{}, {"value": ""}, {"ok": True}])
+@pytest.mark.parametrize("status", [200, 503])
+def test_an_error_is_not_taken_for_a_missing_key(missing, status):
+    pattern = pattern_of_missing_key(responses(missing), "value")
+    assert responses(missing)[0].matches(pattern)
+    assert not ObservedResponse("n1", "k", status, {"value": missing.get("value"), "error": "no leader"}).matches(
+        pattern
+    )
+
+
+def test_a_status_in_results_is_no_refusal_by_itself(tmp_path):
+    http = """
+        refused: [{status: 404}, {text: not leader}]
+        operations: {read: {request: "GET /{key}", result: "", results: {404: null}}}
+    """
+    assert send(tmp_path, http, "read", 404, b"")[0] == {"ok": None}
+    assert "info" in send(tmp_path, http, "read", 404, b"not leader")[0]

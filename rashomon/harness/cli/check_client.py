@@ -135,10 +135,10 @@ def _print_success(out: Console, case: RunSpec, result: RunResult) -> None:
     if not case.probes_client:
         out.print(f"The client of {name} [green]passed its check[/] ({operations}).")
         print_advice(out, result, verbose=False)
-        return
-    out.print(f"The client of {name} [green]works[/] with {counted(case.replicas, 'replica')} ({operations}).")
-    if result.verdict == "violation":
-        print_plain(out, f"  This check had no faults, but already shows a violation: {result.report}")
+    elif result.verdict == "violation":
+        print_plain(out, f"The check of the client had no faults, but already shows a violation: {result.report}")
+    else:
+        out.print(f"The client of {name} [green]works[/] with {counted(case.replicas, 'replica')} ({operations}).")
 
 
 def _print_result(out: Console, result: RunResult, verdict: ClientVerdict) -> None:

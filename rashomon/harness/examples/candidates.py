@@ -22,14 +22,18 @@ _READING = {"get", "read", "query", "fetch", "lookup"}
 _STRONG = re.compile(r"consistent|lineari[sz]able|strong|quorum")
 _WEAK = {"stale", "local", "weak", "eventual", "relaxed", "none", "false", "watch", "wait"}
 _ROUTE = re.compile(rf"(?i)api|v\d+|kvs?|store|keys?|data|db|raft|true|false|{'|'.join(sorted(_WRITING | _READING))}")
+_STATUS = re.compile(
+    r"stat(us|s|e)|(is)?leader|master|role|info|health\w*|raft|cluster|metrics|nodes?|self|whoami|debug"
+)
 _KEY_FIELD = re.compile(r"(?i)k|\w*key|name|id")
 _VALUE_FIELD = re.compile(r"(?i)v|val|\w*value|data|content")
 _SAMPLE_KEY = re.compile(r"(?i)foo|hello|test|[akx]\d*|.+key.*|key.+")
 _SAMPLE_VALUE = re.compile(r"(?i)bar|world|[by]\d*|\d+|.+val.*|value.+")
 
 _IN_URL = re.compile(r"[^/?&=]+")
-_IN_JSON = re.compile(r'"((?:\\.|[^"\\])*)"|-?\d[\d.]*|true|false')
-_IN_STRING = re.compile(r"""[^\s=:,;'"()\\]+""")
+_IN_JSON = re.compile(r'"((?:\\.|[^"\\])*)"|-?\d[\d.eE+-]*|true|false')
+_IN_STRING = re.compile(r"""\\u\w{4}|\\.|([^\s=:,;'"()\\]+)""")
+"""Matches a word, which is its group, or an escape."""
 _FORM = re.compile(r"[^\s={]+=[^&]*(&[^\s=]+=[^&]*)*")
 _KEY_MARK = "\ue000"
 _VALUE_MARK = "\ue001"
@@ -100,8 +104,12 @@ def read_candidates(examples: Sequence[CurlExample], write: Candidate) -> list[C
 
 def status_candidates(examples: Sequence[CurlExample]) -> list[Candidate]:
     """Return the requests that may show a replica's role."""
-    plain = (example for example in examples if example.method == "GET" and not _verbs(example) & _WRITING)
-    return _best([(0, _candidate(example)) for example in plain if not re.search(r"[${<]", example.path)], _MAX_WRITES)
+    queries = [example for example in examples if example.method == "GET" and not _verbs(example) & _WRITING]
+    # These requests are sent unchanged, so a path that may do anything else is left alone.
+    about_status = [
+        query for query in queries if query.path == "/" or any(map(_STATUS.fullmatch, words_of(_route(query))[-1:]))
+    ]
+    return _best([(0, _candidate(example)) for example in about_status], _MAX_READS)
 
 
 def _derived_reads(write: Candidate) -> Iterator[Candidate]:
@@ -123,6 +131,10 @@ def _best(scored: Iterable[tuple[int, Candidate | None]], limit: int) -> list[Ca
         if candidate is not None:
             distinct.setdefault(json.dumps([candidate.operation, candidate.needs_strings]), candidate)
     return list(distinct.values())[:limit]
+
+
+def _route(example: CurlExample) -> str:
+    return example.path.partition("?")[0]
 
 
 def _verbs(example: CurlExample) -> set[str]:
@@ -165,11 +177,13 @@ def _words(example: CurlExample) -> list[_Word]:
 
 def _words_in_url(text: str, in_body: bool) -> Iterator[_Word]:
     end = len(text.partition("?")[0].rstrip("/"))
+    previous = ""
     for match in _IN_URL.finditer(text):
-        field = re.search(r"([^/?&=]*)=$", text[: match.start()])
+        field = previous if text.endswith("=", 0, match.start()) else ""
+        previous = match[0]
         is_name = text.startswith("=", match.end())
         is_last = match.end() in (end, len(text))
-        yield _Word(in_body, match.start(), match.end(), match[0], field[1] if field else "", is_name, is_last)
+        yield _Word(in_body, match.start(), match.end(), match[0], field, is_name, is_last)
 
 
 def _words_in_json(body: str) -> Iterator[_Word]:
@@ -189,7 +203,7 @@ def _words_in_json(body: str) -> Iterator[_Word]:
 def _words_in_string(whole: _Word) -> Iterator[_Word]:
     """Yield a string, and then its words if it has several, as `SET foo bar` does."""
     yield whole
-    parts = list(_IN_STRING.finditer(whole.text))
+    parts = [part for part in _IN_STRING.finditer(whole.text) if part[1]]
     for part in parts if len(parts) > 1 else ():
         yield _Word(True, whole.start + part.start(), whole.start + part.end(), part[0], is_last=part is parts[-1])
 

@@ -7,8 +7,9 @@ import re
 import shlex
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from itertools import pairwise
 from pathlib import Path
-from urllib.parse import quote
+from urllib.parse import quote, unquote_plus
 
 from rashomon.harness.text import shorten
 
@@ -36,13 +37,17 @@ _UNSENT_HEADERS = ("host", "content-length", "accept-encoding", "connection")
 
 _ACTIONS = re.compile(
     r"(un|re)?join\w*|leave|shutdown|halt|kill|crash|stop|start|restart|exit|quit|pause|resume|suspend|init\w*|bootstrap|"
-    r"del|delete\w*|remove\w*|rm|drop|reset|flush\w*|purge|clear|wipe|destroy|truncate|snapshot|backup|restore|compact\w*|"
+    r"del|delete\w*|remove\w*|rm|drop\w*|reset\w*|flush\w*|purge\w*|clear\w*|wipe\w*|destroy|truncate|snapshot|backup|restore|compact\w*|"
     r"defrag\w*|transfer\w*|stepdown|promote|demote|elect|failover|partition|isolate|reshard|rebalance|migrate|"
-    r"add(voter|node|peer|member|learner|server)|log(in|out)|signin"
+    r"erase\w*|terminate|alter|add(voter|node|peer|member|learner|server)|log(in|out)|signin"
 )
 _SUBJECTS = re.compile(r"admin|members?(hip)?|peers?|nodes?|voters?|learners?|config\w*|conf|debug|maintenance|auth")
 """Matches the words of a path under which only a GET is harmless."""
-_COMMAND_FIELD = re.compile(r"""(?i)\b(?:op|operation|action|cmd|command|method|type)["']?\s*[:=]\s*["']?([\w-]+)""")
+_COMMAND_FIELD = re.compile(
+    r"""(?i)(?<![a-z])(?:op|operation|action|cmd|command|method|type)["']?\s*[:=]\s*["']?([\w-]+)"""
+)
+_VERB = re.compile(r"""(?:(?:^|&)(?=\w+(?:&|$))|(?:^|[&="])(?=\w+(?: |"\s*:\s*\{)))(\w+)""")
+"""Matches a word that begins a statement, names a JSON object, or stands alone."""
 
 
 @dataclass
@@ -131,6 +136,8 @@ def _options(words: list[str]) -> Iterator[tuple[str, str]]:
 
 def _parse(line: int, words: list[str], directory: Path, is_own_host: Callable[[str], bool]) -> CurlExample | None:
     """Return the request of a command, or None if the words are prose. Raises `_LeftOut`."""
+    if sum(map(len, words)) > _MAX_COMMAND_LENGTH:
+        raise _LeftOut(f"it has more than {_MAX_COMMAND_LENGTH:,} characters")
     options = list(_options(words))
     given = dict(options)
     address = next((text for name, text in options if name == "url"), "")
@@ -180,7 +187,9 @@ def _read(directory: Path, name: str) -> str:
     """Return the content of a small file below `directory`. Other files may hold the user's secrets."""
     try:
         path = (directory / name).resolve()
-        is_near = path.is_relative_to(directory.resolve()) and not path.name.startswith(".")
+        is_near = path.is_relative_to(directory.resolve()) and not re.search(
+            r"(^|/)\.", str(path.relative_to(directory.resolve()))
+        )
         if is_near and path.is_file() and path.stat().st_size <= _MAX_COMMAND_LENGTH:
             return path.read_text("utf-8-sig").strip()
     except (OSError, ValueError):
@@ -212,13 +221,13 @@ def words_of(text: str) -> list[str]:
 
 
 def _is_administration(example: CurlExample) -> bool:
-    route = example.path.partition("?")[0]
-    commands = _COMMAND_FIELD.findall(f"{example.path} {example.body or ''}")
-    first_words = re.findall(r'^\W*(\w+)(?= |"\s*:\s*\{|$)', example.body or "")
-    words = words_of(" ".join([route, *commands, *first_words, *re.findall(r"[?&](\w+)(?![\w=])", example.path)]))
-    if example.method not in ("GET", "PUT", "POST", "PATCH") or any(map(_ACTIONS.fullmatch, words)):
+    route, _, query = example.path.partition("?")
+    data = unquote_plus(f"{query}&{example.body or ''}")
+    words = words_of(" ".join([route, *_COMMAND_FIELD.findall(data), *_VERB.findall(data)]))
+    joined = map("".join, pairwise(words))  # as in `step-down`
+    if example.method not in ("GET", "PUT", "POST", "PATCH") or any(map(_ACTIONS.fullmatch, [*words, *joined])):
         return True
-    names_member = re.search(r"\w+://|[a-z\d]:\d{4,5}\b", f"{example.path} {example.body or ''}".replace('":', " "))
+    names_member = re.search(r"\w://|[a-z\d]:\d{4,5}\b", data.replace('":', " "))
     is_change = example.method != "GET" or "add" in words
-    names = words_of(re.sub(r"[^/]*\d[^/]*", "", route))  # a word with a number, such as `user1`, is data
+    names = words_of(" ".join(part for part in route.split("/") if not re.search(r"\d", part)))  # `node1` is data
     return bool(names_member) or (is_change and any(map(_SUBJECTS.fullmatch, names)))

@@ -80,7 +80,8 @@ class RequestSearch:
 
     def _most_likely(self, found: WorkingRequests, position: int) -> WorkingRequests:
         """Try the likelier candidates again, because they may only have come before the election."""
-        return next(filter(None, map(self._try, range(position))), found)
+        in_time = (earlier for earlier in range(position) if time.monotonic() < self._deadline)
+        return next(filter(None, map(self._try, in_time)), found)
 
     def _try(self, position: int) -> WorkingRequests | None:
         sender = self._sender

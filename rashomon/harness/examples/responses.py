@@ -6,6 +6,7 @@ import re
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from http import HTTPStatus
 from typing import Any
 
 from rashomon.faults.parallel import in_parallel
@@ -13,8 +14,8 @@ from rashomon.harness.examples.requests_search import WorkingRequests
 from rashomon.harness.examples.sender import Attempt, ExampleSender
 from rashomon.harness.systems.http.observed import (
     ObservedResponse,
-    ResponsePattern,
     distinguishing_pattern,
+    pattern_of_missing_key,
     strict_pattern,
 )
 
@@ -22,7 +23,6 @@ _SETTLING_SECONDS = 15.0
 """The time that the other replicas have to join and to catch up, after one has served a write and a read."""
 _REPLICATION_SECONDS = 1.0
 _POLL_SECONDS = 0.05
-_NOT_FOUND = 404
 _SAYS_MISSING = re.compile(r"(?i)not.?found|no.?such|exist|missing|(unknown|no|invalid).?(key|value)|empty")
 _UNKNOWN_MISSING_KEY = "Cannot tell how the store says that a key does not exist"
 
@@ -143,7 +143,7 @@ def _learn_missing_key(survey: _Survey, path: str, learned: LearnedResponses) ->
     # A replica that forwards the read may turn the leader's response into another error.
     responses = list(filter(_may_mean_missing, _responses(survey.missing)))
     responses = [response for response in responses if response.status == responses[0].status]
-    pattern = _pattern_of_missing_key(responses, path) if responses else {}
+    pattern = pattern_of_missing_key(responses, path) if responses else None
     if not pattern:
         learned.problems.append(f"{_UNKNOWN_MISSING_KEY}: {survey.missing[0]}")
         return lambda _: False
@@ -164,19 +164,11 @@ def _learn_missing_key(survey: _Survey, path: str, learned: LearnedResponses) ->
 
 def _may_mean_missing(response: ObservedResponse) -> bool:
     """Return whether a response can be trusted to mean no such key. Other errors may also have other causes."""
-    return response.status < 300 or response.status == _NOT_FOUND or _SAYS_MISSING.search(str(response)) is not None
-
-
-def _pattern_of_missing_key(responses: Sequence[ObservedResponse], path: str) -> ResponsePattern:
-    first = responses[0]
-    pattern = strict_pattern(responses)
-    if first.status >= 300:
-        is_specific = pattern or first.status == _NOT_FOUND
-        return {"status": first.status, **pattern} if is_specific else {}
-    empty_result = {path: first.fields.get(path)}
-    if "text" not in pattern and all(response.matches({"body": empty_result}) for response in responses):
-        pattern["body"] = {**pattern.get("body", {}), **empty_result}
-    return pattern
+    return (
+        response.status < 300
+        or response.status == HTTPStatus.NOT_FOUND
+        or _SAYS_MISSING.search(str(response)) is not None
+    )
 
 
 def _learn_refusals(

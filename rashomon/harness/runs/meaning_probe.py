@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import itertools
 import json
+import threading
 import time
 from collections.abc import Sequence
 from contextlib import closing
@@ -28,7 +29,7 @@ from rashomon.harness.systems.http.observed import (
     ObservedResponse,
     as_flow_yaml,
     distinguishing_pattern,
-    strict_pattern,
+    pattern_of_missing_key,
 )
 from rashomon.harness.text import join_names
 from rashomon.harness.workloads import WORKLOADS, workloads_with_operation
@@ -36,6 +37,7 @@ from rashomon.node.protocol import Outcome
 
 _WRITES_PER_REPLICA = 2
 _FIRST_VALUE = 4_711_001
+_ELECTION_SECONDS = 15.0
 _PAUSE_SECONDS = 0.05
 
 
@@ -52,15 +54,21 @@ class _ProbeWrite:
     """The results of the reads that have shown the value."""
 
 
-def find_misunderstanding(cluster: RealCluster, spec: RunSpec) -> str | None:
+def find_misunderstanding(cluster: RealCluster, spec: RunSpec, interrupt: threading.Event) -> str | None:
     """Return what the client misunderstands and how to fix it, or None. Call this after the clients have stopped."""
     functions = write_and_read_among(functions_of(spec.workload.name))
     if functions is None or WORKLOADS[spec.workload.name] not in workloads_with_operation(functions[0]):
         return None  # a user's workload may give these functions another meaning
     probe = _MeaningProbe(cluster, spec.clients.timeout_seconds, *functions)
     replicas = _replicas_of_clients(cluster, spec)
-    writes = probe.write_through(replicas)
-    probe.read_back(writes, replicas)
+    # Without a role, nothing has waited for the first election, before which every replica may refuse.
+    may_lack_leader = cluster.system.http is not None and cluster.leader_role is None and len(cluster.replicas) > 1
+    deadline = time.monotonic() + (_ELECTION_SECONDS if may_lack_leader else 0.0)
+    while True:
+        writes = probe.write_through(replicas)
+        probe.read_back(writes, replicas)
+        if any(write.results for write in writes) or time.monotonic() > deadline or interrupt.wait(_PAUSE_SECONDS):
+            break
     problem = _describe_refusals(writes)
     if functions[0] == "write":  # other reads return collections or sums
         problem = problem or _describe_strings(writes) or probe.describe_missing_key(writes)
@@ -90,9 +98,9 @@ class _MeaningProbe:
 
         def write_to(replica: str) -> None:
             with closing(self._cluster.connect(self._timeout_seconds)) as connections:
-                for number in range(_WRITES_PER_REPLICA):
-                    key = f"{PROBE_KEY}-{replica}-{number}"
+                for _ in range(_WRITES_PER_REPLICA):
                     value = next(self._numbers)
+                    key = f"{PROBE_KEY}-{replica}-{value - _FIRST_VALUE}"
                     if self._send(connections, replica, self._write, key, value).type != "ok":
                         return
                     writes.append(_ProbeWrite(replica, key, value, self._last_response(connections, replica, key)))
@@ -133,10 +141,7 @@ class _MeaningProbe:
             response = self._last_response(connections, replica, key)
         if response is None or any(str(write.value) in str(response) for write in writes):
             return None  # the store mixes up keys
-        pattern = strict_pattern([response])
-        path = http.operations[self._read].result or ""
-        if path in response.fields and not pattern.get("text"):
-            pattern["body"] = {**pattern.get("body", {}), path: response.fields[path]}
+        pattern = pattern_of_missing_key([response], http.operations[self._read].result or "")
         problem = f"a read of a key that was never written returned {json.dumps(outcome.result):.60}, from `{response}`"
         if not pattern:
             return f"{problem}. `result` must select null for a missing key"

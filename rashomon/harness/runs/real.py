@@ -246,7 +246,7 @@ class RealRun:
         if not is_responding or self.interrupt.is_set():
             return
         if spec.probes_client:
-            if text := find_misunderstanding(cluster, spec):
+            if text := find_misunderstanding(cluster, spec, self.interrupt):
                 yield misunderstanding(text)
         elif cluster.system.has_own_client and spec.clients.mode == "pinned":
             yield from probe_clients(cluster, functions_of(spec.workload.name), spec.clients.timeout_seconds)

@@ -8,7 +8,6 @@ import tempfile
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
-from urllib.parse import urlsplit
 
 import click
 
@@ -56,7 +55,13 @@ def client_from_examples(path: Path, start: ReplicaSetup, port: int | None) -> N
         raise BadInput(f"{path} has no {lack}: name a file with a write and a read, such as `{_TWO_LINES}`")
     commands = counted(len(found.usable), "command")
     if "addresses" in start.keys:
-        _ask_before_writing(start.keys["addresses"], commands)
+        # Other ports of these hosts may belong to other services. Every port leads to an address that has one.
+        ports = [port, start.port, *_stated_ports(found.usable), 443 if found.usable[0].is_tls else 80]
+        port = next(candidate for candidate in ports if isinstance(candidate, int))
+        addresses = [
+            address if re.search(r":\d+$", address) else f"{address}:{port}" for address in start.keys["addresses"]
+        ]
+        _ask_before_writing(addresses, commands)
     else:
         _say(f"Starting the cluster to try {commands} of {path} ...")
     learned = _learn(start, found.usable, port)
@@ -121,12 +126,14 @@ def _learn(start: ReplicaSetup, examples: list[CurlExample], port: int | None) -
         return learn(lesson)
 
 
+def _stated_ports(examples: Sequence[CurlExample]) -> list[int]:
+    writes_first = [*(write.example for write in write_candidates(examples)), *examples]
+    return [example.port for example in writes_first if example.port]
+
+
 def _likely_ports(start: ReplicaSetup, examples: Sequence[CurlExample], service: ComposeService | None) -> list[int]:
     """Return the ports on which a replica may serve the examples, with the most likely one first."""
-    if "addresses" in start.keys and (own_port := urlsplit(f"//{start.keys['addresses'][0]}").port):
-        return [own_port]  # every port of a replica leads to its address
-    writes_first = [*(write.example for write in write_candidates(examples)), *examples]
-    stated = [example.port for example in writes_first if example.port]
+    stated = _stated_ports(examples)
     if service is None or start.compose is None:
         return list(dict.fromkeys([*stated, *_USUAL_PORTS]))
     target_by_published = _published_ports(service)

@@ -36,6 +36,7 @@ LITERAL = "http literal"
 """The function of an operation that sends a recorded request as it is. Its body is encoded as Latin-1."""
 LAST_RESPONSE = "http last response"
 """The function of an operation that sends nothing, and returns the response to the previous operation or None."""
+_OF_MISSING_KEY = (*range(200, 300), 404)
 _VALUE_ARGUMENTS = ("value", "old", "new")
 _responsive_hosts: set[str] = set()
 """The replicas that have passed a health check."""
@@ -119,7 +120,11 @@ class HttpOperations:
         key = arguments.get("key", "")
         self._check_refusal(function, response, key)
         needs_login = response.status != 401 and self.sender.asks_for_login(operation, response)
-        if not needs_login and _matches_any(operation["missing"], response, key):
+        # An error has no result either, so a pattern must name any other status.
+        missing = [
+            pattern for pattern in operation["missing"] if pattern["status"] or response.status in _OF_MISSING_KEY
+        ]
+        if not needs_login and _matches_any(missing, response, key):
             return None
         has_fixed_result = str(response.status) in operation["results"] and not needs_login
         if not has_fixed_result:
@@ -169,8 +174,12 @@ class HttpOperations:
         """Raise an exception if a response is listed under `refused`. The status may still prove that nothing was done."""
         if function == "role" or response.status in self.options["not_done"]:
             return
-        if _matches_any(self.options["refused"], response, key):
-            raise _refusal(response, self.options["operations"][function])
+        operation = self.options["operations"][function]
+        refused = self.options["refused"]
+        if str(response.status) in operation["results"]:  # the status alone has another meaning for this operation
+            refused = [pattern for pattern in refused if pattern["body"] or pattern["text"] or pattern["location"]]
+        if _matches_any(refused, response, key):
+            raise _refusal(response, operation)
 
     def _result(self, function: str, response: ServiceResponse, key: str) -> Any:
         operation: OperationTemplate = self.options["operations"][function]

@@ -90,7 +90,8 @@ class HttpOperation(HttpRequest):
     missing: list[RefusedResponse] = Field(
         default=[],
         description="The [responses](#responses) which say that the key does not exist, such as "
-        "`[{body: {error: not found}}]`. The result is then null.",
+        "`[{body: {error: not found}}]`. The result is then null. An entry without `status` matches only 2xx "
+        "and 404.",
     )
     acknowledged: list[RefusedResponse] = Field(
         default=[],

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator, Sequence
+from http import HTTPStatus
 from typing import Any, NamedTuple
 
 import yaml
@@ -21,6 +22,7 @@ _VERDICT_FIELD = re.compile(
 )
 _VARYING_WORD = re.compile(r"[\w.:/@-]*\d[\w.:/@-]*")
 """Matches a word with a digit. Keys, values, terms and the names of replicas are such words."""
+_ERROR_FIELDS = ("error", "message")
 _MAX_DEPTH = 8
 _MAX_ELEMENTS = 10
 _MIN_TEXT_LENGTH = 3
@@ -94,6 +96,20 @@ def strict_pattern(responses: Sequence[ObservedResponse], without: str | None = 
     return {**pattern, "text": max(texts, key=len)} if texts else pattern
 
 
+def pattern_of_missing_key(responses: Sequence[ObservedResponse], path: str) -> ResponsePattern | None:
+    """Return a pattern for `missing`, or None if it would also match other errors. `path` is that of the read's result."""
+    first = responses[0]
+    pattern = strict_pattern(responses)
+    if first.status >= 300:
+        return {"status": first.status, **pattern} if pattern or first.status == HTTPStatus.NOT_FOUND else None
+    empty_result = {path: first.fields.get(path)}
+    if "text" not in pattern and _matches_all({"body": empty_result}, responses):
+        if not pattern and path:  # an error that comes with this status has no result either
+            empty_result |= {name: None for name in _ERROR_FIELDS if name not in first.fields}
+        pattern["body"] = {**pattern.get("body", {}), **empty_result}
+    return {"status": first.status, **pattern} if pattern else None
+
+
 def as_flow_yaml(value: Any) -> str:
     """Format a value as YAML on one line."""
     text: str = yaml.safe_dump([value], default_flow_style=True, sort_keys=False, allow_unicode=True, width=10_000)
@@ -118,12 +134,16 @@ def _conditions(responses: Sequence[ObservedResponse], others: Sequence[Observed
     for name in first.body if isinstance(first.body, dict) else ():
         if not _VARYING_WORD.search(name):
             yield {"text": json.dumps(name, ensure_ascii=False)}
-    has_several_replicas = len({response.replica for response in responses}) > 1
     for path, value in fields:
         # Otherwise the field may only identify the replica.
-        is_shared = has_several_replicas or len({other.fields.get(path) for other in others}) == 1
-        if _is_constant(value) and is_shared:
+        if _is_constant(value) and (_is_shared(path, responses) or _is_shared(path, others)):
             yield {"body": {path: value}}
+
+
+def _is_shared(path: str, responses: Sequence[ObservedResponse]) -> bool:
+    """Return whether the responses come from several replicas, and all have the same value at a path."""
+    replicas = {response.replica for response in responses}
+    return len(replicas) > 1 and len({response.fields.get(path) for response in responses}) == 1
 
 
 def _is_constant(value: Any) -> bool:
