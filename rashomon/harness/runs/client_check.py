@@ -41,6 +41,7 @@ from rashomon.harness.runs.client_diagnosis import (
     hint_for_failure,
     hint_for_result,
 )
+from rashomon.harness.runs.directories import keeping_latest_link
 from rashomon.harness.runs.results import write_results
 from rashomon.harness.runs.run import run_quietly
 from rashomon.harness.spec.run import Named, RunSpec
@@ -177,7 +178,10 @@ class ClientCheck:
                 continue
             findings = [run for run in suspicious if run.system.name == name]
             case = next((case for case in of_system if case.workload.name == findings[0].workload.name), of_system[0])
-            verdict = self.check(name, case.workload, case.clients.timeout_seconds, cases=of_system, is_optional=True)
+            with keeping_latest_link(self.results):
+                verdict = self.check(
+                    name, case.workload, case.clients.timeout_seconds, cases=of_system, is_optional=True
+                )
             if verdict.exit_code == EXIT_VIOLATION:
                 bug_by_system[name] = verdict.problem
             for run in findings if verdict.exit_code in (EXIT_AS_EXPECTED, EXIT_VIOLATION) else ():

@@ -6,7 +6,8 @@ import os
 import re
 import shutil
 import threading
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -72,6 +73,18 @@ def make_run_directory(results: Path, spec: RunSpec) -> Path:
     directory = make_results_directory(results, spec.campaign, spec.case)
     _update_latest_link(results, directory)
     return directory
+
+
+@contextmanager
+def keeping_latest_link(results: Path) -> Iterator[None]:
+    """Afterwards point `results/latest` to the same run as before, whatever runs the block executes."""
+    latest = results / "latest"
+    earlier = results / latest.readlink() if latest.is_symlink() else None
+    try:
+        yield
+    finally:
+        if earlier is not None and earlier.is_relative_to(results):
+            _update_latest_link(results, earlier)
 
 
 def campaign_directory(results: Path, campaign: str) -> Path:
