@@ -112,7 +112,8 @@ def _learn(start: ReplicaSetup, examples: list[CurlExample], port: int | None) -
     instances = (
         [service for service in start.compose.replicas for _ in range(service.instances)] if start.compose else []
     )
-    likely_ports = [[port]] if port else [_likely_ports(start, examples, service) for service in instances or [None]]
+    ports_of_instances = [_likely_ports(start, examples, service) for service in instances]
+    likely_ports = [[port]] if port else ports_of_instances or [_likely_ports(start, examples, None)]
     # The paths in a description are relative to its directory.
     with tempfile.NamedTemporaryFile("w", encoding="utf-8", dir=".", prefix="draft-", suffix=".yaml") as draft:
         draft.write(as_yaml({**start.keys, "http": http}))
