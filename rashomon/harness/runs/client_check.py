@@ -154,7 +154,7 @@ class ClientCheck:
         }
         data = {**read_document(_CLUSTER_CAMPAIGN).data, **stated}
         (check,) = parse_campaign(data, _CLUSTER_CAMPAIGN, is_generated=True)
-        check = _with_lowest_load(check, cases).model_copy(update={"probes_client": True})
+        check = _with_lowest_load(check, cases).model_copy(update={"probes_client": True, "verifies_recovery": False})
         outcome, directory = self.run_case(_TITLE, check)
         verdict = self._verdict(check, outcome, directory)
         if verdict.exit_code == EXIT_AS_EXPECTED:
@@ -244,7 +244,7 @@ class ClientCheck:
             return ClientVerdict(EXIT_BAD_INPUT, problem, hint, directory)
         if problem := describe_client_bug(outcome, is_thorough=not case.probes_client):
             return ClientVerdict(EXIT_VIOLATION, problem, hint, directory)
-        if case.probes_client:  # the run is too short to be `valid`
+        if case.probes_client:  # the run may be too short to be `valid`
             return ClientVerdict(EXIT_AS_EXPECTED, directory=directory)
         if outcome.verdict == "valid":
             return ClientVerdict(EXIT_AS_EXPECTED, "", hint, directory)
