@@ -221,11 +221,19 @@ def signals_interrupt() -> Iterator[None]:
 def interruptible() -> Iterator[threading.Event]:
     """Yield an event that is set by the first Ctrl-C, SIGTERM or SIGHUP. A second signal raises `KeyboardInterrupt`."""
     interrupt = threading.Event()
+    pending: list[int] = []
 
     def on_signal(number: int, frame: FrameType | None) -> None:
-        if interrupt.is_set():
+        pending.append(number)
+        if len(pending) > 1:
+            return  # this call has interrupted the handler, which may hold the event's lock
+        was_set = interrupt.is_set()
+        if not was_set:
+            interrupt.set()
+        is_repeated = was_set or len(pending) > 1
+        pending.clear()
+        if is_repeated:
             raise KeyboardInterrupt("twice: stopped immediately; the files recorded so far are kept")
-        interrupt.set()
 
     with _handling((signal.SIGINT, signal.SIGTERM, signal.SIGHUP), on_signal):
         yield interrupt
