@@ -101,7 +101,7 @@ def test_the_client_check_has_no_more_load_than_any_case(tmp_path):
     checked = []
     Check(tmp_path, threading.Event()).check_new([*cases(concurrency=2), *cases(concurrency=5, rate_per_second=3)])
     Check(tmp_path, threading.Event()).check_new(cases(concurrency=100))
-    assert checked == [(2, 3, 1), (100, 0, 50)]
+    assert checked == [(2, 3, 1), (100, 0, 1)]
 
 
 @pytest.mark.parametrize("script", ["assemble", "ready", "run"])

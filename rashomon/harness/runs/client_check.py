@@ -159,6 +159,8 @@ class ClientCheck:
         verdict = self._verdict(check, outcome, directory)
         if verdict.exit_code == EXIT_AS_EXPECTED:
             checked_clients.mark_passed_on_cluster(case)
+            if isinstance(outcome, RunResult) and outcome.verdict == "unknown":
+                (directory / "junit.xml").unlink(missing_ok=True)  # CI would show the passed check as an error
         self.show_verdict(_TITLE, check, outcome, verdict)
         return verdict
 
