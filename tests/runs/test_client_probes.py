@@ -134,7 +134,7 @@ def test_a_client_that_reads_until_there_is_something_is_noted() -> None:
 
 @pytest.mark.parametrize("machine", ["kv", "write-once", "set", "counter", "log", "queue"])
 def test_a_client_with_other_keys_at_each_replica_is_noted(monkeypatch: pytest.MonkeyPatch, machine: str) -> None:
-    monkeypatch.setattr(module, "_REPLICATION_TIMEOUT_SECONDS", 0.05)
+    monkeypatch.setattr(module, "REPLICATION_TIMEOUT_SECONDS", 0.05)
     assert notes(OneCopy(machine)) == []
     events = list(probe_clients(OneCopy(machine, key_of="{}/{}".format), MACHINES[machine].functions, 1.0))
     (note,) = noted(events)

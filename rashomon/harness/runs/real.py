@@ -191,7 +191,7 @@ class RealRun:
             with suppress(NetworkError):  # the network has failed, and the run will be marked as tainted
                 if not system.is_embedded and (requests := cluster.max_requests()) is not None:
                     history.append(requests_sent(requests))
-                for event in self._probe_client(cluster, phases, watch):
+                for event in self._probe_client(cluster, system, phases, watch):
                     history.append(event)
         except (ClusterError, RashomonError):
             if not cluster.network.blocked_connections():  # otherwise the error is only a consequence
@@ -239,7 +239,9 @@ class RealRun:
             return partial(PhasesWithoutIdleTime, leaders=leaders, has_violation=watch.found.is_set)
         return Phases
 
-    def _probe_client(self, cluster: RealCluster, phases: Phases, watch: ViolationWatch) -> Iterator[Event]:
+    def _probe_client(
+        self, cluster: RealCluster, system: System, phases: Phases, watch: ViolationWatch
+    ) -> Iterator[Event]:
         """Probe the client after the workload, unless the cluster does not respond or the run was interrupted."""
         spec = self.spec
         is_responding = phases.seconds["recovery"] is not None or watch.ends_run
@@ -248,7 +250,7 @@ class RealRun:
         if spec.probes_client:
             if text := find_misunderstanding(cluster, spec, self.interrupt):
                 yield misunderstanding(text)
-        elif cluster.system.has_own_client and spec.clients.mode == "pinned":
+        elif system.has_own_client and spec.clients.mode == "pinned":
             yield from probe_clients(cluster, functions_of(spec.workload.name), spec.clients.timeout_seconds)
 
     def _note_leaders(self) -> None:
