@@ -21,6 +21,7 @@ from rashomon.harness.explore.real.subject import subjects_of
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.request_steps import Exchange, TriedStep, describe_step, watched_request
 from rashomon.harness.report.explanation.request_steps import StepFinding, attribute_findings, name_confirmed_step
+from tests.support.manual import STORE_DESCRIPTION
 
 DESCRIPTION = """
 run: exec sleep 100
@@ -142,6 +143,12 @@ def test_a_step_that_cannot_be_isolated_is_not_named(tmp_path, system, faults, r
     assert search.state.findings[0].reproduction.endswith(f"could not isolate the step: {reason}")
     case = saved_case(search, tmp_path)
     assert (len(case.nemesis.streams), case.absent_without_faults) == (faults, [])
+
+
+def test_the_client_is_checked_with_as_many_replicas_as_the_search_uses(tmp_path):
+    (tmp_path / "store.yaml").write_text(STORE_DESCRIPTION)
+    (subject,) = subjects_of(tmp_path / "store.yaml")
+    assert subject.case_for_client_check.replicas == 3 != subject.cases[0].replicas
 
 
 def test_a_milder_anomaly_does_not_stand_in_for_a_lost_write(tmp_path):

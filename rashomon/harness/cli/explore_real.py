@@ -86,7 +86,9 @@ def explore_real(
     announce_exploration(first.campaign, [subject.name for subject in subjects], results)
     check_requirements([case for subject in subjects for case in subject.cases])
     with interruptible() as interrupt:
-        code, client_bugs = check_new_clients(out, [subject.cases[0] for subject in subjects], results, interrupt)
+        code, client_bugs = check_new_clients(
+            out, [subject.case_for_client_check for subject in subjects], results, interrupt
+        )
         if code:
             publish_blocked(title, code, campaign_directory(results, first.campaign), fields)
             return code

@@ -115,6 +115,15 @@ class Subject:
         except BadInput:
             return self.cases[0].replicas
 
+    @property
+    def case_for_client_check(self) -> RunSpec:
+        """The first case, with a cluster size that the search uses. A system may not work with the default of campaigns."""
+        try:
+            sized = load_entry({**self.entry, "replicas": self.replicas[0]})[0]
+        except BadInput:  # the campaign's faults need more replicas
+            return self.cases[0]
+        return self.cases[0].model_copy(update={"replicas": sized.replicas, "parts": sized.parts})
+
     def with_flow(self, options: Mapping[str, Any], seed: int, faults: Sequence[FaultItem] = ()) -> Entry:
         """Return a run of the workload `flows` with these options."""
         return {
