@@ -31,6 +31,13 @@ def test_the_message_has_the_request_the_most_frequent_status_and_the_body():
     )
 
 
+@pytest.mark.parametrize(("replica", "verdict"), [("n1", "unknown"), ("n2", "valid")])
+def test_the_refusal_of_a_follower_is_no_error_for_a_missing_key(replica, verdict):
+    refused = operation("read", "unwritten", "RuntimeError: status 409 for GET /{key}: not leader", replica=replica)
+    history = [*operation("write", "x", replica="n1"), *operation("read", "x", replica="n1"), *refused]
+    assert ClientErrors().check(history, CheckOptions()).verdict == verdict
+
+
 def test_a_slow_leader_is_not_blamed_on_the_refusals_of_its_followers():
     history = [*writes("TimeoutError: timed out"), *statuses(409, 30, "n2")]
     assert find_unusable_operation(history).sentence == snapshot(

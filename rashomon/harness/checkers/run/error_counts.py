@@ -89,6 +89,9 @@ def scan_errors(history: Iterable[Event]) -> tuple[list[ErrorCount], set[str]]:
     active.
     """
     written: set[str] = set()
+    served: set[tuple[Any, Any]] = set()
+    """The (function, replica) pairs for which an operation has ever succeeded."""
+    missing_key_errors: list[tuple[ErrorCount, Any]] = []
     for event in history:
         process, kind, f = event.get("process"), event.get("type"), event.get("f")
         if process == NEMESIS:
@@ -108,6 +111,7 @@ def scan_errors(history: Iterable[Event]) -> tuple[list[ErrorCount], set[str]]:
             is_fault_free = not active and start_phase_by_process.get(process) == phase
             is_missing = f in READING_FUNCTIONS and str(event.get("key")) not in written
             if kind == "ok":
+                served.add((f, event.get("replica")))
                 if is_fault_free:
                     works.add((f, event.get("replica")))
                 if is_missing:
@@ -123,10 +127,21 @@ def scan_errors(history: Iterable[Event]) -> tuple[list[ErrorCount], set[str]]:
             error.messages[message] += 1
             if is_fault_free and (phase == 0 or (f, event.get("replica")) in works):
                 error.without_fault += 1
-                error.of_missing_keys += is_missing and not error.typical.is_network_error
+                if is_missing and not error.typical.is_network_error:
+                    missing_key_errors.append((error, event.get("replica")))
     for error in counts.values():
         error.message = error.messages.most_common(1)[0][0]
+    _count_missing_keys(missing_key_errors, served)
     return sorted(counts.values(), key=lambda error: -error.count), found_nothing
+
+
+def _count_missing_keys(errors: Iterable[tuple[ErrorCount, Any]], served: set[tuple[Any, Any]]) -> None:
+    """Count the errors for unwritten keys, except on a follower that rejects every read which other replicas serve."""
+    working_functions = {f for f, _ in served}
+    for error, replica in errors:
+        is_follower = error.f in working_functions and (error.f, replica) not in served
+        if not is_follower:
+            error.of_missing_keys += 1
 
 
 def _new_count(f: str, text: str) -> ErrorCount:
