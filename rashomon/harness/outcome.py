@@ -19,7 +19,7 @@ from typing import Final, Literal, NamedTuple
 
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.checkers.result import CheckResult, Verdict, worst
-from rashomon.harness.checkers.run.conditions import OPERATIONS_WORKED, TEST_SOUND, Conditions
+from rashomon.harness.checkers.run.conditions import OPERATIONS_WORKED, TEST_SOUND, WAITED_FOR_DATA, Conditions
 from rashomon.harness.checkers.run.fault_evidence import FaultsChecker
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.checkers.text.finding_text import first_line
@@ -28,7 +28,7 @@ from rashomon.harness.run_result import RunResult, describe_disqualification
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.text import counted
 
-SetAside = Literal["operations", "faults", "limits", "failed", "earlier", "not reproduced", "time", "load"]
+SetAside = Literal["operations", "faults", "limits", "failed", "earlier", "not reproduced", "time", "load", "missing"]
 SET_ASIDE: Final[dict[SetAside, str]] = {
     "operations": "too few operations succeeded",
     "faults": "no fault took effect",
@@ -38,6 +38,7 @@ SET_ASIDE: Final[dict[SetAside, str]] = {
     "not reproduced": "the violation did not occur",
     "time": "the time was up, and another run has decided the same flow",
     "load": "the load was too high, so the run was repeated alone or with fewer clients",
+    "missing": "data was missing again, and the run did not wait for it",
 }
 """The only reasons for which a run without a verdict may be disregarded. Some randomized runs are bound to have them."""
 _SET_ASIDE_BY_CHECK: Final[dict[tuple[str, str | None], SetAside]] = {
@@ -50,7 +51,9 @@ _ALL_RUNS = ""
 
 def check_set_aside(check: CheckResult) -> SetAside | None:
     """Return the reason for which an `unknown` result of a checker may be set aside, or None."""
-    return _SET_ASIDE_BY_CHECK.get((check.checker, check.unmet)) if check.verdict == "unknown" else None
+    if check.verdict != "unknown":
+        return None
+    return "missing" if check.unmet == WAITED_FOR_DATA else _SET_ASIDE_BY_CHECK.get((check.checker, check.unmet))
 
 
 def run_set_aside(result: RunResult) -> SetAside | None:
@@ -127,9 +130,7 @@ class Tally:
         self.runs += 1
         self.is_disqualified |= run.is_disqualified
         if run.set_aside is None or run.verdict == "violation":
-            self.counts[run.verdict] += 1
-            self._first_by_verdict.setdefault(run.verdict, run)
-            self.anomalies += [name for name in run.anomalies if name not in self.anomalies]
+            self.count(run)
         else:
             self.set_aside[run.set_aside] += 1
         for setting in {_ALL_RUNS: None, **dict.fromkeys(run.settings)}:
@@ -138,6 +139,12 @@ class Tally:
                 self._unproved.pop(setting, None)
             elif setting not in self._proved:
                 self._unproved[setting] = self._unproved.get(setting, (0,))[0] + 1, run
+
+    def count(self, run: ExecutedRun) -> None:
+        """Count the verdict of a run. By itself, this is for a run of an earlier search whose violation still counts."""
+        self.counts[run.verdict] += 1
+        self._first_by_verdict.setdefault(run.verdict, run)
+        self.anomalies += [name for name in run.anomalies if name not in self.anomalies]
 
     @property
     def verdict(self) -> Verdict:

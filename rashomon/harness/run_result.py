@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import KW_ONLY, asdict, dataclass, field, fields, is_dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.checkers.result import CheckResult, Finding, Verdict
@@ -93,6 +93,54 @@ class SurvivingWrite:
     """The replicas that kept the write."""
     sentence: str
     """A sentence that describes how the write survived the fault."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Damage:
+    """The findings of a run that have the same anomaly, faults and cause."""
+
+    guarantee: str
+    """The guarantee that the findings violate, such as `writes are kept`."""
+    anomaly: str
+    """The name of the anomaly."""
+    faults: list[str] = field(default_factory=list)
+    """The kinds of fault that the proofs can depend on, such as `network`. Empty if they ended before the first fault."""
+    were_all_down: bool = False
+    """Whether one of these faults stopped all replicas."""
+    cause: str = ""
+    """The kind of cause that the path of the value shows, such as `too few copies`. Empty if it shows none."""
+    finding: int = 0
+    """The index of the first of these findings in `RunResult.findings`."""
+    is_confirmed: bool = True
+    """False if data was missing when the run stopped waiting for it, before `recovery_seconds` had passed."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class GuaranteeTest:
+    """What a run has shown about one guarantee under one kind of fault, apart from its findings."""
+
+    guarantee: str
+    """The guarantee, such as `writes are kept`."""
+    faults: str
+    """The kind of fault, such as `network` or `no fault`."""
+    outcome: Literal["held", "unknown", "measured", "silent"] = "unknown"
+    """`measured` applies to stale reads that are allowed, and `silent` to replicas that never served again."""
+    stale_ms: float = 0.0
+    """With `measured`, the staleness of the worst read, in milliseconds."""
+    replicas: list[str] = field(default_factory=list)
+    """With `silent`, the replicas."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class RunGuarantees:
+    """The part of a consistency report that one run contributes."""
+
+    names: list[str] = field(default_factory=list)
+    """The guarantees that apply to the workload and its checkers."""
+    tests: list[GuaranteeTest] = field(default_factory=list)
+    """An entry for each guarantee and kind of fault for which the run could have seen a violation."""
+    damage: list[Damage] = field(default_factory=list)
+    """The violations, the worst first."""
 
 
 @dataclass(frozen=True)
@@ -235,6 +283,8 @@ class RunResult:
     """The bug that `rashomon check-client` found in the system's client. If set, the verdict is not `valid`."""
     unmet: str | None = None
     """The name of the condition for `valid` that the run does not meet, if that is the reason for its verdict."""
+    guarantees: RunGuarantees | None = None
+    """Which guarantees held under which faults. None for scenarios, flows, interactive runs and earlier versions."""
 
     def __post_init__(self) -> None:
         if describe_disqualification(self):

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker, CheckOptions, ExpectedOperation, Limits, run_checker
+from rashomon.harness.checkers.guarantees import DATA_GUARANTEES, guarantee_of
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.run.assertions import Assertions
@@ -17,6 +18,7 @@ from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
 from rashomon.harness.checkers.run.liveness import NO_PROGRESS, Liveness
 from rashomon.harness.checkers.run.loss_effects import mark_effects_of_losses
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
+from rashomon.harness.checkers.run.unconfirmed_losses import without_unconfirmed_losses
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.checkers.text.initial_value_hint import with_hints_for_programs
 from rashomon.harness.checkers.text.maelstrom_remarks import add_maelstrom_remarks
@@ -100,7 +102,8 @@ def run_checkers(checkers: Iterable[Checker], history: Sequence[Event], options:
     """Run each checker on the history and return the results. All checking of runs goes through this function.
 
     If the `client` checker finds that a violation may be caused by a bug in the client, the violation is downgraded to
-    `unknown`. If there is no violation, a result is added for the conditions of `valid` that are not met.
+    `unknown`. If there is no violation, a result is added for the conditions of `valid` that are not met. After a violation,
+    it is added only if it shows damage that the other findings would hide.
     """
     if (blocked := blocked_result(history)) is not None:
         return [blocked]
@@ -118,11 +121,24 @@ def run_checkers(checkers: Iterable[Checker], history: Sequence[Event], options:
 
     results = list(map(confirmed, results, checkers))
     if any(result.verdict == "violation" for result in results):
-        return results
-    names = {checker.name for checker in checkers}
-    required = [checker() for checker in (FaultsChecker, Conditions) if checker.name not in names]
-    added = (confirmed(run_checker(checker, history, options), checker) for checker in required)
-    return [*results, *(result for result in added if result.verdict != "valid")]
+        if _may_hide_damage(results) and options.verifies_recovery:
+            recovery = confirmed(run_checker(Conditions(), history, options), Conditions())
+            results += [recovery] if recovery.verdict == "violation" else []
+    else:
+        names = {checker.name for checker in checkers}
+        required = [checker() for checker in (FaultsChecker, Conditions) if checker.name not in names]
+        added = (confirmed(run_checker(checker, history, options), checker) for checker in required)
+        results += [result for result in added if result.verdict != "valid"]
+    return without_unconfirmed_losses(results, history)
+
+
+def _may_hide_damage(results: Sequence[CheckResult]) -> bool:
+    """Return whether all findings are milder than lost or wrong data. Such data would also explain a lagging replica."""
+    violations = [result for result in results if result.verdict == "violation"]
+    if any(result.gone or not result.findings for result in violations):
+        return False
+    findings = (finding for result in violations for finding in result.findings)
+    return all(guarantee_of(finding.anomaly) not in DATA_GUARANTEES for finding in findings)
 
 
 def _without_client_errors(result: CheckResult, checker: Checker, client: CheckResult) -> CheckResult:

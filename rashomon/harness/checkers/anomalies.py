@@ -104,6 +104,8 @@ OTHER_ANOMALIES: tuple[str, ...] = (
     # The state after healing
     "unreadable key",
     "replica behind",
+    "missing write",
+    "missing delete",
     "failed assertion",
     # Limits under `require`
     "slow failover",

@@ -89,6 +89,8 @@ class MessageExplanation:
     """The values that were followed."""
     addresses: dict[str, str] = field(default_factory=dict)
     """The name of the replica or service at each IP address."""
+    cause_kind: str = field(default="", kw_only=True)
+    """A name that is the same for all causes with one mechanism, such as `restart`. Empty if `cause` leaves that open."""
 
     @property
     def replaces_proof(self) -> bool:

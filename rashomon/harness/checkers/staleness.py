@@ -141,6 +141,8 @@ class Staleness(SinglePassChecker):
         self._limit_ms: float | None = None
         self._stale_ms: list[float] = []
         self._at_most_ms = 0.0
+        self.stale_periods: list[tuple[float, float]] = []
+        """For each stale read, when its value had certainly been overwritten and when it was called, in nanoseconds."""
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         self._limit_ms = options.staleness_limit_ms
@@ -214,6 +216,7 @@ class Staleness(SinglePassChecker):
             stale_ms = (read.call_ns - overwritten.ns) / 1e6
             self.count("stale")
             self._stale_ms.append(stale_ms)
+            self.stale_periods.append((overwritten.ns, read.call_ns))
             if self._limit_ms is not None and stale_ms > self._limit_ms:
                 self._add_too_stale(history, values, read, overwritten, stale_ms)
         newer = [entry for entry in known if values.is_older(value, entry.value)]

@@ -35,6 +35,7 @@ from rashomon.harness.cli.options import (
     select_cases,
 )
 from rashomon.harness.cli.output.ci import announce_exploration, publish_exploration
+from rashomon.harness.cli.output.consistency import print_consistency
 from rashomon.harness.cli.output.explore_summary import (
     CASE_COLUMNS,
     case_cells,
@@ -431,6 +432,7 @@ def print_summary(out: Console, exploration: Exploration, saved: Path) -> None:
     for line in (*lines, *filter(None, remarks)):
         out.print(line, markup=False, soft_wrap=not out.is_terminal)
     print_plain(out, f"Full statistics: {saved}")
+    print_consistency(out, exploration.consistency_tables(), names_systems=len(exploration.cases) > 1)
 
 
 def _faults(coverage: Coverage) -> tuple[dict[str, dict[str, int]], list[str]]:

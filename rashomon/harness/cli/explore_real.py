@@ -23,6 +23,7 @@ from rashomon.harness.cli.output.ci import (
     stored_proof,
     verdict_text,
 )
+from rashomon.harness.cli.output.consistency import print_consistency
 from rashomon.harness.cli.output.json_document import JsonFields
 from rashomon.harness.cli.output.real_findings import FindingPrinter, describe_trial, repeat_command
 from rashomon.harness.cli.output.real_progress import describe_failures, print_estimate
@@ -30,12 +31,15 @@ from rashomon.harness.cli.output.terminal import console, print_indented, print_
 from rashomon.harness.cli.real_runs import SearchRunner
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, BadInput
 from rashomon.harness.explore.exploration import ExplorationBudget
+from rashomon.harness.explore.real.consistency import table_of_search
 from rashomon.harness.explore.real.coverage import describe_coverage
+from rashomon.harness.explore.real.rechecks import describe_recheck
 from rashomon.harness.explore.real.resume import (
     STATE,
     Resumption,
     find_resumption,
     new_state,
+    start_search,
 )
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.subject import Subject, subjects_of
@@ -43,10 +47,10 @@ from rashomon.harness.explore.real.trials import Trial
 from rashomon.harness.explore.saved_searches import describe_retried_seeds
 from rashomon.harness.files import locked
 from rashomon.harness.outcome import CommandOutcome, Tally
+from rashomon.harness.report.consistency import ConsistencyTable, consistency_as_json
 from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummarySection
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.runs.directories import campaign_directory, make_results_directory
-from rashomon.harness.runs.stale_read_chance import MISSED_CHANCE
 from rashomon.harness.sources import short_name, source_of
 from rashomon.harness.text import counted, join_names
 
@@ -93,7 +97,7 @@ def explore_real(
         if code:
             publish_blocked(title, code, campaign_directory(results, first.campaign), fields)
             return code
-        with _open_search(subjects, seed, results) as (directory, resumption):
+        with _open_search(subjects, seed, results, is_selection=only is not None) as (directory, resumption):
             search = Search(subjects, resumption.state, resumption.regressions)
             runs_before = len(resumption.state.runs)
             search.state.set_aside_earlier_doubts()
@@ -109,13 +113,17 @@ def explore_real(
                 outcome = search.outcome(interrupt.is_set(), EXIT_RUN_FAILED if failures else 0)
                 fields.update(search.state.model_dump(mode="json"), campaign=first.campaign, verdict=outcome.verdict)
                 fields.update(directory=str(directory), resume_notes=notes, interrupted=interrupt.is_set())
+                tables = _consistency_tables(search)
+                fields["consistency"] = consistency_as_json(tables)
     remarks = [*_describe_regressions(search, runs_before), *_describe_coverage(search)]
     printer.print_remaining()
     if not interrupt.is_set():
         client_bugs |= _check_clients_after(out, search, results)
     _print_summary(out, search, outcome, directory, remarks)
+    print_consistency(out, tables, names_systems=len(subjects) > 1)
     printer.print_list()
     summary = _summarize(title, search, outcome.tallies, directory, campaign)
+    summary.consistency = tables
     summary.notes += [*notes, *remarks, *printer.notes]
     if client_bugs:
         advice = f" of {', '.join(map(short_name, client_bugs))} first: it failed `rashomon check-client`."
@@ -125,6 +133,11 @@ def explore_real(
         fields["error"] = f"{describe_failures(failures)}: {search.state.runs[-1].reason}"
         summary.sections.append(SummarySection("The search failed", fields["error"].splitlines()))
     return publish_exploration(summary, outcome, directory, first.campaign, fields)
+
+
+def _consistency_tables(search: Search) -> list[ConsistencyTable]:
+    tables = (table_of_search(search.state, number, plan.subject.name) for number, plan in enumerate(search.plans))
+    return list(filter(None, tables))
 
 
 def _check_clients_after(out: Console, search: Search, results: Path) -> dict[str, str]:
@@ -147,14 +160,19 @@ def _require_separate_clusters(subjects: Sequence[Subject]) -> None:
 
 
 @contextmanager
-def _open_search(subjects: Sequence[Subject], seed: int | None, results: Path) -> Iterator[tuple[Path, Resumption]]:
+def _open_search(
+    subjects: Sequence[Subject], seed: int | None, results: Path, is_selection: bool
+) -> Iterator[tuple[Path, Resumption]]:
     """Choose the search to resume, or create a new search. Its directory stays locked within the block."""
     campaign = subjects[0].cases[0].campaign
     with ExitStack() as stack:
         with locked(
             campaign_directory(results, campaign), _LOCK_SECONDS
         ):  # two invocations must not choose the same search
-            resumption = find_resumption(subjects, results) if seed is None else Resumption(new_state(subjects, seed))
+            if seed is None:
+                resumption = find_resumption(subjects, results, is_selection=is_selection)
+            else:
+                resumption = start_search(subjects, seed, results)
             directory = resumption.directory or make_results_directory(results, campaign, "explore")
             stack.enter_context(locked(directory))
         yield directory, resumption
@@ -167,6 +185,8 @@ def _describe_start(resumption: Resumption) -> list[str]:
         notes.append(f"resuming after {counted(len(resumption.state.runs), 'run')}; use --seed to start a new search")
     elif notes and resumption.directory is None:
         notes.append("starting a new search; the files of earlier searches are kept")
+    if pending := sum(earlier.is_pending for earlier in resumption.state.earlier_findings):
+        notes.append(f"first repeating {counted(pending, 'finding')} from before the change")
     if resumption.regressions:
         notes.append(describe_retried_seeds(trial.entry["seeds"] for trial in resumption.regressions))
     return notes
@@ -174,6 +194,7 @@ def _describe_start(resumption: Resumption) -> list[str]:
 
 def _describe_regressions(search: Search, runs_before: int) -> Iterator[str]:
     """Yield sentences about this invocation's repetitions of the runs that failed before."""
+    yield from map(describe_recheck, search.state.earlier_findings)
     verdicts = Counter(run.verdict for run in search.state.runs[runs_before:] if run.purpose == "regression")
     counts = [f"{count} {verdict}" for verdict, count in verdicts.most_common()]
     counts += [f"{len(search.regressions)} not reached"] if search.regressions else []
@@ -183,7 +204,7 @@ def _describe_regressions(search: Search, runs_before: int) -> Iterator[str]:
     verdicts.update(run.verdict for run in search.state.runs[runs_before:] if run.purpose == "flow")
     if has_old_finding and verdicts["valid"] and not verdicts["violation"]:
         yield (
-            "The earlier findings still count, because none of the system's known files has changed. If you have fixed "
+            "The earlier findings still count, because none of the system's known files has changed. If you have changed "
             "the system elsewhere, use --seed to start a new search."
         )
 
@@ -236,15 +257,10 @@ def _describe_coverage(search: Search) -> Iterator[str]:
             yield f"Not tried yet on {plan.subject.name}: {join_names(flows)}."
         if steps := [trial.words for trial in pending if trial.purpose == "step"]:
             yield f"Not tried yet on {plan.subject.name}: the steps of a request ({', '.join(steps)})."
-        if untried := [plan.describe(shape) for subject, shape in search.untried_shapes() if subject == number]:
-            share = f"{len(untried)} of {counted(len(plan.shapes), 'fault pattern')}"
-            yield f"Not tried yet on {plan.subject.name}: {share} ({', '.join(untried)})."
         valid = [run for run in search.state.runs if run.subject == number and run.verdict == "valid"]
         measured = [run.coverage for run in valid if run.coverage]  # earlier versions measured nothing
         if len(measured) == len(valid) and not any(finding.subject == number for finding in search.state.findings):
             yield from describe_coverage(plan, measured)
-        if missed := [plan.describe(shape) for shape in search.shapes_without_stale_read_test(number)]:
-            yield f"On {plan.subject.name}, {MISSED_CHANCE} ({', '.join(missed)})."
 
 
 def _print_summary(out: Console, search: Search, outcome: CommandOutcome, directory: Path, remarks: list[str]) -> None:
@@ -270,7 +286,9 @@ def _print_summary(out: Console, search: Search, outcome: CommandOutcome, direct
         )
     has_regressions = not all(finding.is_final for finding in state.findings)
     if has_regressions or not Search.is_finished([plan.subject for plan in search.plans], state):
-        print_plain(out, f"The next invocation resumes from {directory / STATE}")
+        untried = len(search.untried_shapes())
+        rest = f", with {counted(untried, 'untried fault pattern')}," if untried else ""
+        print_plain(out, f"The next invocation resumes{rest} from {directory / STATE}")
     else:
         out.print("The next invocation starts a new search.")
 
@@ -284,10 +302,11 @@ def _summarize(title: str, search: Search, tallies: Sequence[Tally], directory: 
         cells = tally.name, verdict, f"{tally.runs:,}", f"{tally.counts['valid']:,}", ", ".join(tally.anomalies)
         summary.rows.append(SummaryRow(cells, tally.as_expected))
         summary.notes += [f"{tally.name}: {tally.reason}"] if tally.verdict == "unknown" else []
-    for number, finding in enumerate(state.findings):
+    for number in state.worst_first():
+        finding = state.findings[number]
         lines = [
             f"in {describe_trial(Trial('shape', finding.subject, finding.best.entry))}",
-            *stored_proof(finding.folder, finding.sentence),
+            *stored_proof(finding.folder, finding.sentence, None if finding.is_final else finding.proof),
         ]
         if not finding.is_final:
             lines.append(finding.reproduction)

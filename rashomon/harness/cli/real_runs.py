@@ -34,6 +34,7 @@ from rashomon.harness.engine.phases import Phases
 from rashomon.harness.errors import RashomonError
 from rashomon.harness.explore.exploration import ExplorationBudget
 from rashomon.harness.explore.real.estimate import measured_overhead
+from rashomon.harness.explore.real.findings import known_damage
 from rashomon.harness.explore.real.outcomes import discount_own_load, outcome_of
 from rashomon.harness.explore.real.resume import (
     save_state,
@@ -232,6 +233,7 @@ class SearchRunner:
                     make_phases=phases,
                     client_bug=client_bug,
                     cancel_checks=self._cancel_checks,
+                    known_damage=known_damage(self.search.state, trial),
                 )
         except RashomonError as error:
             if announced.is_set():  # a failed run would be set aside, and the search could still pass
@@ -271,10 +273,11 @@ class SearchRunner:
         was_measured = measured_overhead(search.state, trial.subject) is not None
         plan = search.plans[trial.subject]
         max_clients = plan.learned.max_clients
-        finding = search.record(trial, outcome)
+        anomalies_before = [list(finding.anomalies) for finding in search.state.findings]
+        search.record(trial, outcome)
         search.state.seconds = round(self._seconds_before + time.monotonic() - self._began, 3)
         save_state(self.directory, search.state)
-        print_outcome(self.out, search.state, trial, outcome, finding)
+        print_outcome(self.out, search.state, trial, outcome, anomalies_before)
         if (fewer := plan.learned.max_clients) != max_clients:
             self.out.print(f"    The load was too high, so later runs have at most {fewer} clients.")
         if trial.purpose == "flow":

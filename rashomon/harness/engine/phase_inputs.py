@@ -25,6 +25,17 @@ class PhaseEnvironment(NamedTuple):
     """Whether the replicas run under `strace`, and so need more time for healing and recovery."""
 
 
+class KnownDamage(NamedTuple):
+    """What the search that executes a run has already found. The run then spends its time on other damage."""
+
+    has_violation: bool = False
+    """If true, a violation does not shorten the run's faults."""
+    has_loss: bool = False
+    """If true, the final reads wait only briefly for data that no replica has."""
+    has_replica_behind: bool = False
+    """If true, they wait only briefly for a replica that lags."""
+
+
 class PhaseControls(NamedTuple):
     """The ways in which the caller influences a run while it lasts."""
 
@@ -34,3 +45,5 @@ class PhaseControls(NamedTuple):
     """Called after the faults are healed, while the clients are still working."""
     is_enough: Callable[[], bool] = lambda: False
     """Ends the run early by returning True."""
+    known_damage: KnownDamage | None = None
+    """None unless the run is part of a search on real replicas."""

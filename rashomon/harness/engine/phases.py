@@ -116,6 +116,7 @@ class Phases:
         self._order = controls.order
         self._after_healing = controls.after_healing
         self._is_enough = controls.is_enough
+        self._known_damage = controls.known_damage
         self._leaders = environment.leaders
         self._is_traced = environment.is_traced
         self._healing_seconds = HEALING_SECONDS + _POWER_SECONDS if environment.is_traced else HEALING_SECONDS
@@ -402,7 +403,9 @@ class Phases:
         if self._spec.patient_final_reads:
             show = partial(show_phase, self._progress)
             reads = (
-                partial(VerifiedFinalReads, unhealed=self._unhealed) if self._verifies_recovery else PatientFinalReads
+                partial(VerifiedFinalReads, unhealed=self._unhealed, known=self._known_damage)
+                if self._verifies_recovery
+                else PatientFinalReads
             )
             failed = reads(
                 self._spec, self._workload, self._cluster, self._history, self.clients, self._tick, show

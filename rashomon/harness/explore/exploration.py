@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import FIRST_COMPLETED, BrokenExecutor, Executor, Future, wait
 from dataclasses import dataclass, field
 from functools import cached_property
+from pathlib import Path
 from typing import Literal, NamedTuple
 
 from pebble import ProcessExpired
@@ -36,6 +37,7 @@ from rashomon.harness.explore.generate.run import generate_run
 from rashomon.harness.explore.simulate_and_check import ExploredRun, FindingKind, explore_run
 from rashomon.harness.invariants.declaration import InvariantsBug
 from rashomon.harness.outcome import CommandOutcome, ExecutedRun, Tally, conclude
+from rashomon.harness.report.consistency import ConsistencyTable, TableBuilder
 from rashomon.harness.simulator.programs.mistakes import ProgramMistake
 from rashomon.harness.simulator.run import SimulationResult
 from rashomon.harness.simulator.world import ProtocolBug
@@ -125,6 +127,19 @@ class CaseResult:
     def tally(self) -> Tally:
         return Tally(self.spec.case, Expectation.from_spec(self.spec))
 
+    @cached_property
+    def _table(self) -> TableBuilder:
+        return TableBuilder(self.spec.case)
+
+    def consistency_table(self) -> ConsistencyTable | None:
+        """Return which guarantees held under which faults. Only the first run of each finding is saved."""
+        run_by_anomaly = {
+            anomaly_name(*kind): Path(finding.directory).name
+            for kind, finding in self.findings.items()
+            if finding.directory
+        }
+        return self._table.build(run_by_anomaly)
+
     @property
     def runs(self) -> int:
         return self.tally.runs
@@ -172,6 +187,8 @@ class CaseResult:
             listed.append((seed, run.reason))
         if isinstance(result, BaseException):
             return []
+        if result.guarantees is not None and not self.client_bug:
+            self._table.add_run(result.guarantees, "")
         self.coverage.add(result.coverage)
         self.virtual_seconds += result.virtual_seconds
         self.seconds += result.seconds
@@ -299,6 +316,9 @@ class Exploration:
         is_unsaved = any(finding.problem for case in self.cases for finding in case.findings.values())
         tallies = [case.tally for case in self.cases]
         return conclude(tallies, self.interrupted, error_code or EXIT_RUN_FAILED * is_unsaved)
+
+    def consistency_tables(self) -> list[ConsistencyTable]:
+        return [table for case in self.cases if (table := case.consistency_table())]
 
     @property
     def total_runs(self) -> int:

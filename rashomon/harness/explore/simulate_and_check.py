@@ -17,12 +17,17 @@ from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.coverage import Coverage, count_configuration, count_events
 from rashomon.harness.explore.subject_kinds import subject_kind
+from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.validate import validate
 from rashomon.harness.outcome import SetAside, check_set_aside, settings_of
+from rashomon.harness.run_result import RunGuarantees
+from rashomon.harness.runs.guarantees import GuaranteeEvidence, has_guarantees
 from rashomon.harness.runs.real_time_checks import rule_out_delays
+from rashomon.harness.runs.stale_read_chance import has_missed_chance
 from rashomon.harness.simulator.programs.mistakes import ProgramMistake
 from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.systems.by_name import make_system
 from rashomon.node.registry import declared_traits
 
 _MEASUREMENTS = ("availability", "faults")
@@ -110,6 +115,7 @@ class ExploredRun:
     """The kind of the shortcoming."""
     settings: tuple[str, ...] = ()
     """See `settings_of`."""
+    guarantees: RunGuarantees | None = None
 
 
 def explore_run(case: RunSpec, seed: int) -> ExploredRun:
@@ -134,10 +140,22 @@ def explore_run(case: RunSpec, seed: int) -> ExploredRun:
     run = ExploredRun(
         findings, undecided, coverage, simulated.virtual_seconds, seconds, anomalies, recording, settings=settings
     )
+    run = replace(run, guarantees=_guarantees(spec, simulated, results, is_sound=not undecided))
     for result in results:
         if set_aside := check_set_aside(result):
             return replace(run, shortcoming=result.sentence, set_aside=set_aside)
     return run
+
+
+def _guarantees(
+    spec: RunSpec, simulated: SimulationResult, results: list[CheckResult], is_sound: bool
+) -> RunGuarantees | None:
+    if not has_guarantees(spec):
+        return None
+    injections = find_injections(simulated.events)
+    leader_role = make_system(spec.system.name, spec.system.options, spec.machine).leader_role
+    missed_stale_reads = has_missed_chance(spec, simulated.events, injections, leader_role)
+    return GuaranteeEvidence(spec, simulated.events, injections, missed_stale_reads).summarize(results, is_sound)
 
 
 def findings_of(

@@ -5,6 +5,7 @@ The file is one JSON object::
     {"format": 1, "campaign", "started": ISO 8601 in UTC, "seconds": real time, "jobs": number of processes,
      "interrupted": true or false, "runs": total of all cases, "virtual_seconds": total of all runs,
      "verdict": the worst verdict of the cases, "as_expected": true or false,
+     "consistency": a table for each case, see rashomon.harness.report.consistency,
      "cases": [{"case", "expect", "verdict", "as_expected", "reason": one sentence,
                 "expected_anomalies", "tolerated_anomalies", "mismatch": as in results.json,
                 "first_seed", "runs", "proving": runs with enough operations, "violations": runs with a finding,
@@ -36,6 +37,7 @@ from rashomon.harness.explore.exploration import CaseResult, DistinctFinding, Ex
 from rashomon.harness.explore.generate.run import GENERATOR_VERSION
 from rashomon.harness.explore.save import replay_command, shrink_command
 from rashomon.harness.explore.saved_searches import write_search_file
+from rashomon.harness.report.consistency import consistency_as_json
 
 FORMAT = 1
 
@@ -54,6 +56,7 @@ def as_json(exploration: Exploration, campaign: str, started: datetime) -> dict[
         "virtual_seconds": round(exploration.virtual_seconds, 3),
         "verdict": exploration.outcome().verdict,
         "as_expected": all(case.tally.as_expected for case in cases),
+        "consistency": consistency_as_json(exploration.consistency_tables()),
         "cases": [_case_as_json(case) for case in cases],
     }
 

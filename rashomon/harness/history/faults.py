@@ -13,6 +13,8 @@ from rashomon.harness.text import counted, list_first
 
 _UNSYNCED = "not synced"
 """The phrase in a fault's evidence that marks data lost in a power failure. Stored histories depend on its wording."""
+_POWER_FAILS = "power fails"
+"""The end of the description of a kill with `power`. Stored histories depend on its wording."""
 _MAX_LINKS_LISTED = 3
 
 Proof = Literal["verified", "ineffective", "unverified", "failed", "unfinished"]
@@ -72,6 +74,10 @@ class RecordedInjection:
     @property
     def ended(self) -> int | None:
         return self.healing_at if self.healed_at is None else self.healed_at
+
+    @property
+    def is_power_loss(self) -> bool:
+        return self.description.endswith(_POWER_FAILS)
 
     @property
     def targets_with_roles(self) -> str:

@@ -30,7 +30,13 @@ from rashomon.harness.home.runs import read_run
 from rashomon.harness.report.run_directory import FILES_OF_A_RUN
 
 CACHE_FILE = ".home-cache.json"
-_READERS = ("home/*.py", "report/summary.py", "report/parse_results.py", "report/run_directory.py")
+_READERS = (
+    "home/*.py",
+    "report/consistency.py",
+    "report/summary.py",
+    "report/parse_results.py",
+    "report/run_directory.py",
+)
 _MAIN_FILES = (*reversed(FILES_OF_A_RUN), *EXPLORATION_FILES)
 _MAX_DEPTH = 5
 _SETTLE_SECONDS = 2.0

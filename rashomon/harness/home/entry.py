@@ -14,7 +14,9 @@ from urllib.parse import quote
 from pydantic import Field
 
 from rashomon.harness.campaign.case_names import SHRUNK
+from rashomon.harness.report.consistency import ConsistencyTable
 from rashomon.harness.report.summary import Status
+from rashomon.harness.run_result import RunGuarantees
 
 EntryKind = Literal["run", "exploration", "self-test"]
 
@@ -69,6 +71,10 @@ class ResultEntry:
     """A hash of the size and options of a run. It tells a randomized run from an ordinary run of the same name."""
     tries_next_seed: bool = False
     cases: tuple[ExploredCase, ...] = ()
+    guarantees: RunGuarantees | None = None
+    """What a run contributes to the consistency report of its campaign."""
+    consistency: tuple[ConsistencyTable, ...] = ()
+    """The consistency report of an exploration."""
 
     @property
     def campaign(self) -> str:

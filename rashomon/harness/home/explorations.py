@@ -5,20 +5,25 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+
+from pydantic import TypeAdapter, ValidationError
 
 from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.expectation import anomaly_name
 from rashomon.harness.checkers.result import Verdict, worst
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.errors import EXIT_AS_EXPECTED
+from rashomon.harness.explore.real.consistency import table_of_search
 from rashomon.harness.explore.real.resume import STATE
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.selftest import table as selftest
 from rashomon.harness.files import is_locked
 from rashomon.harness.home.entry import ExploredCase, ResultEntry, start_time
+from rashomon.harness.report.consistency import ConsistencyTable
 from rashomon.harness.report.parse_results import VERDICTS
 from rashomon.harness.report.text import as_dictionaries, as_integer, as_number, format_seconds, plain_text
 from rashomon.harness.text import counted, list_first
@@ -48,8 +53,15 @@ def _read_simulated(file: Path, path: str) -> ResultEntry:
         note=_INTERRUPTED if stored.get("interrupted") is True else "",
         cluster="simulated",
         seed=f"from {as_integer(stored_cases[0].get('first_seed')) or 0}",
+        consistency=_stored_tables(stored.get("consistency")),
     )
     return _with_cases(entry, cases, as_number(stored.get("seconds")))
+
+
+def _stored_tables(stored: object) -> tuple[ConsistencyTable, ...]:
+    with suppress(ValidationError):  # earlier versions stored none
+        return TypeAdapter(tuple[ConsistencyTable, ...]).validate_python(stored)
+    return ()
 
 
 def _simulated_case(case: Mapping[str, Any]) -> ExploredCase:
@@ -76,15 +88,18 @@ def _simulated_case(case: Mapping[str, Any]) -> ExploredCase:
 
 def _read_real(file: Path, path: str) -> ResultEntry:
     state = SearchState.model_validate_json(file.read_bytes())
-    cases = tuple(_real_case(state, subject) for subject in sorted({run.subject for run in state.runs}))
+    subjects = sorted({run.subject for run in state.runs})
+    cases = tuple(_real_case(state, subject) for subject in subjects)
+    tables = (table_of_search(state, subject, case.case) for subject, case in zip(subjects, cases, strict=True))
     verdict = worst(_verdict(case.status) for case in cases) if cases else "unknown"
     entry = ResultEntry(path, start_time(file.parent), verdict, _headline(cases, len(state.runs)))
-    return _with_cases(replace(entry, cluster="real replicas", seed=str(state.seed)), cases, state.seconds)
+    entry = replace(entry, cluster="real replicas", seed=str(state.seed), consistency=tuple(filter(None, tables)))
+    return _with_cases(entry, cases, state.seconds)
 
 
 def _real_case(state: SearchState, subject: int) -> ExploredCase:
     runs = [run for run in state.runs if run.subject == subject]
-    findings = [finding for finding in state.findings if finding.subject == subject]
+    findings = [state.findings[number] for number in state.worst_first() if state.findings[number].subject == subject]
     tally = state.tally(subject)
     has_failed = tally.verdict == "unknown" and runs[-1].verdict == "failed"
     valid = f"{tally.counts['valid']} of {len(runs)} runs were valid"

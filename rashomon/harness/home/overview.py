@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from posixpath import join
 
 from rashomon.harness.home.entry import ExploredCase, ResultEntry, directory_url
 from rashomon.harness.home.findings import FindingMark, FindingTracker
+from rashomon.harness.report.consistency import ConsistencyTable, tables_of_runs
 from rashomon.harness.report.index import describe_campaign, latest_runs
 
 
@@ -32,6 +33,12 @@ class CampaignState:
     def color(self) -> str:
         """The CSS class of the verdict whose color stands for the campaign."""
         return "unknown" if not self.latest else "violation" if self.unexpected else "valid"
+
+    @property
+    def consistency(self) -> list[ConsistencyTable]:
+        """The consistency report of the latest runs, followed by those of the latest explorations."""
+        tables = tables_of_runs((entry.system, entry.guarantees, entry.name) for entry in self.latest)
+        return [*tables, *(table for entry in self.latest for table in entry.consistency)]
 
     @property
     def sentence(self) -> str:
@@ -74,6 +81,15 @@ class Overview:
         """Return the runs that an exploration saved for a case, as far as they still exist."""
         runs = (self.entries_by_path.get(join(exploration.campaign, name)) for name in case.saved_runs)
         return [run for run in runs if run is not None and run.kind == "run"]
+
+    def links_in(self, campaign: str) -> Callable[[str], str | None]:
+        """Return a function from the name of a run directory in this campaign to its URL, or to None if it is gone."""
+
+        def link(name: str) -> str | None:
+            entry = self.entries_by_path.get(join(campaign, name))
+            return entry.url if entry is not None and name else None
+
+        return link
 
     def _adopt_runs(self, exploration: ResultEntry, case: ExploredCase) -> None:
         for run in self.saved_runs(exploration, case):

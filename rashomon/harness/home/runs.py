@@ -17,6 +17,7 @@ from rashomon.harness.report.summary import (
     read_listed_run,
     seed_text,
     silent_sentence,
+    system_name,
     verified_faults,
 )
 from rashomon.harness.report.text import (
@@ -25,7 +26,6 @@ from rashomon.harness.report.text import (
     format_count,
     format_seconds,
     name_with_options,
-    plain_text,
     shorten_with_length,
 )
 from rashomon.harness.run_result import RunResult
@@ -49,7 +49,6 @@ def read_run(directory: Path, path: str) -> ResultEntry:
         name_with_options(run.system.name, run.system.options, run.system.bugs),
         name_with_options(run.workload.name, run.workload.options),
     )
-    system, has_workload, _ = run.case.partition(f", {plain_text(run.workload.name)}, ")
     entry = ResultEntry(
         path=path,
         started=start_time(directory, run.started),
@@ -59,7 +58,7 @@ def read_run(directory: Path, path: str) -> ResultEntry:
         as_expected=run.as_expected,
         expected=str(run.expectation),
         note=_note(run),
-        system=system if has_workload else name_with_options(run.system.name, bugs=run.system.bugs),
+        system=system_name(run),
         workload=name_with_options(run.workload.name),
         cluster=run.cluster,
         faults=run.nemesis,
@@ -69,6 +68,7 @@ def read_run(directory: Path, path: str) -> ResultEntry:
         anomalies=tuple(dict.fromkeys(run.anomalies)),
         settings=hashlib.sha256(repr(settings).encode()).hexdigest()[:12],
         tries_next_seed=listed.tries_next_seed,
+        guarantees=run.guarantees,
     )
     if is_running or (status == "incomplete" and _changed_recently(directory)):
         progress = _progress(directory, entry.started)

@@ -12,6 +12,7 @@ from urllib.parse import quote
 
 from rashomon.harness.campaign.case_names import SHRUNK, without_seed
 from rashomon.harness.files import is_locked
+from rashomon.harness.report.consistency import tables_of_runs
 from rashomon.harness.report.render import policy, render, style
 from rashomon.harness.report.run_directory import is_run_directory
 from rashomon.harness.report.summary import (
@@ -22,6 +23,7 @@ from rashomon.harness.report.summary import (
     outcome_line,
     read_listed_run,
     silent_sentence,
+    system_name,
     verified_faults,
 )
 
@@ -106,6 +108,10 @@ def index_page(campaign_directory: Path, directories: Sequence[Path]) -> str:
         state="unknown" if not latest else "violation" if unexpected else "valid",
         sentence=describe_campaign(len(latest), unexpected),
         statuses=Counter(run.status for run in latest),
+        consistency=tables_of_runs(
+            (system_name(run.result), run.result.guarantees, run.result.directory.name) for run in reversed(latest)
+        ),
+        link_by_name={run.result.directory.name: link for run, link in runs},
         current=list(compress(runs, is_current)),
         earlier=list(compress(runs, (not current for current in is_current))),
     )

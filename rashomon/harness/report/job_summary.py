@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 
+from rashomon.harness.report.consistency import ConsistencyTable
 from rashomon.harness.report.markdown import literal, literal_block, markdown_table
 
 SUMMARY_FILE = "summary.md"
@@ -41,6 +42,7 @@ class JobSummary:
     rows: list[SummaryRow] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     sections: list[SummarySection] = field(default_factory=list)
+    consistency: Sequence[ConsistencyTable] = ()
 
     def as_markdown(self, outcome: str, max_bytes: int | None = None) -> str:
         """Render the summary, with `outcome` in its heading.
@@ -62,6 +64,10 @@ class JobSummary:
         blocks = [f"## {literal(self.title)}: {outcome}"]
         if rows:
             blocks.append(markdown_table(self.columns, ([*map(literal, row.cells)] for row in rows)))
+        for table in self.consistency[:limit]:
+            lines = ([row.guarantee, *(cell.text for cell in row.cells)] for row in table.rows)
+            headings = [literal(table.system), *table.columns]
+            blocks.append(markdown_table(headings, ([*map(literal, line)] for line in lines)))
         if notes := self.notes[:limit]:
             blocks.append("\n".join(f"- {literal(note)}" for note in notes))
         for section in sorted(self.sections, key=lambda section: section.as_expected)[:limit]:

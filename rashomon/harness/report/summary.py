@@ -13,7 +13,7 @@ from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.checkers.text.finding_lines import is_same_sentence
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.report.run_directory import read_results, read_spec
-from rashomon.harness.report.text import as_dictionaries, as_number, as_sentences, plain_text
+from rashomon.harness.report.text import as_dictionaries, as_number, as_sentences, name_with_options, plain_text
 from rashomon.harness.run_result import RunResult, describe_disqualification
 
 Status = Literal["valid", "violation", "unknown", "failed", "running", "incomplete", "damaged"]
@@ -105,6 +105,12 @@ def outcome_line(result: RunResult) -> str:
 def reason_lines(result: RunResult, headline: str) -> list[str]:
     """Return the lines of the verdict's reason, except a line that only repeats `headline`."""
     return [line for line in result.reason.split("\n") if not is_same_sentence(line, headline)]
+
+
+def system_name(result: RunResult) -> str:
+    """Return a run's system with the options that its case states. `result` is prepared by `for_display`."""
+    system, has_workload, _ = result.case.partition(f", {plain_text(result.workload.name)}, ")
+    return system if has_workload else name_with_options(result.system.name, bugs=result.system.bugs)
 
 
 def seed_text(result: RunResult) -> str:

@@ -70,10 +70,13 @@ class CampaignResults:
         ]
 
 
-def explain_run(run: RunResult) -> Iterator[str]:
-    """Yield the lines that show a run's first finding with its proof, its report, and the command that repeats it."""
+def explain_run(run: RunResult, index: int | None = None) -> Iterator[str]:
+    """Yield the lines that show a run's finding with its proof, its report, and the command that repeats it.
+
+    `index` selects the finding. The default is the first finding that the case does not expect.
+    """
     if run.verdict == "violation" and run.findings:
-        yield from _first_finding(run)
+        yield from _describe_finding(run, index)
     else:
         yield from run.reason.splitlines()
     if run.client_bug:
@@ -85,10 +88,12 @@ def explain_run(run: RunResult) -> Iterator[str]:
         yield f"not replayable: {run.divergence}" if run.divergence else f"repeat: {run.replay}"
 
 
-def _first_finding(run: RunResult) -> Iterator[str]:
-    """Yield the lines of the first finding that the case does not expect, with a timeline of its operations."""
+def _describe_finding(run: RunResult, index: int | None) -> Iterator[str]:
+    """Yield the lines of a finding, with a timeline of its operations."""
     unexpected = run.expectation.unexpected(run.anomalies)
     finding = next((finding for finding in run.findings if finding.anomaly in unexpected), run.findings[0])
+    if index is not None and index < len(run.findings):
+        finding = run.findings[index]
     text = split_finding(finding.checker, finding.anomaly, finding.sentence)
     yield f"{text.label}: {text.headline}"
     yield from (f"  {line}" for line in (*text.details, *render_bars(finding.operations[:_MAX_SHOWN_OPERATIONS])))

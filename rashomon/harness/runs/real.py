@@ -34,7 +34,7 @@ from rashomon.harness.engine.monitor import (
     simultaneous_leaders,
 )
 from rashomon.harness.engine.ordering import step_order
-from rashomon.harness.engine.phase_inputs import PhaseControls, PhaseEnvironment
+from rashomon.harness.engine.phase_inputs import KnownDamage, PhaseControls, PhaseEnvironment
 from rashomon.harness.engine.phases import Phases, ProgressDisplay, show_phase
 from rashomon.harness.engine.request_steps import RequestStepPhases
 from rashomon.harness.engine.runtime import ThreadRuntime
@@ -87,6 +87,8 @@ class RealRun:
         create: CreateCluster,
         observe: Observe | None,
         make_phases: MakePhases = Phases,
+        *,
+        known_damage: KnownDamage | None = None,
     ) -> None:
         self.spec = record.spec
         self.directory = record.directory
@@ -96,6 +98,7 @@ class RealRun:
         self._create = create
         self._observe = observe
         self._make_phases = make_phases
+        self._known_damage = known_damage
         self._stalled_since: int | None = None
         self._is_traced = False
 
@@ -175,7 +178,7 @@ class RealRun:
             PhaseEnvironment(
                 cluster, history, runtime, monitoring, leaders if follows_leader else None, self._is_traced
             ),
-            PhaseControls(order=order, is_enough=is_enough),
+            PhaseControls(order=order, is_enough=is_enough, known_damage=self._known_damage),
             self.progress,
         )
         setup = self._record.elapsed()
@@ -254,7 +257,11 @@ class RealRun:
         if workload.runs_flows:
             return FlowPhases
         if self.spec.skip_idle_time and self.spec.scenario is None and not self.spec.require and leaders is not None:
-            return partial(PhasesWithoutIdleTime, leaders=leaders, has_violation=watch.found.is_set)
+            # A violation that the search already knows could keep the run from reaching a worse one.
+            may_be_known = self._known_damage is not None and self._known_damage.has_violation
+            return partial(
+                PhasesWithoutIdleTime, leaders=leaders, has_violation=lambda: watch.found.is_set() and not may_be_known
+            )
         return Phases
 
     def _probe_client(

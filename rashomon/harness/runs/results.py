@@ -34,9 +34,10 @@ from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.history.message_counts import MessageCounts, message_counts
 from rashomon.harness.history.operations import OperationCounts, count_operations
 from rashomon.harness.report.log_summary import new_warnings
-from rashomon.harness.run_result import Durations, FaultCounts, LogWarning, RunResult, SurvivingWrite
+from rashomon.harness.run_result import Durations, FaultCounts, LogWarning, RunGuarantees, RunResult, SurvivingWrite
 from rashomon.harness.runs.checked_clients import has_passed
 from rashomon.harness.runs.evidence_summary import CRASH, LEADER, NETWORK, caveats, summarize_evidence
+from rashomon.harness.runs.guarantees import GuaranteeEvidence, has_guarantees
 from rashomon.harness.runs.stale_read_chance import describe_missed_chance, has_missed_chance
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
@@ -63,6 +64,7 @@ class RunRecord:
     injections: list[RecordedInjection] = field(default_factory=list)
     evidence_summary: str | None = None
     """A sentence about the operations and faults that the run tested. It is shown if the verdict is `valid`."""
+    guarantee_evidence: GuaranteeEvidence | None = None
     caveats: list[str] = field(default_factory=list)
     headline: str = ""
     question: str = ""
@@ -131,8 +133,10 @@ class RunRecord:
         self.caveats = caveats(history)
         self.messages = message_counts(non_client_events)
         self.injections = find_injections(non_client_events)
-        if has_missed_chance(spec, history, self.injections, leader_role):
+        if missed_stale_reads := has_missed_chance(spec, history, self.injections, leader_role):
             self.caveats.append(describe_missed_chance(spec))
+        if has_guarantees(spec):
+            self.guarantee_evidence = GuaranteeEvidence(spec, history, self.injections, missed_stale_reads)
         if self.injections and Availability.name not in checker_names(self.spec):
             self.availability = run_checker(Availability(), history, check_options(self.spec)).statistics
         with suppress(OSError):
@@ -202,7 +206,13 @@ class RunRecord:
             injections=self.injections,
             client_bug=self.client_bug,
             unmet=unmet,
+            guarantees=self._guarantees(circumstances),
         )
+
+    def _guarantees(self, circumstances: Circumstances) -> RunGuarantees | None:
+        if self.guarantee_evidence is None or circumstances.distrust or not self.checks:
+            return None
+        return self.guarantee_evidence.summarize(self.checks, is_sound=not (self.interrupted or self.client_bug))
 
     def _summarize_evidence(
         self, successes: Sequence[int], non_client_events: Sequence[Event], leader_role: str | None

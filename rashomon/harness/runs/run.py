@@ -36,6 +36,7 @@ from pydantic import ValidationError
 from rashomon.faults.cluster import ClusterError, NetworkError
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
 from rashomon.harness.checkers.checker import Checker, CheckOptions
+from rashomon.harness.engine.phase_inputs import KnownDamage
 from rashomon.harness.engine.phases import Phases, ProgressDisplay, show_phase
 from rashomon.harness.errors import BadInput, RashomonError, RunFailed
 from rashomon.harness.files import locked
@@ -78,6 +79,8 @@ def run(
     make_phases: MakePhases = Phases,
     client_bug: str | None = None,
     cancel_checks: threading.Event | None = None,
+    *,
+    known_damage: KnownDamage | None = None,
 ) -> RunResult:
     """Execute a run and return its result, which is also saved as `results.json`.
 
@@ -103,6 +106,7 @@ def run(
             ) from error
         record = RunRecord(spec, directory, datetime.now(UTC), client_bug=client_bug)
         execution = _Run(record, progress, interrupt, create, simulate, observe, make_phases)
+        execution.known_damage = known_damage
         if cancel_checks is not None:
             execution.cancel_checks = cancel_checks
         with logging_to(directory / "harness.log"):
@@ -145,6 +149,7 @@ class _Run:
         self.progress = progress
         self.interrupt = interrupt
         self.cancel_checks = threading.Event()
+        self.known_damage: KnownDamage | None = None
         self.failure: RashomonError | None = None
         self.results = RunResult(record.directory)
         self._create = create
@@ -170,7 +175,13 @@ class _Run:
             else:
                 self._history = HistoryWriter(self.directory / "history.jsonl")
                 real = RealRun(
-                    self._record, self.progress, self.interrupt, self._create, self._observe, self._make_phases
+                    self._record,
+                    self.progress,
+                    self.interrupt,
+                    self._create,
+                    self._observe,
+                    self._make_phases,
+                    known_damage=self.known_damage,
                 )
                 real.execute(workload, self._history)
         if self._history is not None:

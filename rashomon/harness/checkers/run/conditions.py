@@ -7,6 +7,7 @@ evidence. Every entry point gets its verdict through this module.
     WORKS_AGAIN          after healing, the workload's operations succeed on fresh keys     `workloads/probe_client.py`
     DATA_SEEN_AGAIN      after healing, the keys with acknowledged changes can be read      `engine/recovery/evidence.py`
     CAUGHT_UP            no replica that serves reads still lacks an acknowledged write     the same
+    WAITED_FOR_DATA      the run did not stop waiting for missing data                      `unconfirmed_losses.py`
     FIX_EXERCISED        in a replay, the operations that proved the finding succeeded      `engine/required_operations.py`
     STAYED_INSIDE        no connection to an outside server was blocked; findings need it too    `runs/real.py`
     TEST_SOUND           the run was complete, a fault took effect, and the client passed its check
@@ -40,6 +41,7 @@ OPERATIONS_WORKED: Final = "the deciding operations worked"
 WORKS_AGAIN: Final = "the system works again"
 DATA_SEEN_AGAIN: Final = "the data was seen again"
 CAUGHT_UP: Final = "the replicas caught up"
+WAITED_FOR_DATA: Final = "missing data was awaited"
 FIX_EXERCISED: Final = "the replay exercised the fix"
 STAYED_INSIDE: Final = "the project needed no outside server"
 TEST_SOUND: Final = "the test itself was sound"

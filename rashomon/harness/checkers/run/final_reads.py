@@ -5,6 +5,7 @@
     note FINAL_READS    the workload has stopped, and new clients read the data that the cluster has kept
     REPEATING           an acknowledged write is missing, so the reads of its key are repeated
     LAST_ROUND          the write is still missing and the wait is over, so the reads are repeated one last time
+    STOPPED_WAITING     the wait ends before `recovery_seconds`, because a search has already confirmed such a loss
     FOUND_AGAIN         all missing writes have appeared
 """
 
@@ -19,6 +20,7 @@ from rashomon.harness.history.operations import TRANSACTION
 
 REPEATING: Final = "repeating final reads"
 LAST_ROUND: Final = "last round of final reads"
+STOPPED_WAITING: Final = "stopped waiting for missing writes"
 FOUND_AGAIN: Final = "missing writes found"
 
 _EVENTS_AT_ONCE = 2_000

@@ -76,10 +76,10 @@ def run_fields(runs: Sequence[RunResult]) -> JsonFields:
     }
 
 
-def stored_proof(directory: str | None, sentence: str) -> list[str]:
-    """Return the lines that explain the finding of a stored run. Without the run's results, return those of `sentence`."""
+def stored_proof(directory: str | None, sentence: str, index: int | None = None) -> list[str]:
+    """Return the lines that explain a finding of a stored run. Without the run's results, return those of `sentence`."""
     if directory is not None and (result := read_results(Path(directory), [])).findings:
-        return list(explain_run(result))
+        return list(explain_run(result, index))
     return sentence.splitlines()
 
 

@@ -54,6 +54,7 @@ def summarize_exploration(
     cases = exploration.cases
     summary = JobSummary(f"rashomon explore {cases[0].spec.campaign}", CASE_COLUMNS)
     summary.notes = [*notes, *describe_regression_seeds(cases)]
+    summary.consistency = exploration.consistency_tables()
     if failure is not None:
         summary.sections.append(SummarySection("The exploration failed", str(failure).splitlines()))
     for case in cases:

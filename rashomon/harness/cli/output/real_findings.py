@@ -11,13 +11,15 @@ from rich.markup import escape
 from rashomon.harness.checkers.flows.finding_keys import FindingKey
 from rashomon.harness.checkers.flows.notes import listed
 from rashomon.harness.cli.output.early_findings import EarlyFindings
-from rashomon.harness.cli.output.real_progress import print_cause
+from rashomon.harness.cli.output.real_progress import describe_finding, print_cause
 from rashomon.harness.cli.output.terminal import print_indented, print_plain
 from rashomon.harness.explore.real.races import key_of, number_of_finding
 from rashomon.harness.explore.real.resume import campaign_path
 from rashomon.harness.explore.real.search import Search
+from rashomon.harness.explore.real.state import RealFinding
 from rashomon.harness.explore.real.subject import load_entry
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
+from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.sources import source_of
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.text import counted
@@ -84,22 +86,20 @@ class FindingPrinter:
         self.early.sentence_by_key.clear()
 
     def print_remaining(self) -> None:
-        for number in range(len(self._search.state.findings)):
+        state = self._search.state
+        for number in sorted(state.worst_first(), key=lambda number: number if state.findings[number].is_final else -1):
             self._print(number)
 
     def print_list(self) -> None:
-        """List the findings of flows, the worst first, and say how to repeat the first."""
+        """List the findings, the worst first, and say how to repeat the first."""
         findings = self._search.state.findings
-        numbers = [number for number, finding in enumerate(findings) if finding.is_final]
-        numbers.sort(key=lambda number: (findings[number].harm, -len(findings[number].damage)))
-        if not numbers:
-            return
+        numbers = self._search.state.worst_first()
         if len(numbers) > 1:
             self._out.print("\nFindings, the worst first:")
             for number in numbers:
-                finding = findings[number]
-                damage = f" ({listed(finding.damage, 1)})" if finding.damage else ""
-                print_plain(self._out, f"  {number + 1}. {_headline(finding.sentence)}{damage}")
+                print_plain(self._out, f"  {number + 1}. {_summarize(findings[number])}")
+        if not numbers or not findings[numbers[0]].is_final:  # any other finding was just printed with its command
+            return
         command = repeat_command(self._search, numbers[0], self._directory, self._campaign)
         print_plain(self._out, f"Repeat finding {numbers[0] + 1}: {command}")
 
@@ -118,7 +118,7 @@ class FindingPrinter:
             self._print_flow_finding(number, finding.sentence)
         else:
             out.print()
-            print_cause(out, _title(number).strip(), finding, finding.anomalies, with_proof=True)
+            print_cause(out, _title(number).strip(), finding, with_proof=True)
             print_indented(
                 out, f"  in {escape(describe_trial(Trial('shape', finding.subject, finding.best.entry)))}", "    "
             )
@@ -134,6 +134,13 @@ class FindingPrinter:
 def _headline(sentence: str) -> str:
     headline, _, _ = sentence.partition("\n")
     return headline[:1].lower() + headline[1:].rstrip(".")
+
+
+def _summarize(finding: RealFinding) -> str:
+    if not finding.is_final:
+        return describe_finding(finding, read_results(Path(finding.folder), []))
+    damage = f" ({listed(finding.damage, 1)})" if finding.damage else ""
+    return f"{_headline(finding.sentence)}{damage}"
 
 
 def _title(number: int) -> str:
@@ -165,7 +172,9 @@ def describe_trial(trial: Trial) -> str:
     size = f"({size}, {length})"
     if trial.confirms is not None:
         return f"{case.case}, again with less load {size}"
-    if trial.purpose == "regression":
+    if trial.purpose == "confirmation":
+        return f"{case.case}, again with the full wait for missing data {size}"
+    if trial.purpose in ("regression", "recheck"):
         return f"{case.case}, which showed {trial.words} before {size}"
     if trial.purpose in ("control", "isolation"):
         faults = "without faults" if trial.purpose == "control" else f"with {case.nemesis.name}"

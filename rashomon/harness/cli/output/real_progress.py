@@ -8,19 +8,22 @@ from pathlib import Path
 from rich.console import Console
 from rich.markup import escape
 
-from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.checkers.guarantees import LOSSES, READS_CURRENT
+from rashomon.harness.checkers.result import CheckResult, MessageExplanation
 from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.cli.output.terminal import VERDICT_STYLE, print_finding, print_indented, print_plain
 from rashomon.harness.explore.exploration import ExplorationBudget
 from rashomon.harness.explore.real.estimate import estimate_first_pass
+from rashomon.harness.explore.real.findings import damage_of
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.search import Search
-from rashomon.harness.explore.real.state import LOSSES, RealFinding, SearchState
+from rashomon.harness.explore.real.state import RealFinding, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.real.values import describe_kinds, describe_left_out
 from rashomon.harness.history.request_steps import describe_request, name_of
 from rashomon.harness.report.run_directory import read_results
+from rashomon.harness.run_result import RunResult
 from rashomon.harness.text import counted, join_names
 
 
@@ -62,8 +65,9 @@ def print_acceptance(out: Console, outcome: RunOutcome) -> None:
 
 
 def print_outcome(
-    out: Console, state: SearchState, trial: Trial, outcome: RunOutcome, finding: RealFinding | None
+    out: Console, state: SearchState, trial: Trial, outcome: RunOutcome, anomalies_before: Sequence[Sequence[str]]
 ) -> None:
+    """Print the verdict of the latest run and its findings. `anomalies_before` are those of each finding before the run."""
     verdict = f"[{VERDICT_STYLE.get(outcome.verdict, 'bold red')}]{outcome.verdict}[/]"
     if outcome.flow_findings or (trial.purpose in ("repetition", "reduction") and outcome.verdict == "violation"):
         out.print(f"  {verdict}: {escape(', '.join(outcome.anomalies))}")
@@ -75,33 +79,58 @@ def print_outcome(
         and sum(run.purpose == "step" for run in state.runs if run.subject == trial.subject) == 1
     ):
         print_indented(out, f"    {escape(describe_request(outcome.exchanges))}", "      ")
-    if trial.purpose == "first try" and outcome.verdict in ("violation", "unknown"):
+    if trial.purpose == "first try" and state.first_tries.get(trial.shape_key):
         out.print(
             f"    {trial.words} gets no further runs. If the client is not meant for it, name the other workloads under "
             "`workloads` in a campaign.",
             markup=False,
         )
-    if not (trial.examines_finding or outcome.flow_findings) and outcome.verdict == "violation":
-        if finding:
-            print_cause(out, f"[bold red]finding {len(state.findings)}[/]", finding, outcome.anomalies, "    ")
-        else:
-            out.print(f"    same as an earlier finding: {escape(', '.join(outcome.anomalies))}")
+    _print_findings_of_run(out, state, trial, outcome, anomalies_before)
     if outcome.missed_chance:
         print_indented(out, f"    [yellow]{escape(outcome.missed_chance)}[/]", "      ")
     if outcome.verdict != "valid" and not (trial.examines_finding or outcome.flow_findings):
         print_plain(out, f"    run: {outcome.folder}")
 
 
-def print_cause(
-    out: Console, label: str, finding: RealFinding, anomalies: Sequence[str], indent: str = "", with_proof: bool = False
+def _print_findings_of_run(
+    out: Console, state: SearchState, trial: Trial, outcome: RunOutcome, anomalies_before: Sequence[Sequence[str]]
 ) -> None:
+    has_stopped_waiting = any(not damage.is_confirmed for damage in damage_of(trial, outcome))
+    for number in state.runs[-1].findings:
+        finding = state.findings[number]
+        if [finding.anomalies] != anomalies_before[number : number + 1]:
+            print_cause(out, f"[bold red]finding {number + 1}[/]", finding, "    ")
+        elif trial.examines_finding:
+            continue
+        elif has_stopped_waiting and finding.guarantee != READS_CURRENT:
+            out.print(f"    data is missing, as in finding {number + 1}; the run did not wait for it")
+        else:
+            out.print(f"    same as finding {number + 1}: {escape(', '.join(finding.anomalies))}")
+
+
+def describe_finding(finding: RealFinding, result: RunResult) -> str:
+    """Return the anomalies of a finding and their cause. `result` is that of the finding's run."""
+    explanation = _explanation_of(finding, result)
+    cause = explanation.cause if explanation else ""
+    if not cause and finding.proof == 0:  # the headline is about the run's first finding
+        begins_with_replica = result.headline[:1].islower()  # otherwise the headline begins with the anomaly
+        cause = result.headline if begins_with_replica else result.headline.partition(": ")[2]
+    anomalies = ", ".join(finding.anomalies)
+    return f"{anomalies}: {cause}" if cause and finding.isolation is None else anomalies
+
+
+def _explanation_of(finding: RealFinding, result: RunResult) -> MessageExplanation | None:
+    has_steps = finding.isolation is not None  # the step is the cause
+    return (
+        result.findings[finding.proof].explanation if finding.proof < len(result.findings) and not has_steps else None
+    )
+
+
+def print_cause(out: Console, label: str, finding: RealFinding, indent: str = "", with_proof: bool = False) -> None:
     """Print `label` (Rich markup), the anomalies and their cause, followed by the path of the value in the finding's run."""
     result = read_results(Path(finding.folder), [])
-    has_steps = finding.isolation is not None  # the step is the cause
-    explanation = result.findings[0].explanation if result.findings and not has_steps else None
-    begins_with_replica = result.headline[:1].islower()  # otherwise the headline begins with the anomaly
-    cause = result.headline if begins_with_replica else result.headline.partition(": ")[2]
-    title = ", ".join(anomalies) + (f": {cause}" if cause and not has_steps else "")
+    explanation = _explanation_of(finding, result)
+    title = describe_finding(finding, result)
     print_indented(out, f"{indent}{label}: {escape(title)}", f"{indent}    ")
     proof = [finding.sentence] if with_proof and not (explanation and explanation.replaces_proof) else []
     for sentence in (*proof, *(explanation.sentences if explanation else ())):

@@ -19,7 +19,7 @@ from typing import Any
 
 from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.checkers.run.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, condition_event
+from rashomon.harness.checkers.run.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, REPLICA_BEHIND, condition_event
 from rashomon.harness.checkers.run.final_reads import final_reads_begin
 from rashomon.harness.checkers.run.liveness import destroys_data
 from rashomon.harness.checkers.run.missing_updates import ReplicaGap, find_missing_updates
@@ -28,6 +28,7 @@ from rashomon.harness.checkers.run.recovery_findings import (
     missing_update_finding,
     unreadable_key_finding,
 )
+from rashomon.harness.engine.phase_inputs import KnownDamage
 from rashomon.harness.engine.recovery.final_reads import RETRY_PAUSE_SECONDS, PatientFinalReads
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.operation_errors import OperationError
@@ -46,10 +47,11 @@ _LONGER_WAIT = "raise `recovery_seconds` if the system needs more time"
 class VerifiedFinalReads(PatientFinalReads):
     """Final reads that also record whether the data was seen again, and whether the replicas caught up."""
 
-    def __init__(self, *args: Any, unhealed: Sequence[str]) -> None:
+    def __init__(self, *args: Any, unhealed: Sequence[str], known: KnownDamage | None = None) -> None:
         """`unhealed` has a message for each fault that could not be healed."""
         super().__init__(*args)
         self._unhealed = unhealed
+        self._known = known
         self._changed = self._clients.changed_keys()
         self._operations: list[FinalOperation] = []
         self._diverted: list[FinalOperation] = []
@@ -286,17 +288,27 @@ class VerifiedFinalReads(PatientFinalReads):
         if self._missing:
             self._keys_with_missing_writes(events, since)
 
+    def _is_damage_known(self) -> bool:
+        if self._known is None:
+            return False
+        has_lag = any(gap.holder for gap in self._missing)
+        return self._known.has_replica_behind if has_lag else self._known.has_loss
+
     def _settled_state(self) -> Hashable | None:
         return None if self._missing else super()._settled_state()
 
     @cached_property
     def _must_catch_up(self) -> bool:
-        """Whether a replica that lacks a write has to be awaited. Under linearizability, it is already a violation."""
+        """Whether a replica that lacks a write has to be awaited.
+
+        Under linearizability, it is already a stale read. A search still waits, because lasting lag is worse.
+        """
         checks, workload = self._spec.checks, self._workload
         checkers = checks.checkers or workload.checkers_for(self._spec.workload.options)
         isolation = checks.options.get("isolation", {})
         is_strict = Linearizable.name in checkers or isolation.get("level") == "strict-serializable"
-        return workload.model in MODELS.paths and isolation.get("durability", True) and not is_strict
+        seeks_lag = self._known is not None or REPLICA_BEHIND in self._spec.expected_anomalies
+        return workload.model in MODELS.paths and isolation.get("durability", True) and (seeks_lag or not is_strict)
 
     @cached_property
     def _stale_seconds(self) -> float:
@@ -313,7 +325,7 @@ class VerifiedFinalReads(PatientFinalReads):
             )
         if not self._missing:
             return condition_event(CAUGHT_UP, None)
-        seconds = self._spec.recovery_seconds
+        seconds = self._waited_seconds
         confirmed = [update for update in self._missing if update.read.index >= self._round_began]
         update = (confirmed or self._missing)[0]
         if not confirmed:

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Hashable, Sequence
 
-from rashomon.harness.checkers.run.final_reads import FOUND_AGAIN, LAST_ROUND, REPEATING
+from rashomon.harness.checkers.run.final_reads import FOUND_AGAIN, LAST_ROUND, REPEATING, STOPPED_WAITING
 from rashomon.harness.checkers.run.liveness import UNREAD, observation
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.monitor import RunCluster
@@ -29,6 +29,7 @@ from rashomon.node.machine import Operation
 
 _FIRST_PAUSE_SECONDS = 0.25
 _MAX_PAUSE_SECONDS = 4.0
+_BRIEF_WAIT_SECONDS = 3.0
 RETRY_PAUSE_SECONDS = 1.0
 
 
@@ -55,6 +56,8 @@ class PatientFinalReads:
         self._tick = tick
         self._show_phase = show_phase
         self._deadline = self._runtime.now() + spec.recovery_seconds
+        self._waited_seconds = spec.recovery_seconds
+        """How long missing writes were awaited, if they never appeared."""
 
     def run(self) -> int:
         """Send the final reads, and return how many of them never succeeded."""
@@ -98,6 +101,10 @@ class PatientFinalReads:
 
     def _after_last_round(self, events: Sequence[Event], since: int) -> None:
         """Examine the last round of step 3, which begins at the position `since`."""
+
+    def _is_damage_known(self) -> bool:
+        """Return whether an earlier run has waited in vain for data like that which is missing now."""
+        return False
 
     def _retry_until_any_succeeds(self, operations: Sequence[FinalOperation]) -> int:
         """Repeat all final operations until at least one succeeds or time runs out.
@@ -155,15 +162,25 @@ class PatientFinalReads:
         self._record(REPEATING, "acknowledged writes are missing, so the final reads are repeated")
         self._show_phase("repeating final reads")
         pause_seconds, previous_state = _FIRST_PAUSE_SECONDS, self._settled_state()
+        waiting_since = self._runtime.now()
         while keys:
             events += self._send_changes()
             if not self._pause(pause_seconds):
                 return
             state = self._settled_state()
             has_settled = state is not None and state == previous_state
-            is_last = has_settled or not self._seconds_left
+            waited_seconds = self._runtime.now() - waiting_since
+            why = None
+            if has_settled:
+                why = "all replicas report the same state"
+            elif not self._seconds_left:
+                why = "`recovery_seconds` has expired"
+            elif waited_seconds >= _BRIEF_WAIT_SECONDS and self._is_damage_known():
+                why = "an earlier run has waited for such writes in vain"
+                self._waited_seconds = round(waited_seconds)
+                self._record(STOPPED_WAITING, f"the wait ends after {self._waited_seconds} s")
+            is_last = why is not None
             if is_last:
-                why = "all replicas report the same state" if has_settled else "`recovery_seconds` has expired"
                 self._record(LAST_ROUND, f"acknowledged writes are still missing, and {why}")
             seconds = self._spec.recovery_seconds if is_last else self._seconds_left
             began = len(events)

@@ -11,6 +11,7 @@ from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.text import counted, join_names
+from rashomon.harness.workloads.value_kinds import kind_of
 
 
 def measure_coverage(
@@ -21,11 +22,12 @@ def measure_coverage(
     periods = [(injection.began, injection.healing_at) for injection in effective if injection.healing_at is not None]
     acknowledged = [(write.call_ns, write.return_ns or 0) for write in writes if write.type == "ok"]
     counts = [sum(began <= call and end <= ended for call, end in acknowledged) for began, ended in periods]
+    written_kinds = {kind_of(write.value) for write in writes if write.type == "ok"}
     return RunCoverage(
         faults=sorted({injection.fault for injection in effective}),
         longest_fault_seconds=round(max((ended - began for began, ended in periods), default=0) / 1e9, 1),
         writes_during_fault=max(counts, default=0),
-        value_kinds=list(case.workload.options.get("value_kinds", ())),
+        value_kinds=[kind for kind in case.workload.options.get("value_kinds", ()) if kind in written_kinds],
     )
 
 
@@ -39,9 +41,8 @@ def describe_coverage(plan: Plan, runs: Sequence[RunCoverage]) -> Iterator[str]:
     if runs and plan.workloads_with_varied_values():
         kinds = describe_kinds(kind for run in runs for kind in run.value_kinds)
         yield f"Values written: {join_names(['small integers', *kinds]) if kinds else 'only small integers'}."
-    used = {fault for run in runs for fault in run.faults}
-    if runs and (unused := [fault for fault in plan.possible_faults() if fault not in used]):
+    if runs and (left_out := [fault for fault in plan.possible_faults() if plan.subject.allowed(fault, {}) is None]):
+        used = {fault for run in runs for fault in run.faults}
         key = "faults" if "faults" in plan.subject.entry else "survives"
-        is_any_left_out = any(plan.subject.allowed(fault, {}) is None for fault in unused)
-        advice = f" To add a fault, list it under `{key}`." if is_any_left_out else ""
-        yield f"Faults that no valid run used: {', '.join(unused)}.{advice}"
+        if names := ", ".join(fault for fault in left_out if fault not in used):
+            yield f"Faults that the search leaves out: {names}. To add one, list it under `{key}`."

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-import math
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 
 from rashomon.harness.campaign.expectation import anomalies_of
 from rashomon.harness.checkers.flows.finding_keys import FindingKey
+from rashomon.harness.checkers.guarantees import LOSSES
 from rashomon.harness.checkers.isolation.of_runs import Isolation
 from rashomon.harness.checkers.linearizable.checker import Linearizable
 from rashomon.harness.checkers.run.client_errors import OVERLOAD
@@ -17,7 +18,7 @@ from rashomon.harness.explore.real.entries import is_value_test
 from rashomon.harness.explore.real.estimate import expected_seconds
 from rashomon.harness.explore.real.load import is_overwhelmed
 from rashomon.harness.explore.real.races import flow_findings, unfinished_flow, unfinished_recording
-from rashomon.harness.explore.real.state import LOSSES, RunCoverage
+from rashomon.harness.explore.real.state import RunCoverage
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.real.values import learn_acceptance
 from rashomon.harness.history.events import SavedHistory
@@ -38,9 +39,10 @@ _MAY_BE_LATE = "The run was interrupted before the replicas had time to recover,
 def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence[FindingKey]) -> RunOutcome:
     """Return the outcome of a run. `printed` are the findings of flows that were shown while it lasted."""
     caveats = result.caveats if result.verdict == "valid" else []
+    damage = result.guarantees.damage if result.guarantees else []
     outcome = RunOutcome(
         result.verdict,
-        result.reason,
+        _with_remarks(result.reason, result),
         str(result.directory),
         result.anomalies,
         operations=result.operations.total,
@@ -49,13 +51,12 @@ def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence
         set_aside=run_set_aside(result),
         missed_chance=next((caveat for caveat in caveats if caveat.startswith(MISSED_CHANCE)), ""),
         order_anomalies=_order_anomalies(result),
-        before_faults=_anomalies_before_faults(result),
+        guarantees=result.guarantees,
+        sentences={item.finding: _with_remarks(result.findings[item.finding].sentence, result) for item in damage},
+        faults_took_effect=_have_faults_taken_effect(case, result),
+        was_interrupted=result.interrupted,
         coverage=measure_coverage(case, result.injections, []) if result.verdict == "valid" else None,
     )
-    if result.verdict == "violation" and result.faults and 0 < result.faults.ineffective == result.faults.injected:
-        outcome = replace(outcome, reason=f"{result.reason}\nNo fault of this run took effect.")
-    if result.interrupted and not LOSSES.isdisjoint(result.anomalies):
-        outcome = replace(outcome, reason=f"{outcome.reason}\n{_MAY_BE_LATE}")
     history = SavedHistory(result.directory / "history.jsonl")
     if trial.purpose != "flow" and not case.has_request_steps:  # other runs have only an estimated duration
         overhead = (result.seconds.total or 0.0) - expected_seconds(trial.entry)
@@ -111,14 +112,23 @@ def _order_anomalies(result: RunResult) -> list[str]:
     return [*linearizable, *(name for name in isolation if name != "lost write")]
 
 
-def _anomalies_before_faults(result: RunResult) -> list[str]:
-    first_fault = min((injection.begun_at for injection in result.injections), default=0)
-    anomalies = set()
-    for finding in result.findings:
-        returns = (operation.get("return") or math.inf for operation in finding.operations)
-        if max(returns, default=math.inf) < first_fault:
-            anomalies.add(finding.anomaly)
-    return sorted(anomalies)
+def _with_remarks(sentence: str, result: RunResult) -> str:
+    """Add what limits the meaning of a violation to its text."""
+    lines = [sentence]
+    if result.verdict == "violation" and result.faults and 0 < result.faults.ineffective == result.faults.injected:
+        lines.append("No fault of this run took effect.")
+    if result.interrupted and not LOSSES.isdisjoint(result.anomalies):
+        lines.append(_MAY_BE_LATE)
+    return "\n".join(lines)
+
+
+def _have_faults_taken_effect(case: RunSpec, result: RunResult) -> bool:
+    verified = Counter(injection.fault for injection in result.injections if injection.proof == "verified")
+    streams = case.nemesis.streams
+    if case.has_request_steps:  # a request need not reach every step
+        return bool(verified)
+    needed = Counter(stream.choices[0].fault for stream in streams if len(stream.choices) == 1)
+    return needed <= verified and verified.total() >= len(streams)
 
 
 def discount_own_load(outcome: RunOutcome) -> RunOutcome:
@@ -133,6 +143,7 @@ def discount_own_load(outcome: RunOutcome) -> RunOutcome:
     if proved and {*proved} == {*outcome.anomalies}:
         return outcome
     if proved:
-        return replace(outcome, anomalies=proved, set_aside="load")
+        guarantees = outcome.guarantees and replace(outcome.guarantees, tests=[])
+        return replace(outcome, anomalies=proved, set_aside="load", guarantees=guarantees)
     reason = f"to be repeated without the load of other clusters: {outcome.reason}"
-    return replace(outcome, verdict="unknown", reason=reason, anomalies=(), set_aside="load")
+    return replace(outcome, verdict="unknown", reason=reason, anomalies=(), set_aside="load", guarantees=None)

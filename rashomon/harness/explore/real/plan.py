@@ -35,6 +35,7 @@ from rashomon.harness.explore.real.entries import (
 from rashomon.harness.explore.real.playbook import (
     CLUSTER_SHAPES,
     FAULTS_BETWEEN_REPLICAS,
+    FIRST_OF_THEIR_KIND,
     OPTIONAL_SHAPES,
     SERVICE_SHAPES,
     SHAPES,
@@ -55,6 +56,7 @@ from rashomon.harness.explore.real.subject import (
 from rashomon.harness.explore.real.values import SHARES_FOR_LEARNING, shares_of
 from rashomon.harness.fault_catalog import FAULTS, fault_traits
 from rashomon.harness.history.request_steps import Exchange, name_of
+from rashomon.harness.report.fault_kinds import USUAL_KINDS, in_order, kind_of_fault
 from rashomon.harness.workloads import WORKLOADS
 
 _LIGHT_CLIENTS = {"concurrency": 10, "rate_per_second": 200}
@@ -179,16 +181,18 @@ class Plan:
     def first_pass(self, workloads: Sequence[str]) -> list[GeneratedRun]:
         """Return runs that try every fault pattern as soon as possible.
 
-        After the opening, the workloads take turns, but a pattern that varies the values is run with each workload that
-        can write them. If the campaign has limits, every third run has them, as in `generate`.
+        The opening has a short run for each kind of fault, which fills the consistency report, and one long outage. Then the
+        workloads take turns, but a pattern that varies the values is run with each workload that can write them. If the
+        campaign has limits, every third run has them, as in `generate`.
         """
         runs: list[GeneratedRun] = []
         postponed: list[GeneratedRun] = []
         first_long = next((shape for shape in self.shapes if shape in SHAPES and SHAPES[shape].is_heavy), None)
-        for number, shape in enumerate(self.shapes):
+        early = [*self.shapes[:1], *self._shapes_for_other_kinds()]
+        for number, shape in sorted(enumerate(self.shapes), key=lambda item: [*early, item[1]].index(item[1])):
             rng = rng_for(self._seed, self.subject.name, "first pass", number)
             pattern = self._patterns.get(shape, FaultPattern({}))
-            is_opening = shape == first_long or (number == 0 and not pattern.varies_values)
+            is_opening = shape == first_long or (shape in early and not pattern.varies_values)
             turn = 0 if is_opening else number % len(workloads)
             if self.subject.require and len(runs) % _LIMITS_EVERY == 0:
                 run = self._with_limits(workloads[turn], len(runs) // _LIMITS_EVERY, rng)
@@ -205,6 +209,29 @@ class Plan:
                 varied = self.workloads_with_varied_values()
                 (postponed if pattern.is_heavy else runs).extend(run for name, run in possible if name in varied)
         return runs + postponed
+
+    def fault_kinds(self) -> list[str]:
+        """Return the columns of the consistency report."""
+        return in_order([*USUAL_KINDS, *(kind for shape in self.shapes for kind in self._kinds_of(shape))])
+
+    def _kinds_of(self, shape: str) -> set[str]:
+        """Return the kinds of the faults with which a pattern begins."""
+        faults = self._patterns.get(shape, FaultPattern({})).faults
+        return {kind_of_fault(fault, bool(options.get("power"))) for fault, options in faults.items()}
+
+    def _shapes_for_other_kinds(self) -> list[str]:
+        """Return a short pattern for each kind of fault that neither the first pattern nor those of the services have."""
+        first = [*self.shapes[:1], *_service_patterns(self.used_services)]
+        covered = {kind for shape in first if shape in self.shapes for kind in self._kinds_of(shape)}
+        chosen = []
+        for shape in (*(shape for shape in FIRST_OF_THEIR_KIND if shape in self.shapes), *self.shapes):
+            kinds = self._kinds_of(shape)
+            if len(kinds) == 1 and not kinds <= covered:
+                pattern = self._patterns[shape]
+                if not (pattern.is_heavy or pattern.varies_values):
+                    chosen.append(shape)
+                    covered |= kinds
+        return chosen
 
     def second_try(self, shape: str, first: Entry) -> Entry:
         """Return a run to follow one without a verdict. It has the first workload if possible, without `cas`.

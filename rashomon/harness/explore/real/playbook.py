@@ -50,6 +50,7 @@ SHAPES = {
 }
 OPTIONAL_SHAPES = {name: FaultPattern(**fields) for name, fields in _PLAYBOOK["optional_shapes"].items()}
 SERVICE_SHAPES: Mapping[str, Faults] = _PLAYBOOK["service_shapes"]
+FIRST_OF_THEIR_KIND: Sequence[str] = _PLAYBOOK["first_of_their_kind"]
 CLUSTER_SHAPES = frozenset(_PLAYBOOK["cluster_shapes"])
 FAULTS_BETWEEN_REPLICAS = frozenset(_PLAYBOOK["between_replicas"])
 FAULT_BY_STEP: Mapping[str, str] = _PLAYBOOK["steps"]

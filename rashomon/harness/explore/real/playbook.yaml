@@ -79,6 +79,9 @@ shapes:
   messages are duplicated:
     duplicate: {}
 
+# After the first pattern, a search tries one pattern for each other kind of fault. It prefers these, in this order.
+first_of_their_kind: [all are restarted, all lose power, the leader is paused]
+
 # Many systems do not promise to survive these faults. They are tried only if the campaign lists them under `faults`, or the
 # description under `survives`.
 optional_shapes:

@@ -75,7 +75,7 @@ class RaceSearch:
                 trial = Trial("flow", number, entry, " ".join(words))
                 yield replace(trial, progress_by_pair=self._state.unfinished_recordings.get(trial.shape_key, {}))
 
-    def record(self, trial: Trial, outcome: RunOutcome) -> RealFinding | None:
+    def record(self, trial: Trial, outcome: RunOutcome) -> None:
         state = self._state
         key = trial.shape_key
         self._started.add(key)
@@ -92,7 +92,7 @@ class RaceSearch:
             self._lacked_only_time[key] = state.runs[-1]
         if key in self._decided and key in self._lacked_only_time:
             self._lacked_only_time[key].set_aside = "time"
-        return self._add_findings(trial, outcome)
+        self._add_findings(trial, outcome)
 
     def _record_progress(self, key: str, rest: UnfinishedRecording | None) -> None:
         if rest is None:
@@ -103,11 +103,10 @@ class RaceSearch:
         if rest.minutes_left:
             self.minutes_left_by_key[key] = rest.minutes_left
 
-    def _add_findings(self, trial: Trial, outcome: RunOutcome) -> RealFinding | None:
+    def _add_findings(self, trial: Trial, outcome: RunOutcome) -> None:
         """Add the findings of a run. Those that an earlier run has shown keep their numbers."""
         findings = self._state.findings
         subject = self._subjects[trial.subject]
-        finding = None
         for found in outcome.flow_findings:
             options = {**trial.entry["workloads"][FlowsWorkload.name], **found.options}
             best = Version(entry={**subject.with_flow(options, self._state.seed), "faults": trial.entry["faults"]})
@@ -126,7 +125,6 @@ class RaceSearch:
                 findings.append(finding)
             else:
                 findings[number] = finding
-        return finding
 
 
 def key_of(finding: RealFinding) -> FindingKey:

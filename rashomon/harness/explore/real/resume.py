@@ -16,9 +16,10 @@ from pathlib import Path
 import yaml
 
 from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.harness.explore.real.programs import digest_programs
 from rashomon.harness.explore.real.relative_paths import relative_system
 from rashomon.harness.explore.real.search import Search
-from rashomon.harness.explore.real.state import RealFinding, SearchState
+from rashomon.harness.explore.real.state import EarlierFinding, RealFinding, SearchState
 from rashomon.harness.explore.real.stored_entries import rebuild_entry, system_of
 from rashomon.harness.explore.real.subject import Entry, Subject, why_impossible
 from rashomon.harness.explore.real.trials import Trial
@@ -145,11 +146,21 @@ def fingerprint_by_path(subjects: Sequence[Subject]) -> str:
     return digest.hexdigest()
 
 
-def find_resumption(subjects: Sequence[Subject], results: Path) -> Resumption:
-    """Return the latest search of these subjects, or else a new search, together with the runs that failed before."""
+def start_search(subjects: Sequence[Subject], seed: int, results: Path) -> Resumption:
+    """Return a new search that ignores all earlier ones."""
+    state = new_state(subjects, seed)
+    state.programs = digest_programs(subjects, results)
+    return Resumption(state)
+
+
+def find_resumption(subjects: Sequence[Subject], results: Path, *, is_selection: bool = False) -> Resumption:
+    """Return the latest search of these subjects, or else a new search, together with the runs that failed before.
+
+    `is_selection` is true if the subjects are only some of the campaign's. The findings of others then do not count.
+    """
     first = subjects[0].cases[0]
     searches, notes = read_searches(campaign_directory(results, first.campaign), STATE, SearchState)
-    fresh = new_state(subjects, first.seed)
+    fresh = start_search(subjects, first.seed, results).state
     built_in = {name: digest for name, digest in fresh.digests.items() if digest == _BUILT_IN}
     for _, earlier in searches:
         if built_in and earlier.digests:  # earlier versions stored the real digests
@@ -158,16 +169,20 @@ def find_resumption(subjects: Sequence[Subject], results: Path) -> Resumption:
     resumption = Resumption(fresh, notes=notes)
     fingerprints = (fresh.fingerprint, fingerprint_by_path(subjects))
     matching = [search for search in searches if search[1].fingerprint in fingerprints]
+    matching = [search for search in matching if not _changed_programs(search[1], fresh)]
     if searches:
         directory, saved = (matching or searches)[0]
         if not matching:
             reason = _describe_mismatch(saved, fresh)
+            if not is_selection or saved.digests.get(SETTINGS) == fresh.digests[SETTINGS]:
+                fresh.earlier_findings = _carry_over(saved, fresh, subjects, directory)
         elif is_locked(directory):
             reason = "another exploration is using it"
         elif (state := _rebuild_state(saved, subjects, directory)) is None:
             reason = "it lists runs that this campaign cannot have produced"
         else:
             state.fingerprint, state.digests = fresh.fingerprint, fresh.digests
+            state.programs = fresh.programs
             resumption.state, resumption.directory, reason = state, directory, ""
         if reason:
             notes.append(f"cannot resume from {directory / STATE}: {reason}")
@@ -177,16 +192,41 @@ def find_resumption(subjects: Sequence[Subject], results: Path) -> Resumption:
     return resumption
 
 
+def _changed_programs(saved: SearchState, current: SearchState) -> Digests:
+    """Return the current digests of the programs that differ. An image that had not been pulled yet has not changed."""
+    return {name: digest for name, digest in current.programs.items() if saved.programs.get(name, digest) != digest}
+
+
+def _carry_over(
+    saved: SearchState, current: SearchState, subjects: Sequence[Subject], directory: Path
+) -> list[EarlierFinding]:
+    """Return the findings of the previous search that still count, and that the campaign can repeat, the worst first."""
+    numbered = [(number, saved.findings[number]) for number in saved.worst_first()]
+    numbered += [(earlier.number, earlier.finding) for earlier in saved.earlier_findings if earlier.is_pending]
+    has_campaign_changed = saved.digests.get(SETTINGS) != current.digests[SETTINGS]
+    carried = []
+    for number, finding in numbered:
+        rebuilt = None if finding.is_final else next(_rebuild_finding(finding, subjects, has_campaign_changed), None)
+        if rebuilt is not None:
+            copy = finding.model_copy(deep=True)
+            copy.subject, copy.best.entry = rebuilt
+            copy.smaller = None
+            copy.folder = str(directory.parent / Path(finding.folder).name)
+            carried.append(EarlierFinding(finding=copy, number=number))
+    return carried
+
+
 def _describe_mismatch(saved: SearchState, current: SearchState) -> str:
     if saved.digests:
-        return describe_changes(saved.digests, current.digests)
+        return describe_changes(saved.digests, current.digests | _changed_programs(saved, current))
     return "an earlier version of Rashomon saved it, and a file's content, path or modification time has changed since"
 
 
 def _rebuild_state(saved: SearchState, subjects: Sequence[Subject], directory: Path) -> SearchState | None:
     """Return a copy of a saved state that refers to this checkout, or None if the state does not fit the subjects."""
     state = saved.model_copy(deep=True)
-    numbers = {item.subject for items in (state.runs, state.findings, state.moments) for item in items}
+    findings = [*state.findings, *(earlier.finding for earlier in state.earlier_findings)]
+    numbers = {item.subject for items in (state.runs, findings, state.moments) for item in items}
     first_workloads = {f"{number} {next(iter(subject.workloads), '')}" for number, subject in enumerate(subjects)}
     if not numbers <= set(range(len(subjects))) or first_workloads & state.first_tries.keys():
         return None
@@ -197,7 +237,7 @@ def _rebuild_state(saved: SearchState, subjects: Sequence[Subject], directory: P
         if entry is None or event.trigger.keys() not in ({"log"}, {"file", "is"}):
             return None
         event.seen_in = entry
-    for finding in state.findings:
+    for finding in findings:
         finding.folder = str(directory.parent / Path(finding.folder).name)
         for version in filter(None, (finding.best, finding.smaller)):
             if (entry := rebuild_entry(version.entry, subjects[finding.subject])) is None or why_impossible(entry):
@@ -210,6 +250,7 @@ def _add_regressions(
     resumption: Resumption, searches: Sequence[SearchState], subjects: Sequence[Subject], fingerprints: Sequence[str]
 ) -> None:
     """Add runs that repeat the most recent findings of the searches, which are listed newest first."""
+    rechecked = [earlier.finding.best.entry for earlier in resumption.state.earlier_findings if earlier.is_pending]
     seen: list[Entry] = []
     skipped = 0
     for state in searches:
@@ -221,7 +262,7 @@ def _add_regressions(
             number, entry = next(_rebuild_finding(finding, subjects, not is_same), (0, None))
             if entry is None:
                 skipped += 1
-            elif entry not in seen:
+            elif entry not in seen and entry not in rechecked:
                 seen.append(entry)
                 anomalies = ", ".join(finding.anomalies)
                 resumption.regressions += [

@@ -5,8 +5,10 @@ Each run has one of these purposes, in order of priority:
 
 - the second attempt at a run whose outcome may be due to the load of other clusters, or of too many clients. It runs
   alone.
+- `confirmation`: repeats a run that stopped waiting for missing data which no finding explains, and waits in full.
 - `regression`: repeats a run that failed in an earlier invocation, with the same seed.
-- the purposes of a `TargetedSearch`, such as `step`, which tries the steps of a request (`step_search.py`).
+- the purposes of a `TargetedSearch`, such as `recheck`, which repeats a finding after the system has changed
+  (`rechecks.py`), and `step`, which tries the steps of a request (`step_search.py`).
 - `first try`: runs a workload that the campaign does not name, without faults, to see whether the client supports it.
   Only the opening runs, which have the first workload, precede it.
 - `values`: learns which kinds of value the healthy cluster accepts. It has no verdict, and does not count as a run.
@@ -29,11 +31,20 @@ from dataclasses import replace
 from itertools import chain, zip_longest
 
 from rashomon.harness.campaign.expectation import Expectation
+from rashomon.harness.checkers.guarantees import READS_CURRENT
 from rashomon.harness.explore.real.entries import faults_of, is_value_test
-from rashomon.harness.explore.real.findings import add_finding, count_attempt, use_as_example
+from rashomon.harness.explore.real.findings import (
+    add_findings,
+    count_attempt,
+    damage_of,
+    planned_damage,
+    sighting_in,
+    use_as_example,
+)
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import REACTIONS
 from rashomon.harness.explore.real.races import RaceSearch
+from rashomon.harness.explore.real.rechecks import Rechecks
 from rashomon.harness.explore.real.reduce import smaller_versions, with_fewer_clients
 from rashomon.harness.explore.real.state import (
     REPETITIONS,
@@ -64,14 +75,18 @@ class Search:
         self.regressions = list(regressions)
         """The runs that failed before, and that this invocation has not repeated yet."""
         self.confirmations: list[Trial] = []
-        """The runs that have to be repeated alone, even if the budget is used up."""
+        """The runs that have to be repeated alone or with the full wait, even if the budget is used up."""
         self.plans = [
             Plan(subject, state.seed, state.exchanges.get(number, ()), state.learned.setdefault(number, Learned()))
             for number, subject in enumerate(subjects)
         ]
         state.expectations = [Expectation.from_spec(subject.cases[0]) for subject in subjects]
+        state.fault_kinds = {number: plan.fault_kinds() for number, plan in enumerate(self.plans)}
+        for finding in (*state.findings, *(earlier.finding for earlier in state.earlier_findings)):
+            if not (finding.sightings or finding.is_final):  # an earlier version has saved it
+                finding.sightings = planned_damage(finding.best.entry, finding.anomalies)
         self.races = RaceSearch(subjects, state)
-        self._targeted: list[TargetedSearch] = [self.races, StepSearch(self.plans, state)]
+        self._targeted: list[TargetedSearch] = [Rechecks(state), self.races, StepSearch(self.plans, state)]
 
     @classmethod
     def is_finished(cls, subjects: Sequence[Subject], state: SearchState) -> bool:
@@ -112,7 +127,7 @@ class Search:
         if first_pass:
             is_trigger_due = len(searches) >= RUNS_BEFORE_TRIGGER and "moment" not in searches
             return next(triggered, first_pass[0]) if is_trigger_due else first_pass[0]
-        findings = list(enumerate(self.state.findings))
+        findings = [(number, self.state.findings[number]) for number in self.state.worst_first()]
         for number, finding in findings:
             if not finding.is_repeated:
                 return Trial("repetition", finding.subject, finding.best.next_entry, number=number)
@@ -127,17 +142,18 @@ class Search:
         sources.insert(len(sources) if purposes[-1:] == ["reduction"] else 0, reductions)
         return next((trial for source in sources for trial in source), None)
 
-    def record(self, trial: Trial, outcome: RunOutcome) -> RealFinding | None:
-        """Record the outcome of a run. Return the finding that the run discovered or tried to reproduce, or None."""
+    def record(self, trial: Trial, outcome: RunOutcome) -> None:
+        """Record the outcome of a run."""
         state, learned = self.state, self.plans[trial.subject].learned
         if trial.purpose == "values":
             learned.values[trial.words] = outcome.acceptance or learned.values.get(trial.words, {})
             learned.value_tests[trial.words] = learned.value_tests.get(trial.words, 0) + 1
-            return None
+            return
         if trial.is_opening and learned.failover_seconds is None:
             learned.failover_seconds = outcome.failover_seconds
-        names = ("verdict", "reason", "folder", "anomalies", "overhead_seconds", "coverage")
+        names = ("verdict", "reason", "folder", "overhead_seconds", "coverage", "guarantees")
         outcome_fields = {name: getattr(outcome, name) for name in names}
+        outcome_fields["anomalies"] = outcome.confirmed_anomalies
         outcome_fields["has_limits"] = "require" in trial.entry
         outcome_fields["set_aside"] = "failed" if outcome.verdict == "failed" else outcome.set_aside
         (case,) = load_entry(trial.entry)
@@ -155,30 +171,35 @@ class Search:
             del self.confirmations[0]
             if outcome.verdict in ("valid", "violation") or repeated is not None:
                 state.runs[trial.confirms].set_aside = "load"
+        elif trial.purpose == "confirmation":
+            del self.confirmations[0]
         if repeated is not None:
             state.runs[-1].set_aside = None  # the doubt stands until the run has been repeated
             self.confirmations.append(replace(trial, entry=repeated, confirms=len(state.runs) - 1))
-            return add_finding(state, trial, outcome) if outcome.verdict == "violation" else None
-        if trial.purpose == "regression":
-            return self._count_regression(trial, outcome)
-        if outcome.verdict == "failed" and trial.purpose not in ("shape", "moment"):
-            return None  # a failed run says nothing about the workload or finding, and is repeated
-        if trial.purpose in ("repetition", "reduction"):
+        elif outcome.verdict != "failed" or trial.purpose in ("shape", "moment", "regression"):
+            self._count(trial, outcome)  # otherwise the run says nothing about the workload or finding, and is repeated
+        if trial.purpose != "flow" and add_findings(state, trial, outcome):
+            self.confirmations.append(Trial("confirmation", trial.subject, trial.entry))
+
+    def _count(self, trial: Trial, outcome: RunOutcome) -> None:
+        """Count a run toward its purpose."""
+        state = self.state
+        if targeted := [search for search in self._targeted if trial.purpose in search.purposes]:
+            targeted[0].record(trial, outcome)
+        elif trial.purpose == "regression":
+            self._count_regression(trial, outcome)
+        elif trial.purpose in ("repetition", "reduction"):
             self._count_version(state.findings[trial.number], trial, outcome)
-            return state.findings[trial.number]
-        for search in self._targeted:
-            if trial.purpose in search.purposes:
-                return search.record(trial, outcome)
-        if trial.purpose == "first try":
-            state.first_tries[f"{trial.subject} {trial.words}"] = "" if outcome.verdict == "valid" else outcome.reason
+        elif trial.purpose == "first try":
+            has_passed = outcome.verdict == "valid" or _has_only_stale_reads(trial, outcome)
+            state.first_tries[trial.shape_key] = "" if has_passed else outcome.reason
         elif trial.purpose == "shape":
             self._count_shape(trial, outcome)
             self._learn(trial, outcome)
-        else:
+        elif trial.purpose == "moment":
             state.moments[trial.number].tried += 1
             state.moments[trial.number].next_reaction = trial.reaction + 1
             self._skip_events_that_need_peers(trial, outcome)
-        return add_finding(state, trial, outcome) if outcome.verdict == "violation" else None
 
     def with_fewer_clients(self, trial: Trial, outcome: RunOutcome) -> Entry | None:
         """Return the run with fewer clients if it had too many, and if the search may choose their number."""
@@ -252,12 +273,6 @@ class Search:
         shapes = [(number, shape) for number, plan in enumerate(self.plans) for shape in plan.shapes]
         tried = {*self.state.runs_by_shape, *self.state.shapes_with_findings}
         return [(number, shape) for number, shape in shapes if f"{number} {shape}" not in tried]
-
-    def shapes_without_stale_read_test(self, subject: int) -> list[str]:
-        """Return the fault patterns of which every run missed its chance to see a stale read."""
-        state = self.state
-        missed = {key for key, misses in state.misses_by_shape.items() if misses == state.runs_by_shape.get(key)}
-        return [shape for shape in self.plans[subject].shapes if f"{subject} {shape}" in missed]
 
     def targeted_trials(self) -> Iterator[Trial]:
         """Yield the remaining runs of the targeted searches."""
@@ -335,7 +350,7 @@ class Search:
         if self.plans[trial.subject].subject.explore.triggers == {} or is_value_test(trial.entry):
             return
         known = {tuple(event.trigger.items()): event for event in self.state.moments if event.subject == trial.subject}
-        keeps = outcome.verdict != "violation"
+        keeps = outcome.verdict != "violation" or _has_only_stale_reads(trial, outcome)
         for key, count in outcome.moments.items():
             if key in known:
                 known[key].count += count
@@ -361,21 +376,19 @@ class Search:
             if event.seen_in == awaited.seen_in and _event_kind(event) == _event_kind(awaited):
                 event.next_reaction = max(event.next_reaction, trial.reaction + 1)
 
-    def _count_regression(self, trial: Trial, outcome: RunOutcome) -> RealFinding | None:
-        """Record the repetition of a run that failed before. Return the finding if it is new to this search."""
+    def _count_regression(self, trial: Trial, outcome: RunOutcome) -> None:
+        """Record the repetition of a run that failed before."""
         del self.regressions[:1]
         if outcome.verdict != "violation":
-            return None
+            return
         self.regressions = [other for other in self.regressions if other.number != trial.number]
         for known in self.state.findings:
-            if _is_run_of(known, trial) and not set(outcome.anomalies).isdisjoint(known.anomalies):
-                use_as_example(known, outcome)  # the earlier directory may be gone
-                return None
-        return add_finding(self.state, trial, outcome)
+            if _is_run_of(known, trial) and (sighting := sighting_in(known, trial, outcome)):
+                use_as_example(known, outcome, sighting)  # the earlier directory may be gone
 
     def _count_version(self, finding: RealFinding, trial: Trial, outcome: RunOutcome) -> None:
         version = finding.smaller or finding.best
-        has_shown = count_attempt(version, finding, trial, outcome)
+        sighting = count_attempt(version, finding, trial, outcome)
         if version is finding.smaller:
             missed = version.tried - len(version.showed)
             # Few findings need no fault at all, so one run is enough to reject that version.
@@ -387,14 +400,19 @@ class Search:
             else:
                 finding.best = version
                 finding.changes.append(version.change)
-        if has_shown and version is finding.best:
-            use_as_example(finding, outcome)
+        if sighting and version is finding.best:
+            use_as_example(finding, outcome, sighting)
         finding.smaller = _next_version(finding) if finding.is_repeated and finding.best.showed else None
 
 
 def with_verdict(value_test: Trial) -> Trial:
     """Return a test of values as an ordinary run, whose crash or stall is a finding."""
     return replace(value_test, purpose="shape", words=f"values of {value_test.words}", is_first_pass=True)
+
+
+def _has_only_stale_reads(trial: Trial, outcome: RunOutcome) -> bool:
+    """Return whether a violation is so mild that the same workload and faults may still reveal a worse one."""
+    return {damage.guarantee for damage in damage_of(trial, outcome)} == {READS_CURRENT}
 
 
 def _is_run_of(finding: RealFinding, trial: Trial) -> bool:

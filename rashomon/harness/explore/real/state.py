@@ -2,23 +2,25 @@
 
 from __future__ import annotations
 
+import math
 from typing import Literal
 
 from pydantic import BaseModel, Field
 
 from rashomon.harness.campaign.expectation import Expectation
+from rashomon.harness.checkers.guarantees import LOSSES, guarantee_of, severity_rank
 from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.explore.real.subject import Entry
 from rashomon.harness.explore.real.values import Acceptance
 from rashomon.harness.history.flow_trials import PairProgress
 from rashomon.harness.history.request_steps import Exchange
 from rashomon.harness.outcome import ExecutedRun, SetAside, Tally
+from rashomon.harness.run_result import Damage, RunGuarantees
 from rashomon.harness.text import counted
 from rashomon.harness.workloads.value_kinds import ValueKind
 
 REPETITIONS = 4
-LOSSES = frozenset({"lost write", "lost element", "lost entry", "lost mail"})
-"""The anomalies that only the recovery time distinguishes from stale reads."""
+_MAX_CHANCE_OF_LUCK = 0.05
 
 Purpose = Literal[
     "shape",
@@ -31,6 +33,8 @@ Purpose = Literal[
     "repetition",
     "reduction",
     "regression",
+    "recheck",
+    "confirmation",
     "values",
 ]
 
@@ -76,6 +80,9 @@ class Run(BaseModel):
     """The time that the run took beyond its expected working phase: mostly for the start, the final reads and the checks."""
     coverage: RunCoverage | None = None
     """None unless the run is valid. Earlier versions did not store it."""
+    guarantees: RunGuarantees | None = None
+    findings: list[int] = []
+    """The indexes of the findings that the run showed, except those of flows. Earlier versions did not store them."""
 
     def as_executed(self, number: int) -> ExecutedRun:
         set_aside = self.set_aside if self.verdict in ("unknown", "failed") else None
@@ -158,13 +165,43 @@ class RealFinding(BaseModel):
     accompanying: list[str] = []
     """The other anomalies of the runs that showed the finding."""
     before_faults: list[str] = []
-    """The anomalies that a run with this finding has shown before its first fault."""
+    """Set only by earlier versions: the anomalies that a run with this finding has shown before its first fault."""
+    sightings: list[Damage] = []
+    """The distinct damage with which runs have shown the finding. Empty for a flow."""
+    proof: int = Field(default=0, ge=0)
+    """The index of the finding among those of the run in `folder`."""
+    was_awaited: bool = False
+    """Whether a run has shown the finding after the full wait for missing data."""
     is_final: bool = False
     """Whether the run itself has repeated the finding, and `best` cannot be reduced, as with a race in a flow."""
     harm: int = 0
     """For a flow, the value of the finding's `Harm`."""
     damage: list[str] = []
     """For a flow, the names of the fields with the worst damage."""
+
+    @property
+    def guarantee(self) -> str:
+        """The guarantee whose violation is the worst part of the finding."""
+        guarantees = [sighting.guarantee for sighting in self.sightings] or map(guarantee_of, self.anomalies or [""])
+        return min(guarantees, key=severity_rank)
+
+    @property
+    def cause(self) -> str:
+        """The kind of the finding's cause, or an empty string if no run has shown it."""
+        return next((sighting.cause for sighting in self.sightings if sighting.cause), "")
+
+    @property
+    def rate(self) -> tuple[int, int]:
+        """How many runs of `best` have shown the finding, and how many there were. A reduced version did not discover it."""
+        discoveries = 0 if self.changes else 1
+        return len(self.best.showed) + discoveries, self.best.tried + discoveries
+
+    def start_over(self, entry: Entry) -> None:
+        """Make another run the one that is repeated and reduced."""
+        self.best = Version(entry=entry)
+        self.smaller = None
+        self.changes = []
+        self.refused = []
 
     @property
     def main_anomalies(self) -> list[str]:
@@ -192,6 +229,31 @@ class RealFinding(BaseModel):
         return self.is_repeated and self.smaller is None
 
 
+class EarlierFinding(BaseModel):
+    """A finding of an earlier version of the system, and its repeats with the current version (see `rechecks.py`)."""
+
+    finding: RealFinding
+    number: int = Field(ge=0)
+    """Its index in the search that found it."""
+    attempts: int = Field(default=0, ge=0)
+    valid: int = Field(default=0, ge=0)
+    """The number of repeats in which its faults took effect and its guarantee held."""
+    recurred_as: int | None = None
+    """The index of the finding of this search that shows the same damage."""
+
+    @property
+    def needed(self) -> int:
+        """The number of valid repeats that an unchanged bug is unlikely to pass, by Laplace's estimate of its rate."""
+        showed, tried = self.finding.rate
+        chance_to_pass = (max(0, tried - showed) + 1) / (max(showed, tried) + 2)
+        return max(2, math.ceil(math.log(_MAX_CHANCE_OF_LUCK) / math.log(min(chance_to_pass, 0.75))))
+
+    @property
+    def is_pending(self) -> bool:
+        """Whether it still counts, although no run of the current version has shown it."""
+        return self.recurred_as is None and self.valid < self.needed
+
+
 class SearchState(BaseModel):
     """The content of `explore-real.json`."""
 
@@ -200,11 +262,14 @@ class SearchState(BaseModel):
     """A hash of the campaign and the files of its systems. A search is resumed only if the hash is unchanged."""
     digests: dict[str, str] = {}
     """The hashes that `fingerprint` combines, by file name. Earlier versions did not store them."""
+    programs: dict[str, str] = {}
+    """The digests of the programs and images that the replicas run. Earlier versions did not store them."""
     seed: int
     seconds: float = 0.0
     draws: int = 0
     runs: list[Run] = []
     findings: list[RealFinding] = []
+    earlier_findings: list[EarlierFinding] = []
     moments: list[SavedTrigger] = []
     first_tries: dict[str, str] = {}
     """The result of first running each workload without faults: why it gets no further runs, or "" if it passed.
@@ -231,18 +296,38 @@ class SearchState(BaseModel):
     """The progress of each pair, for the runs of a recording whose time was up. The keys are as in `flow_runs`."""
     expectations: list[Expectation] = []
     """The expected outcome for each system, for readers of the file. Earlier versions did not store it."""
+    fault_kinds: dict[int, list[str]] = {}
+    """The columns of each system's consistency report, including those that no run has reached."""
+
+    def worst_first(self) -> list[int]:
+        """Return the indexes of the findings, beginning with the worst."""
+
+        def rank(number: int) -> tuple[int, int, int]:
+            finding = self.findings[number]
+            return finding.harm, -len(finding.damage), 0 if finding.is_final else severity_rank(finding.guarantee)
+
+        return sorted(range(len(self.findings)), key=rank)
 
     def tally(self, subject: int, name: str = "") -> Tally:
         """Return the tally of the runs of one system."""
         expectation = dict(enumerate(self.expectations)).get(subject, Expectation())
-        # The first violation is the tally's reason, so runs that name a confirmed cause come first.
+        # The first violation is the tally's reason, so runs that name a confirmed cause come first, and then the worst.
         confirmed = {
             finding.folder for finding in self.findings if finding.isolation and finding.isolation.is_confirmed
         }
-        numbered = sorted(enumerate(self.runs, 1), key=lambda item: item[1].folder not in confirmed)
+        findings = [self.findings[number] for number in self.worst_first() if self.findings[number].subject == subject]
+        worst = {finding.folder for finding in findings[:1] if not finding.is_final}
+        numbered = sorted(
+            enumerate(self.runs, 1), key=lambda item: (item[1].folder not in confirmed, item[1].folder not in worst)
+        )
         runs = (run.as_executed(number) for number, run in numbered if run.subject == subject)
-        found = (name for finding in self.findings if finding.subject == subject for name in finding.anomalies)
-        return Tally.of(name, expectation, runs, dict.fromkeys(found))
+        found = (name for finding in findings for name in finding.anomalies)
+        tally = Tally.of(name, expectation, runs, dict.fromkeys(found))
+        for earlier in self.earlier_findings:
+            if earlier.is_pending and (finding := earlier.finding).subject == subject:
+                label = f"earlier finding {earlier.number + 1}"
+                tally.count(ExecutedRun(label, "violation", finding.sentence, finding.anomalies))
+        return tally
 
     def set_aside_earlier_doubts(self) -> None:
         """Keep a run that could not be checked, perhaps because the machine was busy, from deciding all later invocations."""

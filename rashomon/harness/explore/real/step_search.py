@@ -15,7 +15,7 @@ import math
 from collections.abc import Iterator
 
 from rashomon.harness.explore.real.entries import faults_of, has_steps, with_faults
-from rashomon.harness.explore.real.findings import add_finding, count_attempt, use_as_example
+from rashomon.harness.explore.real.findings import count_attempt, use_as_example
 from rashomon.harness.explore.real.plan import Plan, estimate_seconds
 from rashomon.harness.explore.real.state import Purpose, RealFinding, SearchState, StepIsolation, Version
 from rashomon.harness.explore.real.steps import step_runs
@@ -50,45 +50,40 @@ class StepSearch:
                 if f"{number} {name}" not in self._state.step_runs:
                     yield Trial("step", number, entry, name)
 
-    def record(self, trial: Trial, outcome: RunOutcome) -> RealFinding | None:
+    def record(self, trial: Trial, outcome: RunOutcome) -> None:
         if trial.purpose == "step":
-            return self._record_steps(trial, outcome)
+            self._record_steps(trial, outcome)
+            return
         finding = self._state.findings[trial.number]
         isolation = finding.isolation
         assert isolation is not None
         version = _next_version(finding.best, isolation)
         assert version is not None
         isolation.tried += 1
-        if has_shown := count_attempt(version, finding, trial, outcome):
-            use_as_example(finding, outcome)
+        if sighting := count_attempt(version, finding, trial, outcome):
+            use_as_example(finding, outcome, sighting)
             if version is not finding.best:
                 finding.best, finding.smaller, isolation.tried = version, None, 0
         if trial.purpose == "isolation":
             if isolation.is_confirmed or _next_version(finding.best, isolation) is None:
                 isolation.stage = "finished"
-        elif has_shown:
+        elif sighting:
             isolation.stage = "needs no fault"
         elif outcome.verdict == "valid" or (outcome.verdict == "violation" and not outcome.has_doubts):
             isolation.stage, isolation.tried = "steps", 0
         elif isolation.tried >= _TRIES:
             isolation.stage = "inconclusive"
-        if trial.purpose == "control" and outcome.verdict == "violation" and not has_shown:
-            add_finding(self._state, trial, outcome)
-        return finding
 
     def _step_runs(self, subject: int) -> dict[str, Entry]:
         return step_runs(self._plans[subject], self._state.exchanges.get(subject, ()))
 
-    def _record_steps(self, trial: Trial, outcome: RunOutcome) -> RealFinding | None:
-        """Record a run with steps. Each of its anomalies becomes a finding, because each may have its own step."""
+    def _record_steps(self, trial: Trial, outcome: RunOutcome) -> None:
         state, plans = self._state, self._plans
         state.step_runs.append(trial.shape_key)
         if outcome.exchanges and trial.subject not in state.exchanges:
             state.exchanges[trial.subject] = list(outcome.exchanges)
             old = plans[trial.subject]
             plans[trial.subject] = Plan(old.subject, state.seed, outcome.exchanges, old.learned)
-        findings = [add_finding(state, trial, outcome, [anomaly]) for anomaly in outcome.anomalies]
-        return next(filter(None, reversed(findings)), None)
 
     def _forget_guess(self, finding: RealFinding) -> None:
         """Prepare a finding of an earlier version for isolation. That version named a step without confirming it."""

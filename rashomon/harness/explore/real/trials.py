@@ -6,8 +6,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Literal, NamedTuple, Protocol
 
+from rashomon.harness.checkers.guarantees import MISSING_DELETE, MISSING_WRITE
 from rashomon.harness.checkers.result import Verdict
-from rashomon.harness.explore.real.state import Purpose, RealFinding, RunCoverage
+from rashomon.harness.explore.real.state import Purpose, RunCoverage
 from rashomon.harness.explore.real.subject import Entry
 from rashomon.harness.explore.real.trigger_events import TriggerKey
 from rashomon.harness.explore.real.values import Acceptance
@@ -15,6 +16,7 @@ from rashomon.harness.history.flow_trials import PairProgress, Schedule, Unfinis
 from rashomon.harness.history.request_steps import Exchange
 from rashomon.harness.outcome import SetAside
 from rashomon.harness.report.explanation.request_steps import StepFinding
+from rashomon.harness.run_result import RunGuarantees
 from rashomon.harness.workloads.value_kinds import ValueKind
 
 
@@ -113,10 +115,19 @@ class RunOutcome:
     """The warning that the run could not have seen a stale read, if it is valid and has that warning."""
     order_anomalies: Sequence[str] = ()
     """The anomalies that depend only on the order of operations, and therefore not on the speed of the machine."""
-    before_faults: Sequence[str] = ()
-    """The anomalies whose proof was complete before the first fault."""
+    guarantees: RunGuarantees | None = None
+    sentences: Mapping[int, str] = field(default_factory=dict)
+    """The text of the findings that the damage in `guarantees` refers to."""
+    faults_took_effect: bool = False
+    """Whether the effect of each of the run's faults was measured. True if it has none."""
+    was_interrupted: bool = False
     was_announced: bool = False
     """Whether a violation was printed while the run lasted."""
+
+    @property
+    def confirmed_anomalies(self) -> list[str]:
+        """The anomalies, without the missing data for which the run did not wait."""
+        return [name for name in self.anomalies if name not in (MISSING_WRITE, MISSING_DELETE)]
 
 
 class TargetedSearch(Protocol):
@@ -128,5 +139,5 @@ class TargetedSearch(Protocol):
     def trials(self) -> Iterator[Trial]:
         """Yield the remaining runs that are known so far, the most urgent first."""
 
-    def record(self, trial: Trial, outcome: RunOutcome) -> RealFinding | None:
-        """Record a run that did not fail. Return the finding that it discovered or examined, or None."""
+    def record(self, trial: Trial, outcome: RunOutcome) -> None:
+        """Record a run that did not fail."""

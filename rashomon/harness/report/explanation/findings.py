@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import cached_property
+from itertools import zip_longest
 
 from rashomon.harness.checkers.result import CheckResult, Finding, MessageExplanation
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
@@ -44,7 +45,8 @@ def explain_with_recording(
     checks: Sequence[CheckResult], history: Sequence[Event], run: RecordedCluster
 ) -> list[CheckResult]:
     """Like `explain_findings`, for real replicas and for servers in virtual time."""
-    if not (findings := [finding for finding in _explainable(checks) if is_about_a_value(finding)][:_MAX_FINDINGS]):
+    findings = _alternate_anomalies(filter(is_about_a_value, _explainable(checks)))[:_MAX_FINDINGS]
+    if not findings:
         return list(checks)
     explainer = RecordingExplainer(run, history)
     return _with_explanations(
@@ -60,6 +62,14 @@ def _explainable(checks: Sequence[CheckResult]) -> list[Finding]:
         for finding in check.findings
         if 0 < len(finding.operations) <= _MAX_OPERATIONS
     ]
+
+
+def _alternate_anomalies(findings: Iterable[Finding]) -> list[Finding]:
+    """Order findings so that the anomalies take turns. Many lost writes would otherwise leave a stale read unexplained."""
+    findings_by_anomaly: dict[str, list[Finding]] = {}
+    for finding in findings:
+        findings_by_anomaly.setdefault(finding.anomaly, []).append(finding)
+    return [finding for turn in zip_longest(*findings_by_anomaly.values()) for finding in turn if finding is not None]
 
 
 def _with_explanations(

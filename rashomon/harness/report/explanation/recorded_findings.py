@@ -23,6 +23,7 @@ from rashomon.harness.report.operations import last_time
 _MISSED_WRITES = (
     "stale read",
     "lost write",
+    "missing write",
     "order reversed",
     "cas on a stale value",
     "cas refused wrongly",

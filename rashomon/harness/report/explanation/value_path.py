@@ -35,6 +35,12 @@ _JUST_RESUMED_NS = 100_000_000
 _BACKLOG_NS = 500_000_000
 _MAX_LISTED = 3
 _SHAPE_WORDS = 8
+TOO_FEW_COPIES = "too few copies"
+NOT_RECEIVED = "not received"
+ELECTION = "election"
+_RESTART = "restart"
+_REPEATED_REQUEST = "repeated request"
+_WRONG_ORDER = "wrong order"
 
 
 class PathCause(NamedTuple):
@@ -43,6 +49,8 @@ class PathCause(NamedTuple):
     phrase: str
     line: str | None = None
     messages: Sequence[TracedMessage] = ()
+    kind: str = ""
+    """See `MessageExplanation.cause_kind`. A search keeps findings with different kinds apart."""
 
 
 def explain_missed_write(run: RecordedRun, missed: MissedWrite, value: SightedValue, reader: str) -> MessageExplanation:
@@ -53,18 +61,19 @@ def explain_missed_write(run: RecordedRun, missed: MissedWrite, value: SightedVa
     changes = path.describe_changes() if cause.line is None else cause.line
     facts = [path.describe_write(), route, changes, path.describe_read()]
     shown = [*(value.for_results(message, run.excerpts) for message in messages), *cause.messages]
-    return MessageExplanation(
-        "", sorted(shown, key=lambda message: message.time), [], cause.phrase, list(filter(None, facts))
-    )
+    shown.sort(key=lambda message: message.time)
+    return MessageExplanation("", shown, [], cause.phrase, list(filter(None, facts)), cause_kind=cause.kind)
 
 
 def explain_repeated_write(run: RecordedRun, tracer: str) -> MessageExplanation | None:
     """Explain a value that took effect twice, if its request was forwarded twice or resent."""
     value = run.follow(tracer)
-    cause = value and _forwarded_twice(run, value, value.write.call_ns, float("inf"))
+    cause = _forwarded_twice(run, value, value.write.call_ns, float("inf")) if value else None
     if run.values.was_resent(tracer):
         cause = _resent(run, tracer)
-    return MessageExplanation("", list(cause.messages), [], cause.phrase, [cause.line or ""]) if cause else None
+    if cause is None:
+        return None
+    return MessageExplanation("", list(cause.messages), [], cause.phrase, [cause.line or ""], cause_kind=cause.kind)
 
 
 def _resent(run: RecordedRun, tracer: str) -> PathCause | None:
@@ -73,7 +82,7 @@ def _resent(run: RecordedRun, tracer: str) -> PathCause | None:
         return None
     write = run.values.write_by_tracer[tracer]
     line = f"p{write.process} sent the {write.f} of {tracer} more than once."
-    return PathCause("a client resent one request", line)
+    return PathCause("a client resent one request", line, kind=_REPEATED_REQUEST)
 
 
 def _forwarded_twice(run: RecordedRun, value: SightedValue, first_ns: float, last_ns: float) -> PathCause | None:
@@ -91,7 +100,7 @@ def _forwarded_twice(run: RecordedRun, value: SightedValue, first_ns: float, las
                 f"{value.entry} got the {value.write.f} of {value.tracer} once, and forwarded it twice: it reached "
                 f"{first.target} at {seconds(first.arrival)}, and {second.target} at {seconds(message.arrival_ns)}."
             )
-            return PathCause(f"{value.entry} forwarded one request twice", line, [first, second])
+            return PathCause(f"{value.entry} forwarded one request twice", line, [first, second], _REPEATED_REQUEST)
     return None
 
 
@@ -229,7 +238,7 @@ class _Path:
             return None
         verb = "acknowledged" if self.missed.witness is self.missed.write else "exposed"
         when = "before any other replica had it" if len(holders) == 1 else f"when only {_names(holders)} had it"
-        return PathCause(f"{self._origin} {verb} the write {when}")
+        return PathCause(f"{self._origin} {verb} the write {when}", kind=TOO_FEW_COPIES)
 
     @property
     def _is_lost_by_origin(self) -> bool:
@@ -244,9 +253,9 @@ class _Path:
         restarted = [node for node in holders if self.run.states.restart(node, holders[node], takeover.noticed_ns)]
         phrase = f"{takeover.replica} took over without the write"
         if restarted:
-            phrase += f", after {_names(restarted)} had received it and restarted"
-        elif 2 * len(holders) > len(self._peers):
-            phrase += ", although a majority had received it"
+            return PathCause(f"{phrase}, after {_names(restarted)} had received it and restarted", kind=_RESTART)
+        if 2 * len(holders) > len(self._peers):
+            return PathCause(f"{phrase}, although a majority had received it", kind=ELECTION)
         return PathCause(phrase)
 
     def _lost_by_all(self) -> PathCause | None:
@@ -258,7 +267,8 @@ class _Path:
             return None
         if not self._lacks(self._source, self._read_end_ns):
             return None
-        return PathCause(f"{_names(holders)} had received the write and restarted, and it never reached {self._source}")
+        phrase = f"{_names(holders)} had received the write and restarted, and it never reached {self._source}"
+        return PathCause(phrase, kind=_RESTART)
 
     def _backlog(self) -> PathCause | None:
         """The source got the write and the value that it returned in one message, long after both were written."""
@@ -269,7 +279,7 @@ class _Path:
         if self.value.sighting(newer[0]).segment is not self._older.sighting(older[0]).segment:
             return None
         line = f"The same message brought the older value {self._older.tracer} to {self._source}."
-        return PathCause(f"{self._source} kept an older value when it caught up", line)
+        return PathCause(f"{self._source} kept an older value when it caught up", line, kind=_WRONG_ORDER)
 
     def _at_source(self) -> PathCause | None:
         source = self._source
@@ -281,9 +291,10 @@ class _Path:
             return None
         action = "answered without the write" if self._heard else "answered from its own copy"
         if outage := self._describe_outage():
-            return PathCause(f"{source} {action} {outage}")
+            return PathCause(f"{source} {action} {outage}", kind=NOT_RECEIVED)
         if self._lacks(source, self._read_end_ns):
-            return PathCause(f"{source} {action if not self._heard else 'answered'} before the write had reached it")
+            phrase = f"{source} {action if not self._heard else 'answered'} before the write had reached it"
+            return PathCause(phrase, kind=NOT_RECEIVED)
         return (
             PathCause(f"the write reached {source} only during the {self._read_name}")
             if source in self._since_by_holder
@@ -327,9 +338,8 @@ class _Path:
         last_ns = max([holders[source], *arrivals, *shown])
         if states.restart(source, last_ns, self._read_end_ns):
             others = {node: since for node, since in holders.items() if node != source}
-            return PathCause(
-                f"{source} had received the write, restarted, and then lacked it", self._describe_stops(others)
-            )
+            phrase = f"{source} had received the write, restarted, and then lacked it"
+            return PathCause(phrase, self._describe_stops(others), kind=_RESTART)
         pause = states.pause(source, holders[source], holders[source])
         if pause and source != self._origin and read_ns <= (pause.ended or read_ns) + _JUST_RESUMED_NS:
             line = (
@@ -376,6 +386,7 @@ class _Path:
             f"an older value reached {source} after the newer one",
             line,
             [older.for_results(message, self.run.excerpts)],
+            _WRONG_ORDER,
         )
 
     # ---- the lines

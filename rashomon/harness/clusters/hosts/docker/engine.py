@@ -188,6 +188,12 @@ class Engine:
             return dict(self._client.images.get(name).attrs.get("Config") or {})
         return None
 
+    def image_id(self, name: str) -> str | None:
+        """Return the ID of an image, or None if it is not on this machine."""
+        with _as_cluster_error(f"the image {name} could not be looked up"), contextlib.suppress(NotFound):
+            return str(self._client.images.get(name).id)
+        return None
+
     def has_image(self, name: str) -> bool:
         with _as_cluster_error(f"the image {name} could not be looked up"):
             return bool(self._client.api.images(name))

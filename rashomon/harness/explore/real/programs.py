@@ -1,0 +1,136 @@
+"""Computes digests of the programs and images that the replicas run, so that a resumed search notices a new version."""
+
+from __future__ import annotations
+
+import glob
+import os
+import re
+import shutil
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from itertools import islice
+from pathlib import Path
+from string import Template
+
+from rashomon.faults.cluster import ClusterError
+from rashomon.harness.errors import BadInput
+from rashomon.harness.explore.real.subject import Subject
+from rashomon.harness.explore.saved_searches import Digests, digest_file, digest_settings
+from rashomon.harness.report.run_directory import is_run_directory
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.compose.format import ComposeService, Project, as_list, as_mapping
+from rashomon.harness.systems.compose.system import ComposeSystem
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem
+
+_CODE_SUFFIX = re.compile(
+    r"\.(beam|c|cc|[cm]?js|class|clj|cpp|cs|dll|erl|exs?|go|h|hpp|hs|jar|java|kt|lua|ml|php|pl|py|rb|rs|scala|sh|so|ts|zig)"
+)
+"""Other files count only if they are executable, because logs and data change without any change to the program."""
+_CACHE_MARKERS = ("CACHEDIR.TAG", "pyvenv.cfg")
+_MAX_FILES = 20_000
+_ABSOLUTE_PATH = re.compile(r"(?<![\w./}*-])/[\w./+@-]+")
+_COMMAND = re.compile(r"""(?:^|\bexec|&&|;)[ \t]*(?:\w+=\S*[ \t]+)*(?!exec\b)["']?([\w.+-]+)""", re.MULTILINE)
+
+
+def digest_programs(subjects: Sequence[Subject], results: Path) -> Digests:
+    """Return the digest of each program, directory of code and image, by its name. Those that are missing are left out."""
+    digests: Digests = {}
+    for spec in (subject.cases[0].system for subject in subjects):
+        system = make_system(spec.name, spec.options)
+        if isinstance(system, ComposeSystem):
+            digests |= _of_project(system, results)
+        elif isinstance(system, ExternalSystem) and not system.is_attached:
+            digests |= _of_scripts(system, results)
+    return digests
+
+
+def _of_scripts(system: ExternalSystem, results: Path) -> Digests:
+    here = system.path.parent
+    description = system.description
+    scripts = [description.run, *(kind.run for kind in description.kinds.values())]
+    text = "\n".join(line for run in scripts for line in ([run] if isinstance(run, str) else run.values()))
+    # `$HERE` may contain any character, so it is expanded only after the paths have been found.
+    text = Template(text.replace("\\\n", " ")).safe_substitute(system.option_variables, HERE="/HERE")
+    programs = [shutil.which(word) for word in _COMMAND.findall(text)]
+    for software in system.required_software():
+        for place in software.locations if software.installer != "pip" else ():
+            programs += glob.glob(place) if "/" in place else [shutil.which(place)]  # noqa: PTH207
+    digests = {Path(program).name: digest_file(Path(program)) for program in programs if program}
+    for word in _ABSOLUTE_PATH.findall(text):
+        is_own = word.split("/")[1] == "HERE"
+        path = here / word.removeprefix("/HERE").lstrip("/") if is_own else Path(word)
+        if is_own and here != BUILTIN_SYSTEMS_DIRECTORY.resolve():
+            digests |= _of_own_path(path, here, results)
+        elif not is_own and _is_code(path):
+            digests[path.name] = digest_file(path)
+    return digests
+
+
+def _of_own_path(path: Path, here: Path, results: Path) -> Digests:
+    """Return the digests of a directory's code, or of the files that a script may import: those next to it in its language."""
+    if path.is_dir():
+        return _by_top_entry(list(_code_files(path, results)), here)
+    files = _code_files(path.parent, results) if _CODE_SUFFIX.fullmatch(path.suffix) else ()
+    return _by_top_entry([file for file in files if file.suffix == path.suffix], here)
+
+
+def _of_project(system: ComposeSystem, results: Path) -> Digests:
+    from rashomon.harness.clusters.hosts.docker.engine import Engine  # slow to import
+
+    digests: Digests = {}
+    with suppress(BadInput, ClusterError):  # the first run reports what is wrong
+        project = Project(system.compose_path, system.description.replicas, system.option_variables)
+        services = [service for service in project.services.values() if service.is_active]
+        for service in services:
+            digests |= _of_service(service, results)
+        with Engine() as engine:
+            for image in {service.base_image for service in services} - {""}:
+                if identifier := engine.image_id(image):
+                    digests[f"the image {image}"] = identifier
+    return digests
+
+
+def _of_service(service: ComposeService, results: Path) -> Digests:
+    """Return one digest of the code that a service mounts or is built from. Building the image would take too long."""
+    sources = [mount["source"] for mount in as_list(service.keys.get("volumes"))]
+    sources.append(as_mapping(service.keys.get("build")).get("context", ""))
+    parts: list[object] = [service.dockerfile, service.configuration]
+    for path in (Path(source) for source in sources if Path(source).is_absolute()):
+        files = _code_files(path, results) if path.is_dir() else filter(_is_code, [path])
+        parts += map(digest_file, files)
+    return {f"the code of the service {service.name}": digest_settings(parts)}
+
+
+def _by_top_entry(files: Sequence[Path], root: Path) -> Digests:
+    """Combine the digests of files by their directory in `root`, so that the saved search stays small."""
+    digests_by_entry: dict[str, list[str]] = {}
+    for file in files:
+        relative = Path(os.path.relpath(file, root))
+        name = str(relative.parent) if relative.parts[0] == ".." else relative.parts[0]
+        digests_by_entry.setdefault(name, []).append(digest_file(file))
+    return {name: digest_settings(digests) for name, digests in digests_by_entry.items()}
+
+
+def _code_files(directory: Path, results: Path) -> Iterator[Path]:
+    return filter(_is_code, islice(_files_in(directory, results.resolve()), _MAX_FILES))
+
+
+def _files_in(directory: Path, results: Path) -> Iterator[Path]:
+    """Yield the files below a directory in a fixed order, without results, installed packages and hidden directories."""
+    for parent, directories, names in os.walk(directory):
+        yield from (Path(parent, name) for name in sorted(names))
+        directories[:] = sorted(name for name in directories if not _is_skipped(Path(parent, name), results))
+
+
+def _is_skipped(directory: Path, results: Path) -> bool:
+    if directory.name.startswith(".") or directory.name in ("node_modules", "__pycache__"):
+        return True
+    is_cache = any(os.access(directory / marker, os.F_OK) for marker in _CACHE_MARKERS)
+    return is_cache or directory.resolve() == results or is_run_directory(directory)
+
+
+def _is_code(path: Path) -> bool:
+    with suppress(OSError):
+        is_program = _CODE_SUFFIX.fullmatch(path.suffix) is not None if path.suffix else os.access(path, os.X_OK)
+        return is_program and path.is_file()
+    return False

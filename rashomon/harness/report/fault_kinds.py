@@ -1,0 +1,64 @@
+"""The kinds of fault that form the columns of a consistency report, and the faults on which a proof can depend."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+from rashomon.faults.traits import NETWORK_CATEGORIES
+from rashomon.harness.fault_catalog import recorded_fault_traits
+from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.spec.run import RunSpec
+
+NO_FAULT: Final = "no fault"
+NETWORK: Final = "network"
+PAUSE: Final = "pause"
+CRASH: Final = "crash"
+POWER_LOSS: Final = "power loss"
+RESTART: Final = "restart"
+DISK: Final = "disk"
+MEMBERSHIP: Final = "membership"
+_OTHER: Final = "other"
+USUAL_KINDS: Final = (NO_FAULT, NETWORK, PAUSE, CRASH, POWER_LOSS)
+FAULT_KINDS: Final = (*USUAL_KINDS, RESTART, "clock", DISK, MEMBERSHIP, _OTHER)
+_AFTEREFFECT_NS = 2_000_000_000
+"""How long a healed fault is assumed to affect new operations."""
+
+
+def kind_of_fault(fault: str, loses_power: bool) -> str:
+    if loses_power:
+        return POWER_LOSS
+    traits = recorded_fault_traits(fault)
+    if traits.loses_data or traits.intercepts_disk_calls:
+        return DISK
+    if traits.category in NETWORK_CATEGORIES:
+        return NETWORK
+    return traits.category if traits.category is not None and traits.category in FAULT_KINDS else _OTHER
+
+
+def kinds_of_injections(injections: Iterable[RecordedInjection]) -> list[str]:
+    return in_order(kind_of_fault(injection.fault, injection.is_power_loss) for injection in injections)
+
+
+def planned_kinds(spec: RunSpec) -> list[str]:
+    """Return the kinds of the faults in a run's schedule."""
+    choices = (choice for stream in spec.nemesis.streams for choice in stream.choices)
+    return in_order(kind_of_fault(choice.fault, bool(choice.options.get("power"))) for choice in choices)
+
+
+def in_order(kinds: Iterable[str]) -> list[str]:
+    """Return the distinct kinds in the order of the columns."""
+    present = set(kinds)
+    return [kind for kind in FAULT_KINDS if kind in present]
+
+
+def faults_behind(injections: Sequence[RecordedInjection], first_ns: float, last_ns: float) -> list[RecordedInjection]:
+    """Return the faults that can explain what happened between two times.
+
+    These are the faults that were active then, or had just been healed. If there are none, they are the last faults before.
+    """
+    begun = [fault for fault in injections if fault.begun_at <= last_ns and fault.proof != "ineffective"]
+    ends = [fault.ended or math.inf for fault in begun]
+    since_ns = min(first_ns, max(ends, default=0)) - _AFTEREFFECT_NS
+    return [fault for fault, end in zip(begun, ends, strict=True) if end >= since_ns]

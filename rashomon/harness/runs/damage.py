@@ -1,0 +1,125 @@
+"""Groups the findings of a run by the guarantee that they violate, the faults behind them, and their cause."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from rashomon.harness.campaign.expectation import anomaly_name
+from rashomon.harness.checkers.guarantees import (
+    DELETES_KEPT,
+    LOSSES,
+    MISSING_WRITE,
+    READS_CURRENT,
+    WRITES_KEPT,
+    guarantee_of,
+    severity_rank,
+)
+from rashomon.harness.checkers.linearizable import Linearizable
+from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.checkers.run.conditions import WAITED_FOR_DATA, Conditions
+from rashomon.harness.checkers.run.liveness import CRASHED
+from rashomon.harness.checkers.run.loss_effects import is_lost_in_the_end
+from rashomon.harness.fault_catalog import recorded_fault_traits
+from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.report.explanation.value_path import ELECTION, NOT_RECEIVED, TOO_FEW_COPIES
+from rashomon.harness.report.fault_kinds import faults_behind, kinds_of_injections
+from rashomon.harness.run_result import Damage
+from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.workloads import WORKLOADS
+
+_LOW_COUNTER = "counter too low"
+
+
+class _ClassifiedFinding(NamedTuple):
+    number: int
+    """The index in `RunResult.findings`."""
+    finding: Finding
+    anomaly: str
+    guarantee: str
+    is_on_lost_key: bool
+    """Whether the proof shows only a stale read, but the key's last writes are lost too."""
+
+
+def violated_guarantees(spec: RunSpec, checks: Sequence[CheckResult]) -> set[str]:
+    """Return the guarantees that any finding contradicts, even if it is only the effect of a loss."""
+    violated = set()
+    for item in _classify(spec, checks):
+        violated |= {item.guarantee, WRITES_KEPT} if item.is_on_lost_key else {item.guarantee}
+    if any(check.gone for check in checks):
+        violated.add(WRITES_KEPT)
+    return violated
+
+
+def find_damage(
+    spec: RunSpec, checks: Sequence[CheckResult], injections: Sequence[RecordedInjection], has_stopped_waiting: bool
+) -> list[Damage]:
+    """Return the damage that the findings show, the worst first. The effects of a loss are part of that loss."""
+    classified = list(_classify(spec, checks))
+    proves_loss = any(item.anomaly in (*LOSSES, MISSING_WRITE) and not item.is_on_lost_key for item in classified)
+    conditions = [finding for check in checks if check.checker == Conditions.name for finding in check.findings]
+    damage_by_key: dict[tuple[object, ...], Damage] = {}
+    for item in classified:
+        is_effect = proves_loss if item.is_on_lost_key else bool(item.finding.caused_by)
+        if is_effect:
+            continue
+        guarantee = WRITES_KEPT if item.is_on_lost_key else item.guarantee
+        faults = faults_behind(injections, *_period_of_proof(item))
+        needs_wait = guarantee in (WRITES_KEPT, DELETES_KEPT) or item.finding in conditions
+        damage = Damage(
+            guarantee=guarantee,
+            anomaly=item.anomaly,
+            faults=kinds_of_injections(faults),
+            were_all_down=any(_stops_all(fault, spec) for fault in faults),
+            cause=_cause_kind(item),
+            finding=item.number,
+            is_confirmed=not (has_stopped_waiting and needs_wait),
+        )
+        damage_by_key.setdefault((guarantee, item.anomaly, damage.cause, damage.were_all_down, *damage.faults), damage)
+    return sorted(damage_by_key.values(), key=lambda damage: (severity_rank(damage.guarantee), damage.finding))
+
+
+def _classify(spec: RunSpec, checks: Sequence[CheckResult]) -> Iterator[_ClassifiedFinding]:
+    has_transactions = WORKLOADS[spec.workload.name].has_transactions()
+    lost_keys = {key for check in checks if check.gone for key in check.statistics.get("gone", {}).get("by_key", ())}
+    is_ordered = any(check.checker == Linearizable.name for check in checks)
+    findings = [(check, finding) for check in checks for finding in check.findings]
+    for index, (check, finding) in enumerate(findings):
+        is_unconfirmed = check.verdict == "unknown" and check.unmet == WAITED_FOR_DATA
+        if check.verdict != "violation" and not is_unconfirmed:
+            continue
+        anomaly = anomaly_name(check.checker, finding.anomaly)
+        guarantee = guarantee_of(anomaly, has_transactions)
+        if anomaly == _LOW_COUNTER:  # it has the same name whether the adds are lost or late
+            guarantee = READS_CURRENT if is_ordered else WRITES_KEPT
+        is_on_lost_key = guarantee == READS_CURRENT and finding.key in lost_keys
+        if is_lost_in_the_end(finding, check):
+            anomaly = "lost write"
+        yield _ClassifiedFinding(index, finding, anomaly, guarantee, is_on_lost_key)
+
+
+def _period_of_proof(item: _ClassifiedFinding) -> tuple[float, float]:
+    finding = item.finding
+    end = math.inf if finding.prefix_end is None else finding.prefix_end
+    calls = [operation["call"] for operation in finding.operations if operation.get("call") is not None]
+    if not calls:
+        return end if item.anomaly == CRASHED else 0, end
+    returns = [operation.get("return") or 0 for operation in finding.operations]
+    return min(calls), math.inf if item.is_on_lost_key else max(*calls, *returns)
+
+
+def _stops_all(fault: RecordedInjection, spec: RunSpec) -> bool:
+    is_down = recorded_fault_traits(fault.fault).target_state == "down"
+    return is_down and set(fault.targets).issuperset(spec.replica_names)
+
+
+def _cause_kind(item: _ClassifiedFinding) -> str:
+    explanation = item.finding.explanation
+    if explanation is None or item.is_on_lost_key:
+        return ""
+    kind = explanation.cause_kind
+    # For a stale read, it does not matter why the write had not reached the replica. For a loss, only that matters.
+    if item.guarantee == READS_CURRENT:
+        return NOT_RECEIVED if kind in (TOO_FEW_COPIES, ELECTION) else kind
+    return "" if kind == NOT_RECEIVED else kind
