@@ -2,7 +2,7 @@ description: A linearizable key-value store based on Multi-Paxos.
 run: |
   export PYTHONPATH="$HERE"
   exec "$PYTHON" -B -u -m synod --bug "$bug" $ME $REPLICAS
-options: {bug: none}
+options: {bug: [none]}
 leader_role: leader
 http:
   port: 8000
@@ -10,5 +10,6 @@ http:
   operations:
     read: {request: "GET /kv/{key}", result: value}
     write: {request: "PUT /kv/{key}", body: {value: "{value}"}}
+    delete: {request: "DELETE /kv/{key}"}
     cas: {request: "POST /kv/{key}", body: {old: "{old}", value: "{new}"}, results: {200: true, 412: false}}
     role: {request: GET /role, result: value}

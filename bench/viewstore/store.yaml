@@ -2,7 +2,7 @@ description: A store of registers and sets on Viewstamped Replication, whose bac
 run: |
   export PYTHONPATH="$HERE"
   exec "$PYTHON" -B -S -m viewstore --bug "$bug" $ME $REPLICAS
-options: {bug: none}
+options: {bug: [none]}
 leader_role: primary
 survives:
   - clock
@@ -15,6 +15,7 @@ http:
   operations:
     read: {request: "GET /keys/{key}", result: value}
     write: {request: "PUT /keys/{key}", body: {value: "{value}"}}
+    delete: {request: "DELETE /keys/{key}"}
     cas: {request: "POST /cas/{key}", body: {old: "{old}", value: "{new}"}, result: value}
     add: {request: "POST /add/{key}", body: {value: "{value}"}}
     remove: {request: "POST /remove/{key}", body: {value: "{value}"}}

@@ -44,7 +44,7 @@ async def _handle(router: Router, method: str, path: str, body: bytes) -> Reply:
         return Reply(200, "leader" if router.replica.leader else "follower")
     if not path.startswith("/kv/"):
         return Reply(404)
-    if method not in ("GET", "PUT", "POST"):
+    if method not in ("GET", "PUT", "POST", "DELETE"):
         return Reply(405)
     try:
         command = _parse_command(method, path.removeprefix("/kv/"), body)
@@ -56,6 +56,8 @@ async def _handle(router: Router, method: str, path: str, body: bytes) -> Reply:
 def _parse_command(method: str, key: str, body: bytes) -> Command:
     if method == "GET":
         return {"op": "read", "key": key}
+    if method == "DELETE":
+        return {"op": "delete", "key": key, "timestamp": time.time()}
     fields = json.loads(body)
     update = {"key": key, "value": fields["value"], "timestamp": time.time()}
     if method == "PUT":

@@ -1,5 +1,6 @@
 """The settings of a replica, and the names of the seeded bugs."""
 
+import json
 from dataclasses import dataclass
 from enum import Enum
 
@@ -37,13 +38,19 @@ class Bug(Enum):
     BLIND_CAS_RETRY = "blind-cas-retry"
 
 
+def parse_bugs(text: str) -> frozenset[Bug]:
+    """Parse the name of a bug, or a JSON array of names."""
+    names = json.loads(text) if text.startswith("[") else [text]
+    return frozenset(map(Bug, names))
+
+
 @dataclass(frozen=True)
 class Config:
-    """A replica's name, the members of its cluster, and the selected bug."""
+    """A replica's name, the members of its cluster, and the selected bugs."""
 
     name: str
     replicas: list[str]
-    bug: Bug
+    bugs: frozenset[Bug]
 
     @property
     def peers(self) -> list[str]:

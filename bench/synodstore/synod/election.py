@@ -12,10 +12,10 @@ class Election:
     first_slot: int
     votes_by_replica: dict[str, list[Vote]] = field(default_factory=dict)
 
-    def recovered_commands(self, bug: Bug) -> list[Command]:
+    def recovered_commands(self, bugs: frozenset[Bug]) -> list[Command]:
         """Return the command with the highest ballot for each slot from `first_slot`, with no-ops in the gaps."""
         logs = list(self.votes_by_replica.values())
-        if bug is Bug.LONGEST_LOG_WINS:
+        if Bug.LONGEST_LOG_WINS in bugs:
             logs = [max(logs, key=len)]
         votes = [vote for log in logs for vote in log]
         votes.sort(key=lambda vote: vote.ballot)

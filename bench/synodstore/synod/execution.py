@@ -14,9 +14,9 @@ async def execute(replica: Replica, command: Command) -> Reply:
     if command["op"] == "read":
         return await _read(replica.leader, command["key"])
     matched_at_start = command["op"] == "cas" and replica.learner.machine.matches(command)
-    timeout_reply = OK if replica.config.bug is Bug.TIMEOUT_AS_SUCCESS else OUTCOME_UNKNOWN
+    timeout_reply = OK if Bug.TIMEOUT_AS_SUCCESS in replica.config.bugs else OUTCOME_UNKNOWN
     reply = await wait_for_reply(replica.leader.update(command), REQUEST_SECONDS, timeout_reply)
-    if replica.config.bug is Bug.BLIND_CAS_RETRY and matched_at_start and reply == MISMATCH:
+    if Bug.BLIND_CAS_RETRY in replica.config.bugs and matched_at_start and reply == MISMATCH:
         return await execute(replica, {**command, "op": "write"})
     return reply
 
@@ -27,9 +27,9 @@ async def wait_for_reply(reply: asyncio.Future[Reply], seconds: float, timeout_r
 
 
 async def _read(leader: Leader, key: str) -> Reply:
-    if leader.config.bug is Bug.DIRTY_READS:
+    if Bug.DIRTY_READS in leader.config.bugs:
         for proposal in reversed(leader.proposals_by_slot.values()):
             command = proposal.vote.command
-            if command["op"] == "write" and command["key"] == key:
-                return Reply(200, command["value"])
+            if command["op"] in ("write", "delete") and command["key"] == key:
+                return Reply(200, command.get("value"))
     return await wait_for_reply(leader.read(key), REQUEST_SECONDS, NOT_EXECUTED)

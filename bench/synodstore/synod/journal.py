@@ -14,8 +14,8 @@ LAZY_SYNC_SECONDS = 120
 
 
 class Journal:
-    def __init__(self, path: Path, bug: Bug) -> None:
-        self.bug = bug
+    def __init__(self, path: Path, bugs: frozenset[Bug]) -> None:
+        self.bugs = bugs
         self.file = path.open("a+b")
         self.synced_at = time.monotonic()
         directory = os.open(path.parent, os.O_RDONLY)
@@ -46,7 +46,7 @@ class Journal:
 
     def _sync(self) -> None:
         now = time.monotonic()
-        if self.bug is Bug.LAZY_FSYNC and now - self.synced_at < LAZY_SYNC_SECONDS:
+        if Bug.LAZY_FSYNC in self.bugs and now - self.synced_at < LAZY_SYNC_SECONDS:
             return
         os.fsync(self.file.fileno())
         self.synced_at = now

@@ -53,7 +53,7 @@ class Leader:
 
     def recover(self, commands: list[Command]) -> None:
         """Propose the commands of earlier leaders again. Reads wait until these commands are applied."""
-        if self.config.bug is Bug.DEFERRED_RECOVERY:
+        if Bug.DEFERRED_RECOVERY in self.config.bugs:
             self.deferred = commands
             return
         self.recovery_end = self.learner.next_slot + len(commands)
@@ -97,7 +97,7 @@ class Leader:
 
     def abort_requests(self) -> None:
         """Reply to all pending requests. The next leader may still choose a pending proposal."""
-        outcome = NOT_EXECUTED if self.config.bug is Bug.STEP_DOWN_AS_FAILURE else OUTCOME_UNKNOWN
+        outcome = NOT_EXECUTED if Bug.STEP_DOWN_AS_FAILURE in self.config.bugs else OUTCOME_UNKNOWN
         for proposal in self.proposals_by_slot.values():
             proposal.reply.set_result(outcome)
         for read in self.reads:
@@ -108,7 +108,7 @@ class Leader:
         return [peer for peer, progress in self.progress_by_peer.items() if progress.received_at > cutoff]
 
     def _quorum(self) -> int:
-        if self.config.bug is Bug.SHRINKING_QUORUM and not self._live_peers():
+        if Bug.SHRINKING_QUORUM in self.config.bugs and not self._live_peers():
             return 1
         return self.config.majority
 
@@ -137,7 +137,7 @@ class Leader:
             read.reply.set_result(self.learner.machine.read(read.key))
 
     def _apply_chosen(self) -> None:
-        quorum = 1 if self.config.bug is Bug.ASYNC_REPLICATION else self._quorum()
+        quorum = 1 if Bug.ASYNC_REPLICATION in self.config.bugs else self._quorum()
         while proposal := self.proposals_by_slot.get(self.learner.next_slot):
             if len(proposal.voters) < quorum:
                 return
@@ -146,7 +146,7 @@ class Leader:
             proposal.reply.set_result(reply)
 
     def _is_confirmed(self, read: PendingRead) -> bool:
-        if self.config.bug is Bug.LEADER_LOCAL_READS:
+        if Bug.LEADER_LOCAL_READS in self.config.bugs:
             return True
         confirmations = sum(progress.sequence >= read.sequence for progress in self.progress_by_peer.values())
         return 1 + confirmations >= self._quorum()

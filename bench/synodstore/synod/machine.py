@@ -7,8 +7,8 @@ from .messages import MISMATCH, NO_OP, OK, Command, Reply
 
 
 class Machine:
-    def __init__(self, bug: Bug) -> None:
-        self.bug = bug
+    def __init__(self, bugs: frozenset[Bug]) -> None:
+        self.bugs = bugs
         self.values_by_key: dict[str, Any] = {}
         self.timestamps_by_key: dict[str, float] = {}
 
@@ -25,8 +25,11 @@ class Machine:
         if command["op"] == "cas" and not self.matches(command):
             return MISMATCH
         key = command["key"]
-        if self.bug is Bug.WALL_CLOCK_ORDER and command["timestamp"] < self.timestamps_by_key.get(key, 0):
+        if Bug.WALL_CLOCK_ORDER in self.bugs and command["timestamp"] < self.timestamps_by_key.get(key, 0):
             return OK
-        self.values_by_key[key] = command["value"]
+        if command["op"] == "delete":
+            self.values_by_key.pop(key, None)
+        else:
+            self.values_by_key[key] = command["value"]
         self.timestamps_by_key[key] = command["timestamp"]
         return OK

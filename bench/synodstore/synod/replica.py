@@ -95,7 +95,7 @@ class Replica:
 
     def _on_prepare(self, message: Message) -> None:
         has_leader = time.monotonic() < self.leader_alive_until
-        if has_leader and self.config.bug is not Bug.TWO_LEADERS:
+        if has_leader and Bug.TWO_LEADERS not in self.config.bugs:
             return
         ballot = message["ballot"]
         if ballot < self.acceptor.promised:
@@ -116,12 +116,12 @@ class Replica:
         self.election = None
         self.learner.replay()
         self.leader = Leader(self.config, self.network, self.acceptor, self.learner)
-        self.leader.recover(election.recovered_commands(self.config.bug))
+        self.leader.recover(election.recovered_commands(self.config.bugs))
 
     def _on_accept(self, message: Message) -> None:
         ballot = message["ballot"]
         is_follower = self.leader is None and self.election is None
-        follows_any_leader = self.config.bug is Bug.TWO_LEADERS and is_follower
+        follows_any_leader = Bug.TWO_LEADERS in self.config.bugs and is_follower
         if ballot < self.acceptor.promised and not follows_any_leader:
             self._reject(message)
             return

@@ -13,16 +13,16 @@ class Router:
     def __init__(self, replica: Replica, tasks: asyncio.TaskGroup) -> None:
         self.replica = replica
         self.tasks = tasks
-        self.bug = replica.config.bug
+        self.bugs = replica.config.bugs
         self.replies_by_id: dict[str, asyncio.Future[Reply]] = {}
 
     async def submit(self, command: Command) -> Reply:
         learner = self.replica.learner
-        if self.bug is Bug.EMPTY_READS_ON_STARTUP and command["op"] == "read" and not learner.replayed:
+        if Bug.EMPTY_READS_ON_STARTUP in self.bugs and command["op"] == "read" and not learner.replayed:
             return learner.machine.read(command["key"])
         is_proxy = self.replica.leader is None
         reply = await self._route(command)
-        if self.bug is Bug.PROXY_RETRY and is_proxy and reply == OUTCOME_UNKNOWN:
+        if Bug.PROXY_RETRY in self.bugs and is_proxy and reply == OUTCOME_UNKNOWN:
             return await self._route(command)
         return reply
 
@@ -53,7 +53,7 @@ class Router:
 
     def _on_reply(self, message: Message) -> None:
         request_id = message["id"]
-        if self.bug is Bug.CROSSED_REPLIES:
+        if Bug.CROSSED_REPLIES in self.bugs:
             request_id = next(iter(self.replies_by_id), request_id)
         pending = self.replies_by_id.pop(request_id, None)
         if pending is not None:

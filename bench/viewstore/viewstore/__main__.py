@@ -5,7 +5,7 @@ import asyncio
 import logging
 
 from .api import Api
-from .config import Bug, Config
+from .config import Config, parse_bugs
 from .network import serve_peers
 from .replica import Replica
 
@@ -20,7 +20,7 @@ async def serve(config: Config) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="viewstore", description=__doc__)
-    parser.add_argument("--bug", type=Bug, choices=list(Bug), default=Bug.NONE)
+    parser.add_argument("--bug", type=parse_bugs, default="none", help="the name of a bug, or a JSON array of names")
     parser.add_argument("me", help="the host name of this replica")
     parser.add_argument("replicas", nargs="+", help="the host names of all replicas")
     arguments = parser.parse_args()

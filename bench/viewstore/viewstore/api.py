@@ -16,6 +16,7 @@ from .router import Router
 _ROUTES: dict[tuple[str, str], tuple[str, tuple[str, ...]]] = {
     ("GET", "keys"): ("read", ()),
     ("PUT", "keys"): ("write", ("value",)),
+    ("DELETE", "keys"): ("delete", ()),
     ("POST", "cas"): ("cas", ("old", "value")),
     ("POST", "add"): ("add", ("value",)),
     ("POST", "remove"): ("remove", ("value",)),
@@ -46,7 +47,7 @@ class Api:
     def __init__(self, replica: Replica) -> None:
         self._replica = replica
         self._router = Router(replica)
-        self._parse_int = _rounded_to_double if replica.config.bug is Bug.INTEGERS_AS_FLOATS else int
+        self._parse_int = _rounded_to_double if Bug.INTEGERS_AS_FLOATS in replica.config.bugs else int
 
     async def start(self) -> asyncio.Server:
         return await asyncio.start_server(self._serve, "0.0.0.0", HTTP_PORT, backlog=512)

@@ -1,5 +1,6 @@
 """The settings of a replica, and the bugs that can be switched on."""
 
+import json
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any
@@ -39,13 +40,19 @@ class Bug(StrEnum):
     INTEGERS_AS_FLOATS = "integers-as-floats"
 
 
+def parse_bugs(text: str) -> frozenset[Bug]:
+    """Parse the name of a bug, or a JSON array of names."""
+    names = json.loads(text) if text.startswith("[") else [text]
+    return frozenset(map(Bug, names))
+
+
 @dataclass(frozen=True)
 class Config:
-    """The name of this replica, the names of all replicas, and the active bug."""
+    """The name of this replica, the names of all replicas, and the active bugs."""
 
     me: str
     replicas: tuple[str, ...]
-    bug: Bug
+    bugs: frozenset[Bug]
 
     @property
     def peers(self) -> list[str]:

@@ -57,8 +57,8 @@ def _sync_directory() -> None:
 class Disk:
     """Stores records in the working directory. A failed write or sync ends the process."""
 
-    def __init__(self, bug: Bug) -> None:
-        self.bug = bug
+    def __init__(self, bugs: frozenset[Bug]) -> None:
+        self.bugs = bugs
         self.generation = 0
         self.checkpoint_bytes = 0
         self.log_bytes = 0
@@ -132,7 +132,7 @@ class Disk:
 
     def _sync_log(self) -> None:
         now = time.monotonic()
-        if self.bug is Bug.LAZY_FSYNC and now - self._synced_at < _LAZY_SYNC_SECONDS:
+        if Bug.LAZY_FSYNC in self.bugs and now - self._synced_at < _LAZY_SYNC_SECONDS:
             return
         os.fdatasync(self._log.fileno())
         self._synced_at = now
@@ -154,7 +154,7 @@ class Disk:
             try:
                 decoded = _decode(data, offset)
             except DamagedFileError:
-                if self.bug is not Bug.DAMAGED_RECORDS_SKIPPED:
+                if Bug.DAMAGED_RECORDS_SKIPPED not in self.bugs:
                     raise
                 offset += 1
                 continue

@@ -19,15 +19,15 @@ class Log:
     they are a prefix of its log, and include everything with which it began the view.
     """
 
-    def __init__(self, bug: Bug) -> None:
-        self.bug = bug
-        self.machine = Machine(bug)
+    def __init__(self, bugs: frozenset[Bug]) -> None:
+        self.bugs = bugs
+        self.machine = Machine(bugs)
         self.promised = 0
         self.view = 0
         self.base = 0
         self.applied = 0
         self._entries: list[Message] = []
-        self._disk = Disk(bug)
+        self._disk = Disk(bugs)
         self._recover()
 
     @property
@@ -65,7 +65,7 @@ class Log:
         entries = exported["entries"][self.applied - exported["start"] :]
         self._replace(self.applied, entries)
         self.view = view
-        if installs_snapshot and self.bug is not Bug.SNAPSHOT_NOT_SAVED:
+        if installs_snapshot and Bug.SNAPSHOT_NOT_SAVED not in self.bugs:
             self._save_checkpoint()
         else:
             self._disk.append({"view": view, "start": self.applied, "entries": entries})
@@ -120,7 +120,7 @@ class Log:
             return
         missing = record["start"] - self.last
         if missing > 0:
-            if self.bug is not Bug.DAMAGED_RECORDS_SKIPPED:
+            if Bug.DAMAGED_RECORDS_SKIPPED not in self.bugs:
                 raise DamagedFileError(f"the log has a gap after entry {self.last}")
             self._entries.extend([NO_OPERATION] * missing)
         self._replace(record["start"], record["entries"])

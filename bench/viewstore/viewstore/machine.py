@@ -24,8 +24,8 @@ def _whole_if_possible(text: str) -> int | float:
 class Machine:
     """The data that results from the committed commands. A key that starts with `SET_PREFIX` holds a set."""
 
-    def __init__(self, bug: Bug) -> None:
-        self.bug = bug
+    def __init__(self, bugs: frozenset[Bug]) -> None:
+        self.bugs = bugs
         self.registers: dict[str, Any] = {}
         self.modified: dict[str, float] = {}
         self.sets: dict[str, dict[str, Any]] = {}
@@ -40,7 +40,7 @@ class Machine:
 
     def apply(self, command: Message) -> Any:
         match command["f"]:
-            case "write":
+            case "write" | "delete":
                 self._assign(command)
             case "cas":
                 return self._compare_and_set(command)
@@ -75,9 +75,12 @@ class Machine:
 
     def _assign(self, command: Message) -> None:
         key = command["key"]
-        if self.bug is Bug.LAST_TIMESTAMP_WINS and command["time"] < self.modified.get(key, 0):
+        if Bug.LAST_TIMESTAMP_WINS in self.bugs and command["time"] < self.modified.get(key, 0):
             return
-        self.registers[key] = command["value"]
+        if command["f"] == "delete":
+            self.registers.pop(key, None)
+        else:
+            self.registers[key] = command["value"]
         self.modified[key] = command["time"]
 
 

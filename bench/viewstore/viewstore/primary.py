@@ -64,7 +64,7 @@ class Primary:
         for read in self._reads:
             read.reply.set_result(outcome.not_done("no longer the primary"))
         for reply in self._writes.values():
-            if self.config.bug is Bug.STEP_DOWN_IS_FAILURE:
+            if Bug.STEP_DOWN_IS_FAILURE in self.config.bugs:
                 reply.set_result(outcome.not_done("no longer the primary"))
             else:
                 reply.set_result(outcome.unknown("the primary stepped down before the commit"))
@@ -74,7 +74,7 @@ class Primary:
         if command["f"] not in QUERIES:
             self.log.append(self._entry_for(command))
             self._writes[self.log.last] = reply
-        elif self.config.bug is Bug.UNCONFIRMED_READS and self._is_established:
+        elif Bug.UNCONFIRMED_READS in self.config.bugs and self._is_established:
             return outcome.done(self.log.machine.query(command))
         else:
             self._read_count += 1
@@ -85,7 +85,7 @@ class Primary:
         return await reply
 
     def _entry_for(self, command: Message) -> Message:
-        if self.config.bug is Bug.SET_READ_MODIFY_WRITE and command["f"] in ("add", "remove"):
+        if Bug.SET_READ_MODIFY_WRITE in self.config.bugs and command["f"] in ("add", "remove"):
             return self.log.machine.as_replacement(command)
         return {**command, "time": time.time()}
 
@@ -94,7 +94,7 @@ class Primary:
         return sum(backup.heard_at > since for backup in self._backups)
 
     def _quorum(self) -> int:
-        if self.config.bug is Bug.SHRINKING_QUORUM:
+        if Bug.SHRINKING_QUORUM in self.config.bugs:
             in_sync = 1 + self._count_heard_within(CALL_SECONDS)
             return min(in_sync, self.config.majority)
         return self.config.majority

@@ -20,7 +20,7 @@ class Replica:
 
     def __init__(self, config: Config) -> None:
         self.config = config
-        self.log = Log(config.bug)
+        self.log = Log(config.bugs)
         self.primary: Primary | None = None
         self.is_starting = True
         self._pool = Pool()
@@ -81,7 +81,7 @@ class Replica:
 
     def _rank(self) -> list[int]:
         """Of the logs of any majority, the log with the highest rank has every committed entry."""
-        if self.config.bug is Bug.LONGEST_LOG_WINS:
+        if Bug.LONGEST_LOG_WINS in self.config.bugs:
             return [self.log.last]
         return [self.log.view, self.log.last]
 
@@ -128,14 +128,14 @@ class Replica:
 
     def _on_poll(self) -> Message:
         agrees = self.live_primary() is None
-        if self.config.bug is Bug.FOLLOWS_TWO_PRIMARIES:
+        if Bug.FOLLOWS_TWO_PRIMARIES in self.config.bugs:
             agrees = self.primary is None
         return {"agrees": agrees, "promised": self.log.promised}
 
     def _on_join(self, request: Message) -> Message:
         if request["view"] <= self.log.promised:
             return {"agrees": False}
-        if self.config.bug is Bug.FOLLOWS_TWO_PRIMARIES and self.live_primary() in self.config.peers:
+        if Bug.FOLLOWS_TWO_PRIMARIES in self.config.bugs and self.live_primary() in self.config.peers:
             self._second_view = self.log.promised
         self._join(request["view"])
         reply: Message = {"agrees": True, "rank": self._rank()}

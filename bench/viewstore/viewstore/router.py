@@ -18,18 +18,18 @@ class Router:
 
     def __init__(self, replica: Replica) -> None:
         self._replica = replica
-        self._bug = replica.config.bug
-        self._pool = Pool(reuses_after_timeout=self._bug is Bug.CROSSED_REPLIES)
+        self._bugs = replica.config.bugs
+        self._pool = Pool(reuses_after_timeout=Bug.CROSSED_REPLIES in self._bugs)
 
     async def submit(self, command: Message) -> Message:
-        if self._bug is Bug.READS_DURING_STARTUP and self._replica.is_starting and command["f"] in QUERIES:
+        if Bug.READS_DURING_STARTUP in self._bugs and self._replica.is_starting and command["f"] in QUERIES:
             return outcome.done(self._replica.log.machine.query(command))
         try:
             return await self._send(command)
         except NoReplyError as error:
-            if self._bug is Bug.FORWARD_RETRIED:
+            if Bug.FORWARD_RETRIED in self._bugs:
                 return await self._retry(command)
-            if self._bug is Bug.NETWORK_ERROR_IS_SUCCESS and command["f"] in ("write", "add", "remove"):
+            if Bug.NETWORK_ERROR_IS_SUCCESS in self._bugs and command["f"] in ("write", "delete", "add", "remove"):
                 return outcome.done(None)
             return outcome.unknown(str(error))
 

@@ -7,9 +7,10 @@ import os
 import warnings
 from functools import lru_cache
 from pathlib import Path
-from typing import Any
+from typing import Annotated, Any
 
 from pydantic import (
+    BeforeValidator,
     ValidationError,
     create_model,
 )
@@ -61,6 +62,17 @@ def _reject_missing_uploads(description: Description, document: Document) -> Non
             raise DocumentError(document.path, line, sentence)
 
 
+def _type_of(default: Any) -> Any:
+    """Return the type of an option. If its default is a list, a single value stands for a list of that value."""
+    if isinstance(default, list):
+        return Annotated[list[Any], BeforeValidator(_as_list)]
+    return type(default)
+
+
+def _as_list(value: Any) -> Any:
+    return [value] if isinstance(value, str | int | float) else value
+
+
 @lru_cache(maxsize=64)
 def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     document = read_document(path, number_keys=("results",), kind=DescriptionDocument)
@@ -92,7 +104,7 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
         raise document.error(sentence, ("run",))
     for key in ignored_keys(description):
         _log.warning("warning: %s", document.error(str(key), key.place))
-    fields: dict[str, Any] = {option: (type(default), default) for option, default in description.options.items()}
+    fields: dict[str, Any] = {option: (_type_of(default), default) for option, default in description.options.items()}
     with warnings.catch_warnings():  # names such as `schema` and `json` shadow only deprecated methods of pydantic
         warnings.simplefilter("ignore", UserWarning)
         options = create_model("Options", __base__=SystemOptions, **fields)
