@@ -52,6 +52,7 @@ jobs:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
+          fetch-depth: 0 # a test replays the runs of the last release
 
       # Replicas get network namespaces, and one test creates them as an ordinary user. Ubuntu 24.04 forbids that by default.
       - name: Allow unprivileged user namespaces

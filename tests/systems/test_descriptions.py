@@ -18,6 +18,7 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.executables.http_operations import HttpOperations
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem
+from rashomon.harness.systems.external_loader import load_external_system
 from tests.support.snapshots import wording
 
 
