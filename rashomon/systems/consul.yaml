@@ -19,4 +19,5 @@ http:
   operations:
     read: {request: "GET /v1/kv/{key}?raw&{reads}", result: "", results: {404: null}}
     write: {request: "PUT /v1/kv/{key}", body: "{value}"}
+    delete: {request: "DELETE /v1/kv/{key}"}
     role: {request: "GET /v1/agent/self", result: Stats.raft.state}

@@ -30,6 +30,9 @@ class Etcd:
     def write(self, key: str, value: Any) -> None:
         self.call("kv/put", key=text(key), value=text(json.dumps(value)))
 
+    def delete(self, key: str) -> None:
+        self.call("kv/deleterange", key=text(key))
+
     def cas(self, key: str, old: Any, new: Any) -> bool:
         condition: dict[str, Any] = {"key": text(key), "target": "VALUE", "value": text(json.dumps(old))}
         if old is None:

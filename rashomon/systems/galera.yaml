@@ -64,4 +64,4 @@ assemble: |
     test "$(mariadb --no-defaults -h $replica -Ne "SHOW STATUS LIKE 'wsrep_cluster_size'; SHOW STATUS LIKE 'wsrep_ready'" | cut -f 2 | xargs)" = "$COUNT ON"
   done
   mariadb --no-defaults -h n1 -e "CREATE DATABASE IF NOT EXISTS main;
-    CREATE TABLE IF NOT EXISTS main.kv (name VARBINARY(3000) PRIMARY KEY, value BIGINT)"
+    CREATE TABLE IF NOT EXISTS main.kv (name VARBINARY(3000) PRIMARY KEY, value JSON)"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import Any
 
 import pymysql
@@ -14,7 +15,13 @@ LOGIN: dict[str, Any] = {}
 """Further arguments of each connection, such as `password`."""
 
 
+class Absent(Exception):
+    """A delete found no key. Nothing was replicated, so a lagging replica could have said the same."""
+
+
 class Galera:
+    not_done = (Absent,)
+
     def connect(self, host: str, timeout: float) -> None:
         limits: dict[str, Any] = {"connect_timeout": timeout, "read_timeout": timeout, "write_timeout": timeout}
         # Without `ssl_disabled`, PyMySQL spends 0.1 s per connection loading the machine's certificates.
@@ -33,18 +40,22 @@ class Galera:
 
     def read(self, key: str) -> Any:
         row = self.execute("SELECT value FROM main.kv WHERE name = %s", key.encode())[1]
-        return row and row[0]
+        return row and json.loads(row[0])
 
     def write(self, key: str, value: Any) -> None:
         statement = "INSERT INTO main.kv VALUES (%s, %s) ON DUPLICATE KEY UPDATE value = VALUES(value)"
-        if self.execute(statement, key.encode(), value)[0] == 0:
+        if self.execute(statement, key.encode(), json.dumps(value))[0] == 0:
             raise RuntimeError("the server reported that it wrote no row")
+
+    def delete(self, key: str) -> None:
+        if self.execute("DELETE FROM main.kv WHERE name = %s", key.encode())[0] == 0:
+            raise Absent
 
     def cas(self, key: str, old: Any, new: Any) -> bool:
         if old is None:
-            return self.execute("INSERT IGNORE INTO main.kv VALUES (%s, %s)", key.encode(), new)[0] == 1
+            return self.execute("INSERT IGNORE INTO main.kv VALUES (%s, %s)", key.encode(), json.dumps(new))[0] == 1
         statement = "UPDATE main.kv SET value = %s WHERE name = %s AND value = %s"
-        return self.execute(statement, new, key.encode(), old)[0] == 1
+        return self.execute(statement, json.dumps(new), key.encode(), json.dumps(old))[0] == 1
 
     def close(self) -> None:
         self.connection.close()

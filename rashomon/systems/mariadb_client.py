@@ -29,8 +29,12 @@ class Deadlock(Exception):
     """MariaDB has rolled back the whole transaction."""
 
 
+class Absent(Exception):
+    """A delete found no key. Nothing was replicated, so a former source could have said the same."""
+
+
 class MariaDB:
-    not_done = Deadlock
+    not_done = (Deadlock, Absent)
     options: dict[str, Any]
     table = "main.kv"
 
@@ -58,6 +62,10 @@ class MariaDB:
 
     def write(self, key: str, value: Any) -> None:
         self.step("w", key, value)
+
+    def delete(self, key: str) -> None:
+        if self.execute(f"DELETE FROM {self.table} WHERE name = %s", key.encode())[0] == 0:
+            raise Absent
 
     def cas(self, key: str, old: Any, new: Any) -> bool:
         if old is None:

@@ -24,8 +24,12 @@ class Changed(Exception):
     """A compare-and-set wrote nothing, because the primary had a different value for the key."""
 
 
+class Absent(Exception):
+    """A delete found no key. Nothing was replicated, so a former primary could have said the same."""
+
+
 class MongoDB:
-    not_done = (Changed,)
+    not_done = (Changed, Absent)
     options: dict[str, Any]
 
     def connect(self, host: str, timeout: float) -> None:
@@ -57,6 +61,13 @@ class MongoDB:
         result = self.keys.replace_one({"_id": key}, {"value": value}, upsert=True)
         if not result.acknowledged or (result.matched_count == 0 and result.upserted_id is None):
             raise RuntimeError("the server did not acknowledge the write")
+
+    def delete(self, key: str) -> None:
+        result = self.keys.delete_one({"_id": key})
+        if not result.acknowledged:
+            raise RuntimeError("the server did not acknowledge the delete")
+        if result.deleted_count == 0:
+            raise Absent
 
     def cas(self, key: str, old: Any, new: Any) -> bool:
         try:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 import sys
-from typing import Any, cast
+from typing import Any
 from urllib.parse import quote
 
 import nats
@@ -40,20 +41,23 @@ class Nats:
             replicas = min(len(os.environ["REPLICAS"].split()), 5)
             self.bucket = await self.jetstream.create_key_value(bucket=BUCKET, replicas=replicas, direct=False)
 
-    async def read(self, key: str) -> int | None:
+    async def read(self, key: str) -> Any:
         return (await self.look(key))[0]
 
-    async def write(self, key: str, value: int) -> None:
-        if not await self.bucket.put(plain(key), str(value).encode()):
+    async def write(self, key: str, value: Any) -> None:
+        if not await self.bucket.put(plain(key), json.dumps(value).encode()):
             raise RuntimeError("the server did not return a revision")
 
-    async def cas(self, key: str, old: int | None, new: int) -> bool:
+    async def delete(self, key: str) -> None:
+        await self.bucket.delete(plain(key))  # the library raises an error unless the stream acknowledges it
+
+    async def cas(self, key: str, old: Any, new: Any) -> bool:
         current, revision = await self.look(key)
         if current != old:
             raise Changed
         # A revision conflict does not prove that nothing happened, because an old leader may reject a write that the
         # new leader applies.
-        if not await self.bucket.update(plain(key), str(new).encode(), last=revision):
+        if not await self.bucket.update(plain(key), json.dumps(new).encode(), last=revision):
             raise RuntimeError("the server did not return a revision")
         return True
 
@@ -65,15 +69,24 @@ class Nats:
     async def close(self) -> None:
         await self.nats.close()
 
-    async def look(self, key: str) -> tuple[int | None, int | None]:
+    async def look(self, key: str) -> tuple[Any, int | None]:
         """Return the value and its revision, which is 0 if the key was never written."""
         try:
             entry = await self.bucket.get(plain(key))
         except KeyNotFoundError as error:
             if getattr(error.__context__, "err_code", None) == STREAM_NOT_FOUND:
                 raise RuntimeError("the bucket is gone") from error
-            return None, 0
-        return int(cast(bytes, entry.value)), entry.revision
+            marker = getattr(error, "entry", None)  # a delete leaves a marker, which has a revision
+            return None, marker.revision if marker else 0
+        return stored_value(entry.value or b""), entry.revision
+
+
+def stored_value(data: bytes) -> Any:
+    """Parse a value. A corrupted value is returned as text, so that the checker sees a value that nobody wrote."""
+    try:
+        return json.loads(data)
+    except ValueError:
+        return data.decode(errors="backslashreplace")
 
 
 def url(host: str) -> str:

@@ -23,8 +23,12 @@ LOGIN: dict[str, Any] = {}
 """Further arguments of each connection, such as `password`."""
 
 
+class Absent(Exception):
+    """A delete found no key. Nothing was replicated, so a former primary could have said the same."""
+
+
 class PostgreSQL:
-    not_done = (errors.ReadOnlySqlTransaction, errors.SerializationFailure, errors.DeadlockDetected)
+    not_done = (errors.ReadOnlySqlTransaction, errors.SerializationFailure, errors.DeadlockDetected, Absent)
     options: dict[str, Any]
     table = "kv"
     waiting: tuple[psycopg.Connection, float] | None = None
@@ -57,6 +61,11 @@ class PostgreSQL:
     def write(self, key: str, value: Any) -> None:
         with self.limit(self.primary):
             step(self.primary, self.table, "w", key, value)
+
+    def delete(self, key: str) -> None:
+        with self.limit(self.primary):
+            if self.primary.execute(f"DELETE FROM {self.table} WHERE key = %s", [key]).rowcount == 0:
+                raise Absent
 
     def cas(self, key: str, old: Any, new: Any) -> bool:
         values: tuple[str, ...]

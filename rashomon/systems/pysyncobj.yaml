@@ -12,6 +12,7 @@ http:
   operations:
     read: {request: "GET /kv/{key}", result: ""}
     write: {request: "PUT /kv/{key}", body: "{value}"}
+    delete: {request: "DELETE /kv/{key}"}
     cas: {request: "POST /kv/{key}", body: ["{old}", "{new}"], result: ""}
     role: {request: "GET /role", result: ""}
 # The library's timeouts use the monotonic clock. It makes no promise about disk errors.

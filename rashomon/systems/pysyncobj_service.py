@@ -37,6 +37,10 @@ class ReplicatedStore(SyncObjConsumer):  # type: ignore[misc]  # PySyncObj has n
         self.data[key] = new
         return True
 
+    @replicated  # type: ignore[untyped-decorator]
+    def delete(self, key: str) -> None:
+        self.data.pop(key, None)
+
 
 store = ReplicatedStore()
 files = {"journalFile": "journal", "fullDumpFile": "dump"}
@@ -54,6 +58,11 @@ def read(key: str) -> Response:
 @app.put("/kv/<path:key>")
 def write(key: str) -> Response:
     return jsonify(store.write(key, request.json, sync=True, timeout=1))
+
+
+@app.delete("/kv/<path:key>")
+def delete(key: str) -> Response:
+    return jsonify(store.delete(key, sync=True, timeout=1))
 
 
 @app.post("/kv/<path:key>")

@@ -6,6 +6,7 @@ With `cluster: true`, it sends each operation to the primary that has the key in
 
 from __future__ import annotations
 
+import json
 from contextlib import suppress
 from typing import Any
 
@@ -49,13 +50,17 @@ class Redis:
                 raise ConnectionError(f"{host} reports that the cluster is down")
             self.primary = RedisCluster(host, port, **options, **LOGIN)
 
-    def read(self, key: str) -> int | None:
+    def read(self, key: str) -> Any:
         value = self.primary.get(key)
-        return None if value is None else int(value)
+        return None if value is None else stored_value(value)
 
-    def write(self, key: str, value: int) -> None:
-        if not self.primary.set(key, value):
+    def write(self, key: str, value: Any) -> None:
+        if not self.primary.set(key, json.dumps(value)):
             raise RuntimeError("the response to SET was not OK")
+
+    def delete(self, key: str) -> None:
+        if self.primary.delete(key) not in (0, 1):
+            raise RuntimeError("the response to DEL was not a number of keys")
 
     def role(self) -> str:
         return "primary" if self.here.role()[0] == b"master" else "backup"
@@ -63,6 +68,14 @@ class Redis:
     def close(self) -> None:
         self.here.close()
         self.primary.close()
+
+
+def stored_value(data: bytes) -> Any:
+    """Parse a value. A corrupted value is returned as text, so that the checker sees a value that nobody wrote."""
+    try:
+        return json.loads(data)
+    except ValueError:
+        return data.decode(errors="backslashreplace")
 
 
 def sentinels_for(host: str) -> list[tuple[str, int]]:

@@ -32,6 +32,7 @@ READ = """
     return found and found[2]
 """
 WRITE = "box.space.kv:replace({...})"
+DELETE = "return box.space.kv:delete(...) ~= nil"
 COMPARE_AND_SET = """
     local key, old, new = ...
     local found = box.space.kv:get(key)
@@ -47,8 +48,12 @@ class Changed(Exception):
     """
 
 
+class Absent(Exception):
+    """A delete found no key. Nothing was logged, so an earlier delete of the key may still be lost."""
+
+
 class Tarantool:
-    not_done = (Changed,)
+    not_done = (Changed, Absent)
     options: dict[str, Any]
 
     def connect(self, host: str, timeout: float) -> None:
@@ -65,6 +70,10 @@ class Tarantool:
 
     def write(self, key: str, value: Any) -> None:
         self.master.eval(WRITE, key, json.dumps(value))  # the library raises an error unless the response is OK
+
+    def delete(self, key: str) -> None:
+        if not self.master.eval(DELETE, key).data[0]:
+            raise Absent
 
     def cas(self, key: str, old: Any, new: Any) -> bool:
         expected = None if old is None else json.dumps(old)

@@ -50,5 +50,6 @@ http:
   operations:
     read: {request: "GET /v1/kv/{key}", result: data.value, results: {404: null}}
     write: {request: "POST /v1/kv/{key}", body: {value: "{value}"}}
+    delete: {request: "DELETE /v1/kv/{key}"}
     # 473 is a performance standby, and 474 a standby that cannot reach the active node.
     role: {request: "GET /v1/sys/health", results: {200: active, 429: standby, 473: standby, 474: standby}}

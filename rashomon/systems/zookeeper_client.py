@@ -7,6 +7,7 @@ With `majority_reads`, a majority confirms each read.
 
 from __future__ import annotations
 
+import json
 import re
 from contextlib import suppress
 from typing import Any
@@ -28,7 +29,7 @@ class ZooKeeper:
         self.zookeeper = KazooClient(f"{host}:{PORT_BY_REPLICA.get(host, PORT)}", timeout=5)
         self.zookeeper.start(timeout)
 
-    def read(self, key: str) -> int | None:
+    def read(self, key: str) -> Any:
         if self.options["majority_reads"]:
             return self.confirm(key)
         if self.options["sync"]:
@@ -38,14 +39,14 @@ class ZooKeeper:
         except NoNodeError:
             return None
 
-    def write(self, key: str, value: int) -> None:
-        try:
-            self.wait(self.zookeeper.set_async(path(key), str(value).encode()))
-        except NoNodeError:
-            self.create(key)
-            self.wait(self.zookeeper.set_async(path(key), str(value).encode()))
+    def write(self, key: str, value: Any) -> None:
+        self.store(key, json.dumps(value).encode())
 
-    def cas(self, key: str, old: int | None, new: int) -> bool:
+    def delete(self, key: str) -> None:
+        """Empty the key's znode. A new znode would count its versions from 0 again, which `cas` could not notice."""
+        self.store(key, b"")
+
+    def cas(self, key: str, old: Any, new: Any) -> bool:
         return self.confirm(key, old, new) == old
 
     def role(self) -> str:
@@ -55,14 +56,14 @@ class ZooKeeper:
         self.zookeeper.stop()
         self.zookeeper.close()
 
-    def look(self, key: str) -> tuple[int | None, int]:
-        """Return the key's value and version from the replica's local copy. An empty znode means that the key was never
-        written.
+    def look(self, key: str) -> tuple[Any, int]:
+        """Return the key's value and version from the replica's local copy. An empty znode means that the key has no
+        value.
         """
         data, status = self.wait(self.zookeeper.get_async(path(key)))
-        return int(data) if data else None, status.version
+        return stored_value(data) if data else None, status.version
 
-    def confirm(self, key: str, old: int | None = None, new: int | None = None) -> int | None:
+    def confirm(self, key: str, old: Any = None, new: Any = None) -> Any:
         """Return the key's value after a majority has confirmed that it is current. If the value equals `old` and `new`
         is given, atomically replace the value with `new`, and return the previous value.
         """
@@ -74,7 +75,7 @@ class ZooKeeper:
                 continue
             transaction = self.zookeeper.transaction()
             if new is not None and current == old:
-                transaction.set_data(path(key), str(new).encode(), version)
+                transaction.set_data(path(key), json.dumps(new).encode(), version)
             else:
                 transaction.check(path(key), version)
             (result,) = self.wait(transaction.commit_async())
@@ -83,12 +84,27 @@ class ZooKeeper:
             if not isinstance(result, BadVersionError):
                 raise result
 
+    def store(self, key: str, data: bytes) -> None:
+        try:
+            self.wait(self.zookeeper.set_async(path(key), data))
+        except NoNodeError:
+            self.create(key)
+            self.wait(self.zookeeper.set_async(path(key), data))
+
     def create(self, key: str) -> None:
         with suppress(NodeExistsError):
             self.wait(self.zookeeper.create_async(path(key)))
 
     def wait(self, result: Any) -> Any:
         return result.get(timeout=self.timeout)
+
+
+def stored_value(data: bytes) -> Any:
+    """Parse a value. A corrupted value is returned as text, so that the checker sees a value that nobody wrote."""
+    try:
+        return json.loads(data)
+    except ValueError:
+        return data.decode(errors="backslashreplace")
 
 
 def path(key: str) -> str:

@@ -187,6 +187,47 @@ def test_redis_does_not_take_nil_for_an_acknowledgment(load: Any) -> None:
         client.write("k", 1)
 
 
+@pytest.mark.parametrize("value", [5, 2**62 + 1, "5", "größe", ""])
+def test_redis_returns_a_value_as_it_was_written_until_it_is_deleted(load: Any, value: Any) -> None:
+    data: dict[str, bytes] = {}
+    client = redis(load).Redis()
+    client.primary = SimpleNamespace(
+        get=data.get,
+        set=lambda key, text: data.setdefault(key, text.encode()),
+        delete=lambda key: int(data.pop(key, None) is not None),
+    )
+    client.write("k", value)
+    assert client.read("k") == value
+    client.delete("k")
+    assert client.read("k") is None
+
+
+def test_nats_swaps_a_deleted_key_at_the_revision_of_its_marker(load: Any) -> None:
+    updates = []
+
+    async def get(key: str) -> None:
+        error: Any = KeyNotFoundError()
+        error.entry = SimpleNamespace(revision=7)
+        raise error
+
+    async def update(key: str, data: bytes, last: int) -> int:
+        updates.append((data, last))
+        return 8
+
+    client = load("nats_client", NATS).Nats()
+    client.bucket = SimpleNamespace(get=get, update=update)
+    assert asyncio.run(client.cas("k", None, "new"))
+    assert updates == [(b'"new"', 7)]
+
+
+def test_a_delete_that_postgresql_did_not_replicate_is_not_acknowledged(load: Any) -> None:
+    client = postgresql(load, None)
+    client.limit = nullcontext
+    client.primary = SimpleNamespace(execute=lambda *_: SimpleNamespace(rowcount=0))
+    with pytest.raises(client.not_done):
+        client.delete("k")
+
+
 def test_redis_learns_the_name_of_the_primary_from_a_sentinel_that_responds(load: Any) -> None:
     def time_out() -> None:
         raise TimeoutError

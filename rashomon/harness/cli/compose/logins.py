@@ -68,7 +68,7 @@ _TABLES = {
     "postgresql": "CREATE TABLE IF NOT EXISTS kv (key text PRIMARY KEY, value jsonb)",
     # MySQL's JSON type cannot be compared with a string. Before MySQL 5.7 and MariaDB 10.2, a key has at most 767 bytes.
     "mariadb": "CREATE TABLE IF NOT EXISTS `{0}`.kv (name VARBINARY(767) PRIMARY KEY, value LONGTEXT)",
-    "galera": "CREATE TABLE IF NOT EXISTS `{0}`.kv (name VARBINARY(767) PRIMARY KEY, value BIGINT)",
+    "galera": "CREATE TABLE IF NOT EXISTS `{0}`.kv (name VARBINARY(767) PRIMARY KEY, value LONGTEXT)",
 }
 
 
