@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 from inline_snapshot import snapshot
+from pydantic import TypeAdapter
 
 from rashomon.harness.explore.real.coverage import describe_coverage, measure_coverage
 from rashomon.harness.explore.real.load import is_overwhelmed
@@ -13,7 +14,7 @@ from rashomon.harness.explore.real.reduce import smaller_versions
 from rashomon.harness.explore.real.state import RunCoverage
 from rashomon.harness.explore.real.stored_entries import rebuild_entry
 from rashomon.harness.explore.real.subject import load_entry
-from rashomon.harness.explore.real.values import describe_left_out, learn_acceptance
+from rashomon.harness.explore.real.values import Acceptance, describe_left_out, learn_acceptance
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.workloads.value_kinds import value_of_kind
@@ -152,6 +153,24 @@ def test_a_kind_is_accepted_if_any_replica_returns_it_unchanged():
             "strings of 8 KiB (too few were written and read)",
         ]
     )
+
+
+@pytest.mark.parametrize(
+    ("failing", "error", "reason"),
+    [
+        ("read", "ValueError (mistake in db.py:7): bad literal", snapshot("the client raised ValueError in db.py:7")),
+        ("write", "TypeError (mistake in db.py:9): no int", snapshot("the client raised TypeError in db.py:9")),
+        ("read", "RuntimeError: status 500: oops", snapshot("reading them ended with status 500")),
+    ],
+)
+def test_a_kind_of_value_that_causes_errors_is_not_said_to_be_changed(failing, error, reason):
+    write = {"f": "write", "value": value_of_kind("unicode", 1000001)}
+    failure = {"type": "info", "error": error}
+    pair = [operation(**keys, **(failure if keys["f"] == failing else {})) for keys in (write, {"f": "read"})]
+    acceptance = learn_acceptance(pair * 8)
+    assert f"Unicode ({reason})" in describe_left_out(acceptance)
+    stored = TypeAdapter(dict[str, Acceptance])
+    assert stored.validate_json(stored.dump_json(acceptance)) == acceptance
 
 
 TIMED_OUT = operation(type="info", error="TimeoutError: timed out")

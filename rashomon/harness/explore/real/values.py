@@ -6,14 +6,25 @@ the ordinary checkers then find a violation. A crash is a finding. After a stall
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass
 from typing import Any, Literal
 
+from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.history.operations import HistoryOperation
-from rashomon.harness.text import join_names
+from rashomon.harness.text import join_names, shorten
 from rashomon.harness.workloads.value_kinds import LENGTH_BY_KIND, ValueKind, kind_of
 
-Acceptance = Literal["accepted", "refused", "changed", "undecided", "harmful"]
+
+@dataclass(frozen=True)
+class Unusable:
+    """An error that kept a kind of value from being tested."""
+
+    reason: str
+
+
+Acceptance = Literal["accepted", "refused", "changed", "undecided", "harmful"] | Unusable
 
 _SHARE_BY_KIND: dict[ValueKind, float] = {
     "large-integers": 0.1,
@@ -25,6 +36,7 @@ _SHARE_BY_KIND: dict[ValueKind, float] = {
 SHARES_FOR_LEARNING = dict.fromkeys(_SHARE_BY_KIND, 0.1)
 _MAX_LENGTH_UNDER_HEAVY_LOAD = 1024  # longer values would fill the history with hundreds of megabytes
 _MIN_WRITES = 8  # many values are overwritten before they are read
+_MAX_NAME_LENGTH = 60
 _REASONS: dict[Acceptance, str] = {
     "refused": "no such write succeeded",
     "changed": "no replica returned them unchanged",
@@ -52,9 +64,50 @@ def learn_acceptance(operations: Sequence[HistoryOperation], has_failed: bool = 
             acceptance[kind] = "accepted"
         elif len(writes) < _MIN_WRITES:
             acceptance[kind] = "undecided"
+        elif any(write.type == "ok" for write in writes):
+            acceptance[kind] = _explain_reads(_reads_of(kind, operations))
         else:
-            acceptance[kind] = "changed" if any(write.type == "ok" for write in writes) else "refused"
+            error = _usual_error(writes)
+            acceptance[kind] = _blame_client(error) if error and error.may_be_client_bug else "refused"
     return dict.fromkeys(acceptance, "harmful") if has_failed else acceptance
+
+
+def _reads_of(kind: ValueKind, operations: Sequence[HistoryOperation]) -> list[HistoryOperation]:
+    """Return the reads that should have returned a value of a kind, because the latest change of their key wrote one."""
+    kind_by_key: dict[str, ValueKind | None] = {}
+    reads = []
+    for operation in sorted(operations, key=lambda operation: operation.began):
+        if operation.f == "read":
+            if kind_by_key.get(operation.key) == kind:
+                reads.append(operation)
+        elif operation.type == "ok":
+            kind_by_key[operation.key] = kind_of(operation.value)
+    return reads
+
+
+def _explain_reads(reads: Sequence[HistoryOperation]) -> Acceptance:
+    """Return why none of the reads has returned a value that was written."""
+    error = _usual_error(reads)
+    if error is None:
+        return "changed"
+    return _blame_client(error) if error.may_be_client_bug else Unusable(f"reading them ended with {_name(error)}")
+
+
+def _usual_error(operations: Sequence[HistoryOperation]) -> OperationError | None:
+    """Return the most frequent error without its message, if most of the operations had an error."""
+    errors = Counter(
+        OperationError.parse(operation.error)._replace(message="") for operation in operations if operation.error
+    )
+    return errors.most_common(1)[0][0] if errors.total() > len(operations) / 2 else None
+
+
+def _blame_client(error: OperationError) -> Unusable:
+    return Unusable(f"the client raised {_name(error)}")
+
+
+def _name(error: OperationError) -> str:
+    name = shorten(error.name, _MAX_NAME_LENGTH)
+    return f"{name} in {error.place}" if error.place else name
 
 
 def _scalars(result: Any) -> Iterator[int | str]:
@@ -75,8 +128,9 @@ def describe_kinds(kinds: Iterable[ValueKind]) -> list[str]:
 
 def describe_left_out(acceptance: dict[ValueKind, Acceptance]) -> list[str]:
     """Return a phrase for each reason why kinds of value are left out."""
+    reasons = _REASONS | {result: result.reason for result in acceptance.values() if isinstance(result, Unusable)}
     return [
         f"{', '.join(describe_kinds(kinds))} ({reason})"
-        for result, reason in _REASONS.items()
+        for result, reason in reasons.items()
         if (kinds := [kind for kind in acceptance if acceptance[kind] == result])
     ]
