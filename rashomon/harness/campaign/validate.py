@@ -32,6 +32,7 @@ from rashomon.harness.history.values import show
 from rashomon.harness.sources import short_name, source_of
 from rashomon.harness.spec.run import ChecksSpec, FaultChoice, Named, RunSpec, ScenarioFault, ScenarioOperation, Trigger
 from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.client_interface import NON_OPERATION_METHODS
 from rashomon.harness.systems.maelstrom.clients import CLIENTS
 from rashomon.harness.systems.system import System
 from rashomon.harness.text import join_names
@@ -52,8 +53,6 @@ _HINT_BY_MISSING_FAULT = {
     "rolling-upgrade": "use `upgrade`, which is rolling by default",
 }
 _STEPS = ("r", "w", "append")
-_NON_OPERATION_METHODS = {"connect", "close", "role", "members", "join", "leave"}
-"""The methods of a client class that manage connections or the cluster, as opposed to performing operations."""
 
 
 def check_case(case: RunSpec) -> None:
@@ -283,7 +282,7 @@ def check_client(system: System, workload: Named, is_stated: bool, *key_path: st
     if client.methods is not None and not (runs_flows or can_serve(system, workload.name, client.methods)):
         names = [workload.name] if is_stated else _nearest_workloads(client.methods)
         needs = [f"{name} needs {join_names(_required_functions(name))}" for name in names]
-        operations = sorted(name for name in client.methods - _NON_OPERATION_METHODS if not name.startswith("_"))
+        operations = sorted(name for name in client.methods - NON_OPERATION_METHODS if not name.startswith("_"))
         sentence = (
             f"{client.client_name} has {join_names(operations) or 'no operation'}; the workload {', '.join(needs)}"
         )

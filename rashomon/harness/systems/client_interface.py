@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from typing import Protocol
 
+NON_OPERATION_METHODS = {"connect", "close", "role", "members", "join", "leave"}
+"""The methods of a client class that manage connections or the cluster, as opposed to performing operations."""
+
 
 class ClientInterface(Protocol):
     """Describes a system's client without running it: its name, its methods and its configuration errors. Campaigns are
