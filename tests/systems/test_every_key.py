@@ -22,11 +22,13 @@ from pydantic import BaseModel
 
 from rashomon.faults.scripts import ScriptResult
 from rashomon.harness.campaign.load import parse_campaign
+from rashomon.harness.campaign.unsent_operations import describe_unsent_operations
 from rashomon.harness.clusters.hosts.compose_services import Services
 from rashomon.harness.engine.assertions import fails_now, run_command
 from rashomon.harness.errors import BadInput
 from rashomon.harness.flows.phases import _plan
 from rashomon.harness.systems import ignored_keys
+from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.description import Description
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.external_loader import load_external_system
@@ -34,6 +36,7 @@ from rashomon.harness.systems.http.request import HttpRequest
 from rashomon.harness.systems.maelstrom.system import MaelstromOptions
 from rashomon.harness.systems.place import Place
 from rashomon.harness.workloads.flows import FlowsOptions
+from rashomon.harness.workloads.register import Register
 
 KeyPath = tuple[str | int, ...]
 
@@ -312,6 +315,63 @@ def test_a_key_without_effect_is_explained(descriptions: Descriptions, monkeypat
             "`http.recording.accept.0.by` has no effect next to `pairs`, since a race has no fault: remove it",
         ]
     )
+
+
+WRITE = {"request": "PUT /{key}", "body": "{value}"}
+SWAP = {"request": "POST /{key}", "body": ["{old}", "{new}"], "result": ""}
+METHODS = """
+class Client:
+    def connect(self, host, timeout): ...
+    def role(self): ...
+    def read(self, key): return self.look(key)
+    def look(self, key): ...
+    def write(self, key, value): ...
+    def delete(self, key): self.library.delete(key)
+    def compare_and_set(self, key, old, new): ...
+"""
+
+
+@pytest.fixture(params=CLIENTS)
+def misnamed_cas(request: pytest.FixtureRequest, tmp_path: Path) -> str:
+    """The path of a description that has `delete` and `compare_and_set`."""
+    (tmp_path / "client.py").write_text(METHODS)
+    operations = OPERATIONS | {"write": WRITE, "delete": {"request": "DELETE /{key}"}, "compare_and_set": SWAP}
+    client = {"http": {"port": 80, "operations": operations}} if request.param == "http" else CLIENTS["client"]
+    (tmp_path / "store.yaml").write_text(json.dumps(STARTS["run"] | client))
+    return str(tmp_path / "store.yaml")
+
+
+def test_an_operation_of_no_workload_gets_a_warning(misnamed_cas: str, caplog: pytest.LogCaptureFixture) -> None:
+    parse_campaign({"systems": misnamed_cas, "seeds": [1, 2]}, Path("test.yaml"))
+    assert [message.partition("store.yaml: ")[2] for message in caplog.messages] == snapshot(
+        [
+            "`compare_and_set` is never sent, because no workload has such an operation: rename it if it means `cas`, or remove it"
+        ]
+    )
+
+
+class OwnWorkload(Register):
+    """A custom workload, which may send any operation."""
+
+
+def test_a_custom_workload_may_use_any_operation(misnamed_cas: str, caplog: pytest.LogCaptureFixture) -> None:
+    parse_campaign({"systems": misnamed_cas, "workloads": ["register", f"{__name__}:OwnWorkload"]}, Path("test.yaml"))
+    assert caplog.messages == []
+
+
+def not_tested(system: str, *sent: str) -> list[str]:
+    (spec,) = parse_campaign({"systems": system, "workloads": "register"}, Path("test.yaml"))
+    return describe_unsent_operations(spec, make_system(spec.system.name, spec.system.options), sent)
+
+
+def test_operations_that_a_run_never_sent_are_not_tested(misnamed_cas: str) -> None:
+    assert not_tested(misnamed_cas, "read", "write") == snapshot(
+        ["`compare_and_set`", "`delete` (set the workload's option `delete: 1`)"]
+    )
+
+
+def test_the_operations_of_a_builtin_system_for_other_workloads_are_not_listed() -> None:
+    assert not_tested("etcd", "read", "write", "delete") == ["`cas`"]
 
 
 def test_each_option_of_a_program_is_accounted_for(caplog: pytest.LogCaptureFixture) -> None:

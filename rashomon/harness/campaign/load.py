@@ -64,6 +64,7 @@ from rashomon.harness.campaign.locate import (
     locate_systems,
 )
 from rashomon.harness.campaign.misplaced_limits import limit_advice, reject_misplaced_limits
+from rashomon.harness.campaign.unsent_operations import describe_unknown_operations
 from rashomon.harness.campaign.validate import (
     ignored_workload_options,
     leaderless_systems,
@@ -311,6 +312,7 @@ def _cases_of(document: Document, path: Path, overrides: Overrides | None, is_ge
                 problem, key_path = explain(error, CampaignEntry)
                 raise document.error(problem, place_in_file(key_path)) from error
             warnings += [str(document.error(str(setting), place_in_file(setting.place))) for setting in ignored]
+    warnings += describe_unknown_operations(specs, systems_by_name)
     is_builtin = path.resolve().parent == BUILTIN_CAMPAIGNS.resolve()  # it is written for all kinds of cluster
     for warning in () if is_generated or is_builtin else dict.fromkeys(warnings):
         _log.warning("warning: %s", warning)

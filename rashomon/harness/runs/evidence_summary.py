@@ -33,18 +33,24 @@ NETWORK, CRASH, LEADER = "network faults", "crashes", "leader faults"
 
 
 def summarize_evidence(
-    successes: Sequence[int], events: Sequence[Event], leader_role: str | None, also_tested: Collection[str] = ()
+    successes: Sequence[int],
+    events: Sequence[Event],
+    leader_role: str | None,
+    also_tested: Collection[str] = (),
+    *,
+    unsent: Sequence[str] = (),
 ) -> str:
     """Return one sentence that says how many operations succeeded, which faults took effect, and what was not tested.
 
     `successes` are the times at which operations succeeded. `events` are the events of the nemesis and the harness.
     `leader_role` is the system's name for its leader role, or None. `also_tested` lists the categories (`NETWORK`,
-    `CRASH`, `LEADER`) that the run exercised without an injection.
+    `CRASH`, `LEADER`) that the run exercised without an injection. `unsent` names the described operations that the
+    run never sent.
     """
     injections = find_injections(events)
     total = counted(len(successes), "ok operation")
     if not injections:
-        return f"{total}; no fault was injected"
+        return _with_untested(f"{total}; no fault was injected", unsent)
     verified = [injection for injection in injections if injection.proof == "verified"]
     during = sum(bisect_right(successes, end) - bisect_left(successes, begin) for begin, end in _windows(verified))
     counts = Counter(injection.fault for injection in verified)
@@ -54,6 +60,10 @@ def summarize_evidence(
     possible = [injection for injection in injections if injection.proof != "ineffective"]
     untested = [category for category in _untested_categories(possible, leader_role) if category not in also_tested]
     sentence = f"{total} ({during:,} during faults); {effective}"
+    return _with_untested(sentence, [*untested, *unsent])
+
+
+def _with_untested(sentence: str, untested: Sequence[str]) -> str:
     return f"{sentence}; not tested: {', '.join(untested)}" if untested else sentence
 
 

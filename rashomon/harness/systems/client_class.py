@@ -23,7 +23,7 @@ _SUFFICIENT_METHOD_SETS = [
     {"transaction"},
 ]
 """A client class can run at least one workload if it has all the methods in any of these sets."""
-_CALLED_METHODS = {"connect", "role", "cas", "remove", "contains"}.union(*_SUFFICIENT_METHOD_SETS)
+_CALLED_METHODS = {"connect", "role", "cas", "delete", "remove", "contains"}.union(*_SUFFICIENT_METHOD_SETS)
 _DYNAMIC_METHODS = "__getattr__"
 """A key in `ClientClass.members` that marks a class which may gain methods at run time, through `__getattr__`,
 `setattr`, a class decorator or a metaclass.
@@ -33,6 +33,10 @@ _DYNAMIC_METHODS = "__getattr__"
 class Method(NamedTuple):
     line: int
     parameters: ast.arguments
+
+    @property
+    def takes_key(self) -> bool:
+        return any(parameter.arg == "key" for parameter in self.parameters.args)
 
     def takes(self, count: int) -> bool:
         """Return whether the method can be called with `count` positional arguments in addition to `self`."""
@@ -54,6 +58,17 @@ class ClientClass(NamedTuple):
     """Whether all base classes are defined in the same file, so that every inherited method is known."""
     uses_request_id: bool = False
     """Whether the code in the class's file mentions the attribute `request_id`."""
+    helpers: frozenset[str] = frozenset()
+    """The attributes of `self` that the class's file uses."""
+
+    @property
+    def operations(self) -> set[str]:
+        """The public methods that are no helpers, and that have the name of an operation or take a `key`."""
+        return {
+            name
+            for name, method in self.members.items()
+            if not name.startswith("_") and (name in _CALLED_METHODS or (method and method.takes_key))
+        } - self.helpers
 
     @property
     def methods(self) -> frozenset[str] | None:
@@ -109,7 +124,12 @@ def read_class(path: Path, name: str) -> ClientClass:
         for node in ast.walk(module)
         if isinstance(node, ast.Attribute | ast.Constant)
     }
-    return classes.get(name, unknown)._replace(uses_request_id="request_id" in names)
+    helpers = frozenset(
+        node.attr
+        for node in ast.walk(module)
+        if isinstance(node, ast.Attribute) and isinstance(node.value, ast.Name) and node.value.id == "self"
+    )
+    return classes.get(name, unknown)._replace(uses_request_id="request_id" in names, helpers=helpers)
 
 
 def _read(node: ast.ClassDef, classes: dict[str, ClientClass], unknown: ClientClass) -> ClientClass:

@@ -1,0 +1,58 @@
+"""Finds the operations of a system description that are never sent, so that a verdict is not mistaken to cover them."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+
+from rashomon.harness.campaign.defaults import functions_of
+from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.systems.client_interface import NON_OPERATION_METHODS
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem
+from rashomon.harness.systems.system import System
+from rashomon.harness.workloads import WORKLOADS
+
+
+def describe_unknown_operations(specs: Sequence[RunSpec], systems_by_name: Mapping[str, System]) -> Iterator[str]:
+    """Yield a warning for each described operation that neither a built-in workload nor the campaign uses."""
+    for name, system in systems_by_name.items():
+        cases = [spec for spec in specs if spec.system.name == name]
+        workloads = {case.workload.name for case in cases}
+        if not isinstance(system, ExternalSystem) or not cases or not workloads <= WORKLOADS.paths.keys():
+            continue  # a custom workload may send any operation
+        described = _described_operations(system)
+        named = {case.workload.options.get("function") for case in cases}
+        unknown = [operation for operation in sorted(described - _operations_of(workloads)) if operation not in named]
+        if not unknown:
+            continue  # without importing every workload
+        supported = [
+            f"`{operation}`" for operation in sorted(_operations_of(workloads) - (system.methods or described))
+        ]
+        advice = f"rename it if it means {' or '.join(supported)}, or remove it" if supported else "remove it"
+        for operation in sorted(set(unknown) - _operations_of(WORKLOADS.paths)):
+            yield f"{system.path}: `{operation}` is never sent, because no workload has such an operation: {advice}"
+
+
+def describe_unsent_operations(spec: RunSpec, system: System, sent: Collection[str]) -> list[str]:
+    """Return a phrase for each described operation that a run has not sent."""
+    if not isinstance(system, ExternalSystem) or spec.scenario or not sent:
+        return []
+    unsent = _described_operations(system).difference(sent)
+    if system.path.parent == BUILTIN_SYSTEMS_DIRECTORY.resolve():  # its other methods serve other workloads
+        unsent &= _operations_of([spec.workload.name])
+    return [
+        f"`{operation}` (set the workload's option `{operation}: 1`)"
+        if spec.workload.options.get(operation) == 0
+        else f"`{operation}`"
+        for operation in sorted(unsent)
+    ]
+
+
+def _described_operations(system: ExternalSystem) -> set[str]:
+    """Return the operations under `http`, or the methods of a client class that are no helpers."""
+    if system.client_class is None:
+        return set(system.methods or ()) - NON_OPERATION_METHODS
+    return system.client_class.operations - NON_OPERATION_METHODS
+
+
+def _operations_of(workloads: Iterable[str]) -> set[str]:
+    return {function for name in workloads for function in (*functions_of(name), *WORKLOADS[name].operation_needs)}
