@@ -19,6 +19,7 @@ from typing import Any
 
 from rashomon.harness.campaign.checks import check_options, checker_names
 from rashomon.harness.campaign.expectation import Expectation, anomalies_of
+from rashomon.harness.campaign.unsent_operations import describe_unsent_operations
 from rashomon.harness.checkers.checker import run_checker
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.availability import Availability
@@ -213,7 +214,9 @@ class RunRecord:
             tried.add(NETWORK)
         if spec.cluster_kind.simulates_protocol and network.liveness_seconds:  # the liveness test kills replicas
             tried |= {CRASH, LEADER}
-        return summarize_evidence(successes, non_client_events, leader_role, tried)
+        system = make_system(spec.system.name, spec.system.options, spec.machine)
+        unsent = describe_unsent_operations(spec, system, self.operations.by_function)
+        return summarize_evidence(successes, non_client_events, leader_role, tried, unsent=unsent)
 
 
 def count_faults(injections: Iterable[RecordedInjection]) -> FaultCounts:
