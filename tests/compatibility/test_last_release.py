@@ -58,7 +58,6 @@ def test_a_run_of_the_last_release_is_replayed_exactly(subject: str, release: Pa
         pytest.skip(f"needs a machine with virtual time: {reason}")
     write_campaign(tmp_path, subject, **RUN)
     python(release, tmp_path, "-m", "rashomon", "run", "campaign.yaml")
-    # `replay` exits with 4 if a line of the history differs.
     python(REPOSITORY, tmp_path, "-m", "rashomon", "replay", "results/latest", "--trust", "--results", "replayed")
     recorded = client_events(tmp_path / "results")
     assert len(recorded) > 100

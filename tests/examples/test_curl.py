@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.harness.examples.candidates import delete_candidates, write_candidates
 from rashomon.harness.examples.candidates import read_candidates, status_candidates, write_candidates
 from rashomon.harness.examples.curl import find_examples
 
@@ -74,16 +75,19 @@ def test_a_command_is_left_out_with_its_reason(command, reason):
         "localhost/cluster/members -d id=4",
         "localhost/4 -d http://127.0.0.1:42379",
         'localhost/cluster -d \'{"id": 2, "addr": "node2:7000"}\'',
-        'localhost/run -d \'{"op": "delete", "key": "a"}\'',
         "localhost/run -d 'FLUSHALL'",
-        'localhost/write -d \'{"Delete": {"key": "a"}}\'',
         "'localhost/kv?snapshot'",
         "localhost/step-down",
         "localhost/shut_down",
         "localhost/cleardb",
-        "-XPUT 'localhost/kv/a?_method=DELETE' -d 1",
         'localhost/exec -d \'{"sql": "DELETE FROM kv WHERE 1"}\'',
         "localhost/exec -d q=DROP+TABLE+kv",
+        "-XDELETE localhost/members/3",
+        "-XDELETE 'localhost/kv/a?recurse'",
+        "-XDELETE localhost/kv/a -H 'Depth: infinity'",
+        "-XDELETE 'localhost/kv/a*'",
+        "localhost/removeNode?id=3",
+        "localhost/delete-all",
     ],
 )
 def test_administration_is_left_out(arguments):
@@ -91,9 +95,29 @@ def test_administration_is_left_out(arguments):
     assert not found.usable and "administration" in found.left_out[0]
 
 
-def test_a_deletion_is_left_out():
-    found = found_in("curl -X DELETE localhost/kv/a")
-    assert not found.usable and "neither a write nor a read" in found.left_out[0]
+@pytest.mark.parametrize(
+    ("arguments", "requests"),
+    [
+        ("-X DELETE localhost/kv/a", ["DELETE /kv/{key}"]),
+        ("-X DELETE localhost/kv/theirs", ["DELETE /kv/{key}"]),
+        ('localhost/run -d \'{"op": "delete", "key": "a"}\'', []),
+        ('localhost/kv -d \'{"Delete": {"key": "a"}}\'', ["POST /kv"]),
+        ("-XPUT 'localhost/kv/a?_method=DELETE' -d 1", []),
+        ("-X DELETE localhost/kv", []),
+        ("-X DELETE localhost/kv/", []),
+        ("-X DELETE localhost/kv/a/", []),
+        ("-X DELETE localhost/cache", []),
+        ("-X DELETE localhost/kv/theirs/a", []),
+        ("-X DELETE 'localhost/kv/a?children=true'", []),
+        ("-X DELETE localhost/kv/a -H 'Cascade: true'", []),
+        ('-X DELETE localhost/kv -d \'{"keys": ["a", "theirs"]}\'', []),
+    ],
+)
+def test_a_deletion_is_tried_only_with_another_key_and_without_unknown_words(arguments, requests):
+    found = found_in(f"curl -XPUT localhost/kv/a -d b\ncurl {arguments}")
+    assert [example.line for example in found.usable] == [1]
+    candidates = delete_candidates(found.deletions, write_candidates(found.usable)[:1])
+    assert [candidate.operation["request"] for candidate in candidates] == requests
 
 
 @pytest.mark.parametrize(

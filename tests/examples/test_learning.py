@@ -10,10 +10,11 @@ import yaml
 from click.testing import CliRunner
 from inline_snapshot import snapshot
 
+from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.cli.main import main
-from rashomon.harness.examples import requests_search, responses
+from rashomon.harness.examples import key_probe, requests_search, responses
 from tests.support.snapshots import wording
-from tests.support.styled_store import EXAMPLES, Store, server_of
+from tests.support.styled_store import CHANGES, EXAMPLES, Store, server_of
 
 pytestmark = pytest.mark.slow
 
@@ -24,6 +25,7 @@ def init(tmp_path, monkeypatch):
     monkeypatch.setattr(requests_search, "SEARCH_SECONDS", 8.0)
     monkeypatch.setattr(requests_search, "_HOPELESS_SECONDS", 0.0)
     monkeypatch.setattr(responses, "_SETTLING_SECONDS", 0.0)
+    monkeypatch.setattr(key_probe, "_EFFECT_SECONDS", 0.5)
 
     def init(style, bug="", examples=None, answer="y\n"):
         (tmp_path / "README.md").write_text(EXAMPLES[style] if examples is None else examples)
@@ -177,6 +179,39 @@ def test_the_description_is_learned(init, tmp_path, style, expected):
     assert "/shutdown" not in leader.paths
     assert all(key.removeprefix("/kv").lstrip("/").startswith("rashomon-") for key in leader.values)
     assert "rashomon explore store.yaml" in done.output
+
+
+@pytest.mark.parametrize(
+    ("style", "expected"),
+    [("envelope", snapshot()), ("field", snapshot()), ("query", snapshot()), ("raw", snapshot()), ("command", snapshot())],
+    ids=list(CHANGES),
+)
+def test_a_delete_and_a_compare_and_set_are_learned(init, tmp_path, style, expected):
+    done, leader = init(style, examples=f"{EXAMPLES[style]}\n{CHANGES[style]}")
+    assert done.exit_code == 0, done.output
+    operations = learned(tmp_path)["http"]["operations"]
+    assert {f: operations[f] for f in ("delete", "cas") if f in operations} == expected
+    assert leader.deleted and all("rashomon-" in key for key in leader.deleted)
+    (case,) = load_campaign(tmp_path / "break-store.yaml")
+    assert case.workload.options["delete"] == 1
+
+
+def test_a_deleted_key_may_read_differently_from_one_that_was_never_written(init, tmp_path):
+    init("raw", "gone", f"{EXAMPLES['raw']}\n{CHANGES['raw']}")
+    read = learned(tmp_path)["http"]["operations"]["read"]
+    assert (read["results"], read["missing"]) == ({404: None}, [{"status": 410}])
+
+
+@pytest.mark.parametrize(
+    ("bug", "f", "line"),
+    [("keeps-deleted", "delete", snapshot()), ("deletes-prefix", "delete", snapshot()), ("ignores-expected", "cas", snapshot())],
+)
+def test_an_unconfirmed_operation_is_left_out(init, tmp_path, bug, f, line):
+    done, _ = init("raw", bug, f"{EXAMPLES['raw']}\n{CHANGES['raw']}")
+    assert learned(tmp_path)["http"]["operations"].keys() == {"read", "write", "delete", "cas"} - {f}
+    assert [text.strip() for text in done.output.splitlines() if "left out" in text] == [line]
+    assert ("delete" in (tmp_path / "break-store.yaml").read_text()) == (f != "delete")
+    assert "rashomon explore" in done.output
 
 
 def test_nothing_is_sent_to_a_running_cluster_without_consent(init, tmp_path):

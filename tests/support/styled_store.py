@@ -33,6 +33,26 @@ EXAMPLES = {
         curl localhost:8000/execute --json '{"command": "GET foo"}'
     """,
 }
+CHANGES = {
+    "envelope": """
+        curl -X DELETE localhost:8000/kv/color
+        curl localhost:8000/kv/color --json '{"value": "blue", "expected": "red"}'
+    """,
+    "field": "curl -XDELETE localhost:11000/key/user2",
+    "query": """
+        curl 'localhost:8001/delete?key=c'
+        curl 'localhost:8001/cas?key=a&x=c&y=b'
+    """,
+    "raw": """
+        curl -XDELETE http://127.0.0.1:8000/my-key
+        curl http://127.0.0.1:8000/my-key -XPUT -H 'If-Match: "hello"' -d bye
+    """,
+    "command": """
+        curl localhost:8000/execute --json '{"command": "DEL foo"}'
+        curl localhost:8000/execute --json '{"command": "CAS foo bar baz"}'
+    """,
+}
+"""Further examples, with a delete and a compare-and-set."""
 
 
 class Store:
@@ -41,14 +61,34 @@ class Store:
     def __init__(self, name, style, values, bug=""):
         self.name, self.style, self.values, self.bug = name, style, values, bug
         self.paths = []
+        self.deleted = []
         self.elected_at = time.monotonic() + (6 if bug == "slow-election" else 0)
 
     @property
     def leads(self):
         return self.name == "n1" and self.bug != "no-leader" and time.monotonic() >= self.elected_at
 
-    def respond(self, method, url, body):
+    def delete(self, key):
+        """Return whether the key existed."""
+        self.deleted.append(key)
+        existed = key in self.values
+        if self.bug == "deletes-prefix":
+            for other in [other for other in self.values if other.startswith(key)]:
+                del self.values[other]
+        if self.bug != "keeps-deleted":
+            self.values.pop(key, None)
+        return existed
+
+    def swap(self, key, old, new):
+        is_equal = self.values.get(key) == old or self.bug == "ignores-expected"
+        if is_equal:
+            self.values[key] = new
+        return is_equal
+
+    def respond(self, method, url, body, expected=None):
         self.paths.append(url.path)
+        if expected:  # only the style `raw` has the header `If-Match`
+            return (204 if self.swap(url.path, expected.strip('"'), body) else 412), ""
         if self.bug == "login":
             return 401, {"error": "log in first"}
         try:
@@ -63,6 +103,13 @@ class Store:
             return 404, "no such page"
         if not self.leads and not (self.bug == "drops" and method == "PUT"):
             return 200, {"ok": False, "error": "not leader", "leader": "n1"}
+        if method == "POST":
+            fields = json.loads(body)
+            if self.swap(url.path, fields["expected"], fields["value"]):
+                return 200, {"ok": True}
+            return 200, {"ok": False, "error": "mismatch" if url.path in self.values else "no such key"}
+        if method == "DELETE" and self.delete(url.path):
+            return 200, {"ok": True}
         if method == "PUT":
             value = json.loads(body)["value"]
             if not isinstance(value, str):
@@ -80,7 +127,10 @@ class Store:
             return 200, {key: self.values.get(key, "") if self.leads or self.bug != "apart" else ""}
         if not self.leads:
             return 500, ""
-        self.values.update(json.loads(body))
+        if method == "DELETE":
+            self.delete(url.path.split("/")[2])
+        else:
+            self.values.update(json.loads(body))
         return 200, ""
 
     def query(self, method, url, body):
@@ -93,6 +143,10 @@ class Store:
             self.values[query["key"]] = query["value"]
             return 200, "done\n"
         key = query["key"]
+        if url.path == "/delete":
+            return 200, "done\n" if self.delete(key) else f"{key} was not found\n"
+        if url.path == "/cas":
+            return 200, {"swapped": self.swap(key, query["y"], query["x"])}
         return 200, f"{key} = {self.values[key]}\n" if key in self.values else f"{key} was not found\n"
 
     def raw(self, method, url, body):
@@ -101,6 +155,12 @@ class Store:
         if method == "PUT":
             self.values[url.path] = body
             return 204, ""
+        if method == "DELETE":
+            if self.bug == "gone":
+                self.values.setdefault("tombstones", set()).add(url.path)
+            return (204 if self.delete(url.path) else 404), ""
+        if url.path in self.values.get("tombstones", ()) and url.path not in self.values:
+            return 410, ""
         if self.bug == "hides-404" and url.path not in self.values and not self.name.endswith("3"):
             return 503, "the leader is unreachable"
         return (200, self.values[url.path]) if url.path in self.values else (404, "")
@@ -109,6 +169,10 @@ class Store:
         verb, key, *value = json.loads(body)["command"].split()
         if not self.leads:
             return 200, {"code": 7, "result": None}
+        if verb == "DEL":
+            return 200, {"code": 0, "result": int(self.delete(key))}
+        if verb == "CAS":
+            return 200, {"code": 0, "result": int(self.swap(key, *value))}
         if verb == "SET":
             self.values[key] = value[0]
         return 200, {"code": 0, "result": self.values.get(key) if verb == "GET" else None}
@@ -120,14 +184,14 @@ class Handler(BaseHTTPRequestHandler):
 
     def serve(self):
         body = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
-        status, content = self.server.store.respond(self.command, urlsplit(self.path), body)
+        status, content = self.server.store.respond(self.command, urlsplit(self.path), body, self.headers["If-Match"])
         data = (content if isinstance(content, str) else json.dumps(content)).encode()
         self.send_response(status)
         self.send_header("Content-Length", str(len(data)))
         self.end_headers()
         self.wfile.write(data)
 
-    do_GET = do_PUT = do_POST = serve
+    do_GET = do_PUT = do_POST = do_DELETE = serve
 
     def log_message(self, *_):
         pass

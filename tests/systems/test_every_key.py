@@ -96,6 +96,7 @@ HTTP: dict[str, Any] = {
             "missing": [_RESPONSE],
             "acknowledged": [_RESPONSE],
         },
+        "seven": {"request": "PUT /7?if={old}", "mismatch": [_RESPONSE], "compares_null": False},
         "two": {"request": "GET /2", "result": "", "next": {"link": "next"}},
         "three": {"request": "GET /3", "result": "", "next": {"header": "Link"}},
         "four": {"request": "GET /4", "result": "", "next": {"cursor": "next", "parameter": "after"}},

@@ -164,7 +164,7 @@ def _write_system(name: str, start: ReplicaSetup, client: NewClient, is_tried: b
     texts = {f"{name}.yaml": HEADING + as_yaml(start.keys) + client.keys}
     if client.code:
         texts[f"{name}_client.py"] = client.code
-    texts[f"break-{name}.yaml"] = f"systems: {name}.yaml\n{start.campaign}"
+    texts[f"break-{name}.yaml"] = f"systems: {name}.yaml\n{client.workloads}{start.campaign}"
     write_new_files(Path(), texts)
     compose = start.compose
     warnings = warnings_about(compose.project, compose.guess, compose.replicas) if compose else ()

@@ -1,4 +1,4 @@
-"""Guesses which words of the examples are the key and the value. Experiments decide among the guesses."""
+"""Guesses which words of the examples are the key and the values. Experiments decide among the guesses."""
 
 from __future__ import annotations
 
@@ -10,12 +10,13 @@ from itertools import permutations
 from typing import Any, NamedTuple
 from urllib.parse import parse_qsl
 
-from rashomon.harness.examples.curl import CurlExample, words_of
+from rashomon.harness.examples.curl import DELETING, CurlExample, words_of
 
 _MAX_WRITES = 40
 _MAX_READS = 12
 _MAX_PER_EXAMPLE = 6
 _MAX_WORDS = 40
+_MAX_CHANGES = 6
 
 _WRITING = {"set", "put", "write", "insert", "update", "upsert", "propose", "create"}
 _READING = {"get", "read", "query", "fetch", "lookup"}
@@ -29,24 +30,32 @@ _KEY_FIELD = re.compile(r"(?i)k|\w*key|name|id")
 _VALUE_FIELD = re.compile(r"(?i)v|val|\w*value|data|content")
 _SAMPLE_KEY = re.compile(r"(?i)foo|hello|test|[akx]\d*|.+key.*|key.+")
 _SAMPLE_VALUE = re.compile(r"(?i)bar|world|[by]\d*|\d+|.+val.*|value.+")
+_OLD_FIELD = re.compile(r"(?i).*(old|prev|expect|match|compare|current).*|from")
+_NEW_FIELD = re.compile(r"(?i).*new.*|to")
+_SWAPPING = re.compile(r"cas|swap|compare\w*|expect\w*|prev\w*|old\w*|match")
+_NAME_OF_COMMAND = re.compile(r"op|operation|action|cmd|command|method|type|k|name|id")
+_USUAL_HEADERS = ("Accept", "Authorization", "Content-Type")
+_TERM = re.compile(r"""[^\W_]+|[^\w\s/?&=:,"'{}\[\].-]""")
+"""Matches a word of a request, or a character that is more than a separator."""
 
 _IN_URL = re.compile(r"[^/?&=]+")
 _IN_JSON = re.compile(r'"((?:\\.|[^"\\])*)"|-?\d[\d.eE+-]*|true|false')
 _IN_STRING = re.compile(r"""\\u\w{4}|\\.|([^\s=:,;'"()\\]+)""")
 """Matches a word, which is its group, or an escape."""
 _FORM = re.compile(r"[^\s={]+=[^&]*(&[^\s=]+=[^&]*)*")
-_KEY_MARK = "\ue000"
-_VALUE_MARK = "\ue001"
+_MARK_BY_PLACEHOLDER = {"key": "\ue000", "value": "\ue001", "old": "\ue002", "new": "\ue003"}
 
 
 class Candidate(NamedTuple):
-    """A request that may write or read a key."""
+    """A request that may read or change a key."""
 
     operation: dict[str, Any]
     """The keys of an `HttpOperation`."""
     example: CurlExample
     needs_strings: bool = False
     """Whether the example sends its value as a JSON string."""
+    sample_key: str = ""
+    """The word of the example that `{key}` has replaced."""
 
 
 class _Word(NamedTuple):
@@ -64,6 +73,8 @@ class _Word(NamedTuple):
     """Whether the word ends the path, or the body."""
     is_literal: bool = False
     """Whether the word is a number or a boolean in JSON."""
+    header: str = ""
+    """The name of the header that has the word, if it is in neither the path nor the body."""
 
 
 def write_candidates(examples: Sequence[CurlExample]) -> list[Candidate]:
@@ -79,11 +90,10 @@ def write_candidates(examples: Sequence[CurlExample]) -> list[Candidate]:
         pairs = [
             (_key_score(key) + 2 * (key.text in read_words) + _value_score(value), key, value)
             for key, value in permutations(words, 2)
-            if (key.in_body, key.end) <= (value.in_body, value.start)
-            or (value.in_body, value.end) <= (key.in_body, key.start)
+            if not _overlap(key, value)
         ]
         pairs.sort(key=lambda pair: -pair[0])
-        scored += [(score, _candidate(example, key, value)) for score, key, value in pairs[:_MAX_PER_EXAMPLE]]
+        scored += [(score, _candidate(example, key=key, value=value)) for score, key, value in pairs[:_MAX_PER_EXAMPLE]]
     return _best(scored, _MAX_WRITES)
 
 
@@ -98,7 +108,7 @@ def read_candidates(examples: Sequence[CurlExample], write: Candidate) -> list[C
             strength = -4
         keys = [(_key_score(key) + 2 * (key.text in written) + strength, key) for key in _words(example)]
         keys.sort(key=lambda pair: -pair[0])
-        scored += [(score, _candidate(example, key)) for score, key in keys[: _MAX_PER_EXAMPLE // 2]]
+        scored += [(score, _candidate(example, key=key)) for score, key in keys[: _MAX_PER_EXAMPLE // 2]]
     return [*_best(scored, _MAX_READS), *_derived_reads(write)]
 
 
@@ -110,6 +120,89 @@ def status_candidates(examples: Sequence[CurlExample]) -> list[Candidate]:
         query for query in queries if query.path == "/" or any(map(_STATUS.fullmatch, words_of(_route(query))[-1:]))
     ]
     return _best([(0, _candidate(example)) for example in about_status], _MAX_READS)
+
+
+def delete_candidates(deletions: Sequence[CurlExample], known: Sequence[Candidate]) -> list[Candidate]:
+    """Return the possible deletes of one key, given the `known` write and read.
+
+    A wrong guess could delete the user's data. Apart from its verb, a candidate therefore has only words that the known
+    requests have too, so that neither the example's key nor an option such as `recurse` remains.
+    """
+    known_terms = {term for request in known for term in _terms(request)}
+
+    def is_harmless(term: str) -> bool:
+        return term in known_terms or any(pattern.fullmatch(term) for pattern in (DELETING, _ROUTE, _NAME_OF_COMMAND))
+
+    scored = []
+    for example in deletions:
+        for key in _key_words(example, known):
+            candidate = _candidate(example, key=key)
+            if candidate and all(map(is_harmless, _terms(candidate))):
+                scored.append((_key_score(key), candidate))
+    return _best(scored, _MAX_CHANGES)
+
+
+def mentions_cas(example: CurlExample) -> bool:
+    return any(map(_SWAPPING.fullmatch, [*_verbs(example), *words_of(" ".join(example.headers))]))
+
+
+def cas_candidates(examples: Sequence[CurlExample], known: Sequence[Candidate]) -> list[Candidate]:
+    """Return the possible compare-and-sets, given the `known` write and read, with the most likely one first."""
+    scored = []
+    for example in examples:
+        is_likely = mentions_cas(example)
+        key = max(_key_words(example, known), key=_key_score, default=None)
+        if key is None or (_may_read(example) and not is_likely):
+            continue
+        values = [
+            word
+            for word in (*_words(example), *_words_in_headers(example))
+            if not (word.is_name or _overlap(word, key) or _ROUTE.fullmatch(word.text) or _is_verb(word))
+        ]
+        for old, new in permutations(values, 2):
+            if not _overlap(old, new):
+                score = 20 * is_likely + _swap_score(old, new)
+                scored.append((score, _candidate(example, key=key, old=old, new=new)))
+    return _best(scored, _MAX_CHANGES)
+
+
+def _is_verb(word: _Word) -> bool:
+    return word.text.lower() in ("cas", "swap") or DELETING.fullmatch(word.text.lower()) is not None
+
+
+def _swap_score(old: _Word, new: _Word) -> int:
+    score = 5 if _OLD_FIELD.fullmatch(old.field) else 0
+    score += 5 if _NEW_FIELD.fullmatch(new.field) or _VALUE_FIELD.fullmatch(new.field) else 0
+    return score + (1 if old < new else 0) + (1 if new.is_last else 0)
+
+
+def _key_words(example: CurlExample, known: Sequence[Candidate]) -> Iterator[_Word]:
+    """Yield the words that are the key of a known request, that are where it has its key, or that are called a key."""
+    sample_keys = {request.sample_key for request in known}
+    paths = [request.operation["request"].partition(" ")[2] for request in known]
+    for word in _words(example):
+        is_in_place = not word.in_body and any(path.startswith(example.path[: word.start] + "{key}") for path in paths)
+        is_fixed = word.is_name or _is_verb(word) or _ROUTE.fullmatch(word.text)
+        if " " not in word.text and (
+            word.text in sample_keys or (not is_fixed and (is_in_place or _key_score(word) > 2))
+        ):
+            yield word
+
+
+def _terms(candidate: Candidate) -> set[str]:
+    """Return the words of a request, other than its placeholders, its method and the usual headers."""
+    operation = candidate.operation
+    path = operation["request"].partition(" ")[2]
+    headers = {name: text for name, text in operation.get("headers", {}).items() if name not in _USUAL_HEADERS}
+    parts = [path, *(json.dumps(part) for part in (operation.get("body"), operation.get("form"), headers) if part)]
+    text = re.sub(r"\{(key|value)\}", " ", " ".join(parts))
+    names_directory = path.partition("?")[0].endswith("{key}/")
+    return {*_TERM.findall(text.lower()), *(["{key}/"] if names_directory else [])}
+
+
+def _overlap(first: _Word, second: _Word) -> bool:
+    is_same_text = (first.in_body, first.header) == (second.in_body, second.header)
+    return first == second or (is_same_text and first.start < second.end and second.start < first.end)
 
 
 def _derived_reads(write: Candidate) -> Iterator[Candidate]:
@@ -175,6 +268,12 @@ def _words(example: CurlExample) -> list[_Word]:
     return words[:_MAX_WORDS]
 
 
+def _words_in_headers(example: CurlExample) -> Iterator[_Word]:
+    for name, text in example.headers.items():
+        if name not in _USUAL_HEADERS and (match := re.search(r'[^"]+(?="?$)', text)):
+            yield _Word(False, match.start(), match.end(), match[0], name, header=name)
+
+
 def _words_in_url(text: str, in_body: bool) -> Iterator[_Word]:
     end = len(text.partition("?")[0].rstrip("/"))
     previous = ""
@@ -216,20 +315,36 @@ def _is_json(example: CurlExample) -> bool:
         return False
 
 
-def _candidate(example: CurlExample, key: _Word | None = None, value: _Word | None = None) -> Candidate | None:
-    """Return the example with placeholders for two of its words, or None if other placeholders remain in its path."""
+def _candidate(example: CurlExample, **word_by_placeholder: _Word) -> Candidate | None:
+    """Return the example with placeholders for some of its words, or None if other placeholders remain in its path."""
     marked = example
-    marks = [(word, mark) for word, mark in ((key, _KEY_MARK), (value, _VALUE_MARK)) if word]
+    marks = [(word, _MARK_BY_PLACEHOLDER[name]) for name, word in word_by_placeholder.items()]
     for word, mark in sorted(marks, reverse=True):  # from the end, so that the positions stay valid
-        text = (marked.body or "") if word.in_body else marked.path
-        text = text[: word.start] + (f'"{mark}"' if word.is_literal else mark) + text[word.end :]
-        marked = replace(marked, body=text) if word.in_body else replace(marked, path=text)
+        marked = _with_mark(marked, word, mark)
     if re.search(r"[${<]", marked.path):
         return None
     operation = {"request": f"{marked.method} {marked.path}", **_body_keys(marked, _is_json(example))}
-    filled = json.dumps(operation, ensure_ascii=False).replace(_KEY_MARK, "{key}").replace(_VALUE_MARK, "{value}")
-    is_string = value is not None and value.in_body and not value.is_literal and _is_json(example)
-    return Candidate(json.loads(filled), example, is_string and f'"{_VALUE_MARK}"' in (marked.body or ""))
+    filled = json.dumps(operation, ensure_ascii=False)
+    for name, mark in _MARK_BY_PLACEHOLDER.items():
+        filled = filled.replace(mark, f"{{{name}}}")
+    key = word_by_placeholder.get("key")
+    needs_strings = _is_json(example) and any(
+        word is not key and not word.is_literal and f'"{mark}"' in (marked.body or "") for word, mark in marks
+    )
+    return Candidate(json.loads(filled), example, needs_strings, key.text if key else "")
+
+
+def _with_mark(example: CurlExample, word: _Word, mark: str) -> CurlExample:
+    def marked(text: str) -> str:
+        return text[: word.start] + (f'"{mark}"' if word.is_literal else mark) + text[word.end :]
+
+    if word.header:
+        return replace(example, headers={**example.headers, word.header: marked(example.headers[word.header])})
+    return (
+        replace(example, body=marked(example.body or ""))
+        if word.in_body
+        else replace(example, path=marked(example.path))
+    )
 
 
 def _body_keys(example: CurlExample, is_json: bool) -> dict[str, Any]:

@@ -41,6 +41,9 @@ _ACTIONS = re.compile(
     r"defrag\w*|transfer\w*|stepdown|promote|demote|elect|failover|partition|isolate|reshard|rebalance|migrate|"
     r"erase\w*|terminate|alter|add(voter|node|peer|member|learner|server)|log(in|out)|signin"
 )
+DELETING = re.compile(r"del|delete|remove|rm|erase|unset")
+"""Matches the verbs that may delete a single key."""
+_SEVERAL_KEYS = re.compile(r"all|recurs\w*|prefix\w*|range\w*|pattern|glob|dir|from|depth")
 _SUBJECTS = re.compile(r"admin|members?(hip)?|peers?|nodes?|voters?|learners?|config\w*|conf|debug|maintenance|auth")
 """Matches the words of a path under which only a GET is harmless."""
 _COMMAND_FIELD = re.compile(
@@ -73,6 +76,8 @@ class FoundExamples:
     usable: list[CurlExample] = field(default_factory=list)
     left_out: list[str] = field(default_factory=list)
     """A phrase for each other command, with its line and the reason."""
+    deletions: list[CurlExample] = field(default_factory=list, kw_only=True)
+    """The commands that may delete a key. They must never be sent with their own key."""
 
 
 class _LeftOut(Exception):
@@ -97,7 +102,7 @@ def find_examples(text: str, directory: Path, is_own_host: Callable[[str], bool]
         words = [_expand(word, variables) for word in _words(text[start.end() : start.end() + _MAX_COMMAND_LENGTH])]
         try:
             if example := _parse(line, words, directory, is_own_host):
-                found.usable.append(example)
+                (found.deletions if _is_deletion(example) else found.usable).append(example)
         except _LeftOut as reason:
             found.left_out.append(f"line {line}: {reason}")
     return found
@@ -164,7 +169,7 @@ def _parse(line: int, words: list[str], directory: Path, is_own_host: Callable[[
         _headers(options, given.get("user", login)),
         body,
     )
-    if example.method not in ("GET", "PUT", "POST", "PATCH"):
+    if example.method not in ("GET", "PUT", "POST", "PATCH", "DELETE"):
         raise _LeftOut(f"{example} is neither a write nor a read")
     if _is_administration(example):
         raise _LeftOut(f"{example} looks like administration")
@@ -222,14 +227,33 @@ def words_of(text: str) -> list[str]:
     return re.findall(r"[a-z]+", re.sub(r"(?<=[a-z])(?=[A-Z])", " ", text).lower())
 
 
+def _data_of(example: CurlExample) -> str:
+    return unquote_plus(f"{example.path.partition('?')[2]}&{example.body or ''}")
+
+
+def _command_words(example: CurlExample) -> list[str]:
+    """Return the words of the route, and those of the query and the body that may name a command."""
+    data = _data_of(example)
+    return words_of(" ".join([example.path.partition("?")[0], *_COMMAND_FIELD.findall(data), *_VERB.findall(data)]))
+
+
+def _is_deletion(example: CurlExample) -> bool:
+    return example.method == "DELETE" or any(map(DELETING.fullmatch, _command_words(example)))
+
+
+def _may_name_several_keys(example: CurlExample) -> bool:
+    text = " ".join([unquote_plus(example.path), example.body or "", *example.headers])
+    return "*" in text or any(map(_SEVERAL_KEYS.fullmatch, words_of(text)))
+
+
 def _is_administration(example: CurlExample) -> bool:
-    route, _, query = example.path.partition("?")
-    data = unquote_plus(f"{query}&{example.body or ''}")
-    words = words_of(" ".join([route, *_COMMAND_FIELD.findall(data), *_VERB.findall(data)]))
+    route = example.path.partition("?")[0]
+    is_deletion = _is_deletion(example)
+    words = [word for word in _command_words(example) if not DELETING.fullmatch(word)]
     joined = map("".join, pairwise(words))  # as in `step-down`
-    if any(map(_ACTIONS.fullmatch, [*words, *joined])):
+    if any(map(_ACTIONS.fullmatch, [*words, *joined])) or (is_deletion and _may_name_several_keys(example)):
         return True
-    names_member = re.search(r"\w://|[a-z\d]:\d{4,5}\b", data.replace('":', " "))
-    is_change = example.method != "GET" or "add" in words
+    names_member = re.search(r"\w://|[a-z\d]:\d{4,5}\b", _data_of(example).replace('":', " "))
+    is_change = example.method != "GET" or "add" in words or is_deletion
     names = words_of(" ".join(part for part in route.split("/") if not re.search(r"\d", part)))  # `node1` is data
     return bool(names_member) or (is_change and any(map(_SUBJECTS.fullmatch, names)))

@@ -180,7 +180,7 @@ class RequestSearch:
 
 def is_valid(candidate: Candidate) -> bool:
     try:
-        return HttpOperation.model_validate(candidate.operation).placeholders <= {"key", "value"}
+        return HttpOperation.model_validate(candidate.operation).placeholders <= {"key", "value", "old", "new"}
     except ValidationError:
         return False
 

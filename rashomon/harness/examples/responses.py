@@ -23,7 +23,9 @@ _SETTLING_SECONDS = 15.0
 """The time that the other replicas have to join and to catch up, after one has served a write and a read."""
 _REPLICATION_SECONDS = 1.0
 _POLL_SECONDS = 0.05
-_SAYS_MISSING = re.compile(r"(?i)not.?found|no.?such|exist|missing|(unknown|no|invalid).?(key|value)|empty")
+_SAYS_MISSING = re.compile(
+    r"(?i)not.?found|no.?such|exist|missing|(unknown|no|invalid).?(key|value)|empty|deleted|gone|tombstone"
+)
 _UNKNOWN_MISSING_KEY = "Cannot tell how the store says that a key does not exist"
 
 
@@ -126,7 +128,7 @@ def _interpret(survey: _Survey, requests: WorkingRequests) -> LearnedResponses:
         return learned
     path = requests.location["result"]
     for f, responses in (("write", survey.acknowledgments), ("read", survey.values)):
-        learned.evidence_by_operation[f] = _quote(responses[0])
+        learned.evidence_by_operation[f] = quote(responses[0])
         pattern = strict_pattern(responses, without=path if f == "read" else None)
         if pattern:
             learned.keys_by_operation[f]["acknowledged"] = LearnedKey([pattern], "")
@@ -141,7 +143,7 @@ def _interpret(survey: _Survey, requests: WorkingRequests) -> LearnedResponses:
 def _learn_missing_key(survey: _Survey, path: str, learned: LearnedResponses) -> Callable[[ObservedResponse], bool]:
     """Learn how a replica says that a key does not exist. Return the test for such a response."""
     # A replica that forwards the read may turn the leader's response into another error.
-    responses = list(filter(_may_mean_missing, _responses(survey.missing)))
+    responses = list(filter(may_mean_missing, _responses(survey.missing)))
     responses = [response for response in responses if response.status == responses[0].status]
     pattern = pattern_of_missing_key(responses, path) if responses else None
     if not pattern:
@@ -152,21 +154,21 @@ def _learn_missing_key(survey: _Survey, path: str, learned: LearnedResponses) ->
     others = (*_responses(survey.failed_reads), *survey.values)
     if alike := next((response for response in others if response.matches(pattern)), None):
         learned.problems.append(
-            f"{_UNKNOWN_MISSING_KEY}, because a key that exists gets the same response from {_quote(alike)}. The replicas "
+            f"{_UNKNOWN_MISSING_KEY}, because a key that exists gets the same response from {quote(alike)}. The replicas "
             "may not have formed a cluster, or only the leader may serve reads"
         )
     elif pattern in ({"status": first.status}, {"status": first.status, "body": {"": ""}}):
-        read_keys["results"] = LearnedKey({first.status: None}, _quote(first))
+        read_keys["results"] = LearnedKey({first.status: None}, quote(first))
     elif "acknowledged" in read_keys or not all(map(_returns_null, survey.missing)):
-        read_keys["missing"] = LearnedKey([pattern], _quote(first))
+        read_keys["missing"] = LearnedKey([pattern], quote(first))
     return lambda response: response.matches(pattern)
 
 
-def _may_mean_missing(response: ObservedResponse) -> bool:
+def may_mean_missing(response: ObservedResponse) -> bool:
     """Return whether a response can be trusted to mean no such key. Other errors may also have other causes."""
     return (
         response.status < 300
-        or response.status == HTTPStatus.NOT_FOUND
+        or response.status in (HTTPStatus.NOT_FOUND, HTTPStatus.GONE)
         or _SAYS_MISSING.search(str(response)) is not None
     )
 
@@ -189,11 +191,11 @@ def _learn_refusals(
         if pattern is None and attempt.outcome.type == "ok":
             learned.problems.append(
                 f"An operation had no effect, or missed a value, although its response looks like a success: "
-                f"{_quote(response)}. If that is no refusal, the store loses writes, or has not formed a cluster"
+                f"{quote(response)}. If that is no refusal, the store loses writes, or has not formed a cluster"
             )
             return
         if pattern is not None:
-            learned.refused.append(LearnedKey(pattern, _quote(response)))
+            learned.refused.append(LearnedKey(pattern, quote(response)))
 
 
 def _returns_null(attempt: Attempt) -> bool:
@@ -204,5 +206,5 @@ def _responses(attempts: Sequence[Attempt]) -> list[ObservedResponse]:
     return [attempt.response for attempt in attempts if attempt.response]
 
 
-def _quote(response: ObservedResponse) -> str:
+def quote(response: ObservedResponse) -> str:
     return f"{response.replica}: {response}"

@@ -85,7 +85,7 @@ class ExampleSender:
         in_parallel(self._find_port, self.replicas)
         return next((death.sentence for death in self._cluster.deaths()), None)
 
-    def send(self, replica: str, http: Mapping[str, Any], f: str, key: str = "", value: int | None = None) -> Attempt:
+    def send(self, replica: str, http: Mapping[str, Any], f: str, key: str = "", value: Any = None) -> Attempt:
         """Send the operation `f` of an `http` section, whose `port` is filled in."""
         request = RequestId("examples", next(self._numbers))
         with closing(self._client({**http, "port": self.port})) as client:

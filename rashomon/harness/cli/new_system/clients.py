@@ -23,7 +23,7 @@ from rashomon.harness.cli.new_system.replicas import ComposeSetup, Ports, Replic
 from rashomon.harness.cli.new_system.templates import as_yaml
 from rashomon.harness.systems.compose.roles import Role, database_of, is_sql_database
 from rashomon.harness.systems.description import Description
-from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem
 from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.harness.text import join_names
 
@@ -50,18 +50,22 @@ class NewClient:
     remarks: list[str] = field(default_factory=list)
     missing: list[str] = field(default_factory=list)
     """A sentence for each thing that the user has to add before a run makes sense."""
+    workloads: str = field(default="", kw_only=True)
+    """The YAML text with which the campaign makes use of the client's optional operations."""
 
 
 def http_client(name: str, ports: Ports, requests: Mapping[str, str], start: ReplicaSetup) -> NewClient:
     """Return example requests: `create` and `list` for an application with a database, and otherwise `read` and `write`."""
     fields: dict[str, Any] = {operation: json.dumps(request) for operation, request in requests.items()}
     template = templates.HTTP + templates.FLOW + templates.OBSERVE
+    workloads = templates.OPTIONAL_DELETES
     if start.compose and start.compose.databases:
+        workloads = ""
         fields |= {"application": start.compose.replicas[0].name, **_example_assertion(start.compose)}
         has_sql = any(map(is_sql_database, start.compose.databases))
         observe = templates.OBSERVE_DATABASE if has_sql else templates.OBSERVE
         template = templates.APPLICATION + templates.FLOW + observe + templates.ASSERTION
-    client = NewClient(template.format(port=ports, **fields))
+    client = NewClient(template.format(port=ports, **fields), workloads=workloads)
     if start.compose:
         is_database = start.compose.replicas[0] in start.compose.guess.databases
         sentences = client.missing if is_database else client.remarks
@@ -84,6 +88,7 @@ def builtin_requests(name: str, system: str, ports: Ports, compose: ComposeSetup
     requests = re.sub(r"(?m)^  port: .*", f"  port: {ports}", requests)
     keys = {"leader_role": builtin.leader_role} | ({"options": builtin.options} if builtin.options else {})
     client = NewClient(f"{as_yaml(keys)}http:\n{requests}", remarks=[f"They use the built-in requests for {system}."])
+    client.workloads = _workloads_of(system)
     if system == "vault":
         client.missing.append(
             "Vault must be unsealed, and have version 1 of the key-value engine at kv/: do that in `assemble`, and put "
@@ -101,6 +106,7 @@ def builtin_requests(name: str, system: str, ports: Ports, compose: ComposeSetup
 def class_to_complete(name: str, ports: Ports, start: ReplicaSetup) -> NewClient:
     port = f"{json.dumps(_by_replica(ports))}[host]" if isinstance(ports, list) else ports
     client = NewClient(f"client: {name}_client.py:Client\n", templates.CLIENT.format(name=name, port=port))
+    client.workloads = templates.OPTIONAL_DELETES
     database = database_of(start.compose.replicas[0]) if start.compose else None
     if database and database.client == "python":
         client.remarks.append(f"There is no built-in client for {database.title}.")
@@ -144,7 +150,7 @@ def builtin_client(name: str, system: str, ports: Ports | None, start: ReplicaSe
         keys["options"] = options
     if start.compose and (fit.assemble or Role.JOB in start.compose.guess.roles.values()):
         keys["ready_seconds"] = _SETUP_SECONDS
-    client = NewClient(as_yaml(keys), code, fit.remarks, fit.missing)
+    client = NewClient(as_yaml(keys), code, fit.remarks, fit.missing, workloads=_workloads_of(system))
     if fit.assemble:
         client.keys += f"assemble: |  # prepares the cluster for the client\n{indent(fit.assemble, '  ')}\n"
     if start.compose:
@@ -196,8 +202,16 @@ def _with_constant(code: str, constant: str, value: Any) -> str:
     return re.sub(rf"(?m)^({constant}(?::.*)? = ).*", lambda match: match[1] + literal, code, count=1)
 
 
+def _builtin_system(system: str) -> type[ExternalSystem]:
+    return load_external_system(str(BUILTIN_SYSTEMS_DIRECTORY / f"{system}.yaml"))
+
+
 def _builtin_description(system: str) -> Description:
-    return load_external_system(str(BUILTIN_SYSTEMS_DIRECTORY / f"{system}.yaml")).description
+    return _builtin_system(system).description
+
+
+def _workloads_of(system: str) -> str:
+    return templates.DELETES if "delete" in (_builtin_system(system).methods or ()) else ""
 
 
 def _by_replica(ports: list[int]) -> dict[str, int]:

@@ -13,7 +13,7 @@ import click
 
 from rashomon.harness.cli.new_system.clients import NewClient
 from rashomon.harness.cli.new_system.replicas import ReplicaSetup
-from rashomon.harness.cli.new_system.templates import as_yaml
+from rashomon.harness.cli.new_system.templates import DELETES, as_yaml
 from rashomon.harness.errors import BadInput
 from rashomon.harness.examples.candidates import write_candidates
 from rashomon.harness.examples.curl import CurlExample, FoundExamples, find_examples
@@ -54,7 +54,7 @@ def client_from_examples(path: Path, start: ReplicaSetup, port: int | None) -> N
         lack = "`curl` command for this machine or project"
         lack = "command that seems to write a key and a value" if found.usable else f"usable {lack}"
         raise BadInput(f"{path} has no {lack}: name a file with a write and a read, such as `{_TWO_LINES}`")
-    commands = counted(len(found.usable), "command")
+    commands = counted(len(found.usable) + len(found.deletions), "command")
     if "addresses" in start.keys:
         # Other ports of these hosts may belong to other services. Every port leads to an address that has one.
         ports = [port, start.port, *_stated_ports(found.usable), 443 if found.usable[0].is_tls else 80]
@@ -65,9 +65,10 @@ def client_from_examples(path: Path, start: ReplicaSetup, port: int | None) -> N
         _ask_before_writing(addresses, commands)
     else:
         _say(f"Starting the cluster to try {commands} of {path} ...")
-    learned = _learn(start, found.usable, port)
+    learned = _learn(start, found, port)
     remarks = ["Learned:", *(f"  {visible(line)}" for line in learned.summary)]
-    return NewClient(learned.text, remarks=remarks, missing=[f"{visible(problem)}." for problem in learned.problems])
+    missing = [f"{visible(problem)}." for problem in learned.problems]
+    return NewClient(learned.text, remarks=remarks, missing=missing, workloads=DELETES if learned.has_delete else "")
 
 
 def _find_in_file(path: Path, start: ReplicaSetup) -> FoundExamples:
@@ -106,8 +107,9 @@ def _ask_before_writing(addresses: Sequence[str], commands: str) -> None:
         raise BadInput("nothing was sent or written. To agree without a terminal, put `echo y |` before the command")
 
 
-def _learn(start: ReplicaSetup, examples: list[CurlExample], port: int | None) -> LearnedDescription:
+def _learn(start: ReplicaSetup, found: FoundExamples, port: int | None) -> LearnedDescription:
     """Run the experiments on a draft description, in the runner container if the Compose project needs it."""
+    examples = found.usable
     is_tls = all(example.is_tls for example in examples)
     http = {"port": _USUAL_PORTS[0], "tls": is_tls, "operations": {"role": {"request": "GET /"}}}
     instances = (
@@ -120,7 +122,8 @@ def _learn(start: ReplicaSetup, examples: list[CurlExample], port: int | None) -
         draft.write(as_yaml({**start.keys, "http": http}))
         draft.flush()
         name = str(Path(draft.name).resolve())
-        lesson = Lesson(name, examples, likely_ports, not port, [service.name for service in instances], is_tls)
+        hosts = [service.name for service in instances]
+        lesson = Lesson(name, examples, likely_ports, not port, hosts, is_tls, deletions=found.deletions)
         if runner := runner_for_systems([name], [], _say):
             from rashomon.harness.runner.calls import call  # the Docker SDK is slow to import
 

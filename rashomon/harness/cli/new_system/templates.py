@@ -10,6 +10,9 @@ import yaml
 HEADING = '# All keys: see "System description keys" in the manual.\n'
 _END = "\n..."  # PyYAML appends this end marker to a document that is a single scalar
 
+DELETES = "workloads: {register: {delete: 1}}  # also deletes keys\n"
+OPTIONAL_DELETES = "# workloads: {register: {delete: 1}}  # once the client has `delete`\n"
+
 FLOW = """\
   # login:  # runs before a client's first request
   #   - {{request: POST /login, form: {{user: admin, password: $ADMIN_PASSWORD}}, save: {{token: access_token}}}}
@@ -40,6 +43,7 @@ http:
     read: {{request: {read}, result: ""}}
     # `body` is sent as JSON. It can also be an object, such as {{value: "{{value}}"}}.
     write: {{request: {write}, body: "{{value}}"}}
+    # delete: {{request: "DELETE /kv/{{key}}", results: {{404: null}}}}
 """
 
 APPLICATION = """\
@@ -93,6 +97,9 @@ class Client:
     def write(self, key, value):
         """Set the key to the value, which is an integer."""
         raise NotImplementedError("implement `write` in {name}_client.py")
+
+    # def delete(self, key):
+    #     """Remove the key, so that `read` returns None. A missing key is no error."""
 
     # def cas(self, key, old, new):
     #     """Atomically set the key to `new` if its value is `old`. Return whether the value was `old`."""

@@ -111,13 +111,28 @@ class HttpOperations:
         operation: OperationTemplate = self.options["operations"][function]
         if operation["takes_value"]:
             arguments = {**arguments, **arguments["value"]}
+        if not operation["compares_null"] and arguments.get("old") is None:
+            raise http_requests.NotDone("not sent, because the store cannot expect a missing key")
         operation = {**operation, "arguments": list(arguments)}
         user = self._users.setdefault(operation["user"], http_requests.HttpUser({}, {}))
         values.update(arguments)
         if self.options["values"] == "strings":
             values.update({name: _as_string(arguments[name]) for name in _VALUE_ARGUMENTS if name in arguments})
         response = self._last_response = self.sender.send_logged_in(operation, user, values)
-        key = arguments.get("key", "")
+        if _matches_any(operation["mismatch"], response, arguments.get("key", "")):
+            return False
+        return self._interpret(function, operation, user, values, response)
+
+    def _interpret(
+        self,
+        function: str,
+        operation: OperationTemplate,
+        user: http_requests.HttpUser,
+        values: dict[str, Any],
+        response: ServiceResponse,
+    ) -> Any:
+        """Return the result that a response stands for, or raise an exception."""
+        key = values.get("key", "")
         self._check_refusal(function, response, key)
         needs_login = response.status != 401 and self.sender.asks_for_login(operation, response)
         # An error has no result either, so a pattern must name any other status.
@@ -140,7 +155,9 @@ class HttpOperations:
             return operation["results"][str(response.status)]
         if operation["next"] is not None:
             return self._read_pages(function, operation, user, values, response)
-        return None if operation["result"] is None else self._result(function, response, key)
+        if operation["result"] is None:
+            return True if operation["mismatch"] else None
+        return self._result(function, response, key)
 
     def _read_pages(
         self,

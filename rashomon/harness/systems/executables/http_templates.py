@@ -73,6 +73,9 @@ class OperationTemplate(RequestTemplate):
     """The patterns of the responses for a key that does not exist."""
     acknowledged: list[dict[str, Any]]
     """The patterns of the responses that report success. If there are none, the status decides."""
+    mismatch: list[dict[str, Any]]
+    """The patterns of the responses whose result is false. If there are any, the default result is true."""
+    compares_null: bool
     results: dict[str, Any]
     """Fixed results, by status."""
     passes_on: list[str]

@@ -98,6 +98,16 @@ class HttpOperation(HttpRequest):
         description="The [responses](#responses) that report success, such as `[{body: {ok: true}}]`. After any other "
         "response that is not in `missing` or `results`, the outcome is unknown. By default, a status below 300 is enough.",
     )
+    mismatch: list[RefusedResponse] = Field(
+        default=[],
+        description="The [responses](#responses) which say that a `cas` has found another value, such as "
+        "`[{body: {error: mismatch}}]`. The result is then false. Without `result`, that of a successful response is true.",
+    )
+    compares_null: bool = Field(
+        default=True,
+        description="Whether a `cas` can expect a missing key, with null as `{old}`. If false, such a `cas` is not sent, "
+        "and is recorded as failed.",
+    )
     next: NextPage | None = Field(
         default=None,
         description="Follows the pages of a list. `{link: links.next}` takes a URL from the response, and `{header: Link}` "
@@ -112,6 +122,8 @@ class HttpOperation(HttpRequest):
             raise validation_error("`next` needs `result`, which selects the array of each page", "next")
         if self.result_text and self.result is None:
             raise validation_error('`result_text` needs `result`, which may be `""`', "result_text")
+        if not self.compares_null and "old" not in self.placeholders | placeholders_in(self.body):
+            raise validation_error("`compares_null` is only for a request with {old}: remove it", "compares_null")
         page = self.next.page if self.next else ""
         if page and not re.search(rf"[?&]{re.escape(page)}=[0-9]+(&|$)", unquote(self.request)):
             raise validation_error(f"add the number of the first page to `request`, as in `?{page}=1`", "request")
@@ -122,16 +134,21 @@ class HttpOperation(HttpRequest):
         # `HttpDescription` decides whether arguments within longer strings of the body are filled in.
         return self.certain_placeholders | self._placeholders_in_files
 
+    @property
+    def _arguments_outside_strings(self) -> set[str]:
+        in_headers = placeholders_in(self.headers) & {"old"}  # as in `If-Match`
+        return self._sent_arguments | self._placeholders_in_files | in_headers
+
     def sends_outside_strings(self, needs: OperationNeeds) -> bool:
         """Return whether the request sends all needed arguments, even without those within longer strings of the body."""
-        return self._placeholders_in_files.union(self._sent_arguments).issuperset(needs.arguments)
+        return self._arguments_outside_strings.issuperset(needs.arguments)
 
     def unmet_need(self, needs: OperationNeeds) -> str | None:
         """Return what this request lacks for an operation with these needs, or None."""
         for argument in needs.arguments:
-            if argument not in self._sent_arguments | self._placeholders_in_files | placeholders_in(self.body):
+            if argument not in self._arguments_outside_strings | placeholders_in(self.body):
                 return f"{{{argument}}}: add it to `request` or `body`"
-        if needs.has_result and self.result is None and not self.results:
+        if needs.has_result and self.result is None and not (self.results or self.mismatch):
             return '`result`: give its path in the response, or `result: ""` for the whole response'
         return None
 
@@ -334,6 +351,8 @@ class HttpDescription(BaseModel):
             "result_text": operation.result_text,
             "missing": [pattern.model_dump() for pattern in operation.missing],
             "acknowledged": [pattern.model_dump() for pattern in operation.acknowledged],
+            "mismatch": [pattern.model_dump() for pattern in operation.mismatch],
+            "compares_null": operation.compares_null,
             "results": operation.model_dump(mode="json", include={"results"})["results"],
             "passes_on": sorted({used for other in self.operations for used in self._taken_from(other).get(name, ())}),
             "takes_value": bool(self._taken_from(name)),

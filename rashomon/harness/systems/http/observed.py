@@ -96,12 +96,36 @@ def strict_pattern(responses: Sequence[ObservedResponse], without: str | None = 
     return {**pattern, "text": max(texts, key=len)} if texts else pattern
 
 
+def specific_pattern(
+    responses: Sequence[ObservedResponse], others: Sequence[ObservedResponse], with_status: bool = True
+) -> ResponsePattern | None:
+    """Return the strict pattern of `responses`, narrowed so that it matches none of the `others`, or None.
+
+    A pattern without a status is for successes, so it may match `others` whose status reports an error.
+    """
+    pattern = strict_pattern(responses)
+    if with_status:
+        pattern = {"status": responses[0].status, **pattern}
+    if alike := [other for other in others if other.matches(pattern) and (with_status or other.status < 300)]:
+        narrower = distinguishing_pattern(responses, alike)
+        if narrower is None:
+            return None
+        body = {**pattern.get("body", {}), **narrower.get("body", {})}
+        pattern = {**pattern, **narrower, **({"body": body} if body else {})}
+    if with_status and responses[0].status < 300 and isinstance(responses[0].body, dict):
+        # An error that comes with this status may otherwise look the same.
+        absent = {name: None for name in _ERROR_FIELDS if name not in responses[0].body}
+        pattern["body"] = {**pattern.get("body", {}), **absent}
+    return pattern if pattern and _matches_all(pattern, responses) else None
+
+
 def pattern_of_missing_key(responses: Sequence[ObservedResponse], path: str) -> ResponsePattern | None:
     """Return a pattern for `missing`, or None if it would also match other errors. `path` is that of the read's result."""
     first = responses[0]
     pattern = strict_pattern(responses)
     if first.status >= 300:
-        return {"status": first.status, **pattern} if pattern or first.status == HTTPStatus.NOT_FOUND else None
+        is_clear = first.status in (HTTPStatus.NOT_FOUND, HTTPStatus.GONE)
+        return {"status": first.status, **pattern} if pattern or is_clear else None
     empty_result = {path: first.fields.get(path)}
     if "text" not in pattern and _matches_all({"body": empty_result}, responses):
         if not pattern and path:  # an error that comes with this status has no result either

@@ -1,0 +1,56 @@
+"""Learns the delete and the compare-and-set of a store whose write and read are known."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+
+from rashomon.harness.examples.candidates import Candidate, cas_candidates, delete_candidates, mentions_cas
+from rashomon.harness.examples.curl import CurlExample
+from rashomon.harness.examples.deletes import learn_delete
+from rashomon.harness.examples.key_probe import KeyProbe, LearnedChange, Unconfirmed
+from rashomon.harness.examples.requests_search import WorkingRequests, is_valid
+from rashomon.harness.examples.swaps import learn_cas
+
+
+@dataclass
+class LearnedChanges:
+    by_function: dict[str, LearnedChange] = field(default_factory=dict)
+    left_out: dict[str, str] = field(default_factory=dict)
+    """Why an operation is not described, although an example seems to show it."""
+
+
+def learn_changes(
+    probe: KeyProbe | None, requests: WorkingRequests, examples: Sequence[CurlExample], deletions: Sequence[CurlExample]
+) -> LearnedChanges:
+    """Try the candidates for each operation. `probe` is None if the responses to writes and reads are not understood."""
+    changes = LearnedChanges()
+
+    def learn(
+        f: str,
+        experiment: Callable[[KeyProbe, Candidate], LearnedChange],
+        candidates: Sequence[Candidate],
+        likely: Sequence[CurlExample],
+        lack: str,
+    ) -> None:
+        reasons = []
+        for candidate in filter(is_valid, candidates):
+            try:
+                if probe is None:
+                    raise Unconfirmed("it cannot be tried before writes and reads work")
+                changes.by_function[f] = experiment(probe, candidate)
+                return
+            except Unconfirmed as reason:
+                if candidate.example in likely:
+                    reasons.append(f"`{candidate.operation['request']}` (line {candidate.example.line}): {reason}")
+        if likely:
+            changes.left_out[f] = reasons[0] if reasons else f"{likely[0]} (line {likely[0].line}): {lack}"
+
+    known = [requests.write, requests.read]
+    learn("delete", learn_delete, delete_candidates(deletions, known), deletions, "it may delete more than one key")
+    if probe and (delete := changes.by_function.get("delete")):
+        probe = probe.describing("delete", delete.operation)
+    others = [example for example in examples if example not in (requests.write.example, requests.read.example)]
+    likely = list(filter(mentions_cas, others))
+    learn("cas", learn_cas, cas_candidates(others, known), likely, "it lacks a key, an expected value or a new value")
+    return changes
