@@ -27,6 +27,7 @@ from rashomon.harness.checkers.checker import Checker
 from rashomon.harness.checkers.options import CheckerOptions
 from rashomon.harness.clusters.capabilities import run_context, uses_network_namespaces
 from rashomon.harness.fault_catalog import FAULTS, fault_traits, trigger_problem, with_implied_options
+from rashomon.harness.history.functions import OPTIONAL
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.history.values import show
 from rashomon.harness.sources import short_name, source_of
@@ -303,10 +304,8 @@ def check_client(system: System, workload: Named, is_stated: bool, *key_path: st
 
 
 def _required_functions(workload: str) -> list[str]:
-    """Return the functions that a client must implement for a workload. `cas` is optional, since workloads can run
-    without it.
-    """
-    return [function for function in functions_of(workload) if function != "cas"]
+    """Return the functions that a client must implement for a workload."""
+    return [function for function in functions_of(workload) if function not in OPTIONAL]
 
 
 def _nearest_workloads(methods: Set[str]) -> list[str]:

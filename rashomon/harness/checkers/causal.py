@@ -62,8 +62,9 @@ from rashomon.harness.checkers.run.final_reads import (
 )
 from rashomon.harness.checkers.single_pass.base import MAX_FINDINGS
 from rashomon.harness.checkers.text.describe import called, returned, via, who
-from rashomon.harness.checkers.written_values import NO_VALUE, READS, ambiguous_keys, problem_of_origin, written_value
+from rashomon.harness.checkers.written_values import NO_VALUE, ambiguous_keys, problem_of_origin, written_value
 from rashomon.harness.history.events import BadHistory, Event
+from rashomon.harness.history.functions import READS
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, pair_events
 from rashomon.harness.history.values import canonical, show, single_line
 

@@ -11,7 +11,8 @@ from collections.abc import Hashable, Iterator, Sequence
 from typing import NamedTuple
 
 from rashomon.harness.checkers.text.describe import via, who
-from rashomon.harness.checkers.written_values import NO_VALUE, READS, ambiguous_keys, written_value
+from rashomon.harness.checkers.written_values import NO_VALUE, ambiguous_keys, written_value
+from rashomon.harness.history.functions import READS
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical, show, single_line
 

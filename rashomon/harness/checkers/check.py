@@ -64,6 +64,7 @@ from rashomon.harness.history.formats.python import record_from
 from rashomon.harness.history.formats.reader import HistoryReader
 from rashomon.harness.history.formats.results import interpret_results
 from rashomon.harness.history.formats.transactions import look_for_transactions
+from rashomon.harness.history.functions import READS
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, describe_missing_processes
 from rashomon.harness.history.values import show
 from rashomon.node.registry import unknown_name
@@ -319,9 +320,7 @@ def _suggest_initial_value(result: Result, record: PairedOperations, model: type
     ]
     if not early or early[0].suggests_initial_value:
         return
-    observers = [
-        shown for shown in early[0].operations if shown["f"] in ("read", "get", "cas") and shown["type"] == "ok"
-    ]
+    observers = [shown for shown in early[0].operations if shown["f"] in (*READS, "cas") and shown["type"] == "ok"]
     for observer in observers[:1]:
         value = observer["value"][0] if observer["f"] == "cas" else observer["result"]
         model_with_initial_value = model_from_class(model, model.name, value)

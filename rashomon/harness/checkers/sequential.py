@@ -38,8 +38,9 @@ from rashomon.harness.checkers.models.user_model import guard_model
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.run.final_reads import final_reads_position
 from rashomon.harness.checkers.text.describe import did, who
-from rashomon.harness.checkers.written_values import NO_VALUE, READS, written_value
+from rashomon.harness.checkers.written_values import NO_VALUE, written_value
 from rashomon.harness.history.events import BadHistory, Event
+from rashomon.harness.history.functions import READS
 from rashomon.harness.history.operations import NEVER, HistoryOperation, PairedOperations, pair_events
 from rashomon.harness.history.values import canonical, single_line
 

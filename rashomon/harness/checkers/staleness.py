@@ -44,8 +44,9 @@ from rashomon.harness.checkers.checker import CheckerTraits, CheckOptions
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
 from rashomon.harness.checkers.text.describe import called, returned, seconds, who
-from rashomon.harness.checkers.written_values import NO_VALUE, READS, ambiguous_keys, problem_of_origin, written_value
+from rashomon.harness.checkers.written_values import NO_VALUE, ambiguous_keys, problem_of_origin, written_value
 from rashomon.harness.history.events import Event
+from rashomon.harness.history.functions import READS
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical, show
 

@@ -12,7 +12,8 @@ from dataclasses import replace
 from rashomon.harness.checkers.model_choice import Locate
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.history.formats.jepsen import RETURNING
-from rashomon.harness.history.operations import TAKES_VALUE, HistoryOperation, PairedOperations, with_unknown_outcome
+from rashomon.harness.history.functions import TAKES_VALUE
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations, with_unknown_outcome
 
 _POLLS = ("poll", "poll_all")
 _RETURNS_POSITION = ("append", "send")

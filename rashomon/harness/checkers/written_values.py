@@ -7,11 +7,10 @@ from typing import Any
 
 from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.text.describe import called, doubt_failures, what
+from rashomon.harness.history.functions import READS, SETS_VALUE, WRITES
 from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical
 
-READS = ("read", "get")
-WRITES = ("write", "put")
 NO_VALUE = object()
 """A sentinel for the value read or written by an operation that did not read or write a value."""
 
@@ -38,7 +37,7 @@ def ambiguous_keys(operations: Iterable[HistoryOperation]) -> set[str]:
         if operation.key in ambiguous or operation.f in READS:
             continue
         value = written_value(operation)
-        if value is NO_VALUE and operation.f in (*WRITES, "cas") and operation.result is False:
+        if value is NO_VALUE and operation.f in SETS_VALUE and operation.result is False:
             continue
         values = written.setdefault(operation.key, set())
         if value is NO_VALUE or value is None or canonical(value) in values:

@@ -25,6 +25,7 @@ from typing import Any, Literal
 from msgspec import Struct, structs
 
 from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, BadHistory, Event
+from rashomon.harness.history.functions import TAKES_VALUE
 from rashomon.harness.history.message_counts import MESSAGES
 from rashomon.harness.history.values import is_boolean_or_null
 
@@ -36,8 +37,6 @@ FINAL = "final?"
 """The field that is true in the invocation of a final read, as in Maelstrom's histories."""
 TXN = "txn"
 """Elle's function name for a transaction, and the default function in a history of transactions."""
-TAKES_VALUE = frozenset(("write", "put", "append", "cas", "add", "broadcast", "remove", "enqueue", "push", "send"))
-"""The functions that store or remove their value. A client may choose that value only while the operation runs."""
 
 
 class AnonymousProcess(str):

@@ -22,6 +22,7 @@ from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.checkers.text.finding_lines import is_invariant
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection, find_injections
+from rashomon.harness.history.functions import OVERWRITES
 from rashomon.harness.report.fault_timeline import RoleInterval, has_no_majority, read_roles, replica_order
 from rashomon.harness.report.narration.point import CheckedPoint
 from rashomon.harness.report.operations import DisplayedOperation, last_time, read_operations
@@ -42,8 +43,6 @@ _LOST = {
     "lost entry": "An entry",
     "lost mail": "A message",
 }
-_WRITES = ("write", "cas", "put", "delete")
-"""The types of operation that overwrite a key. The lost writes of a key are always its last acknowledged writes."""
 
 
 @dataclass(frozen=True)
@@ -285,7 +284,7 @@ def _lost_write_indexes(operations: Sequence[DisplayedOperation], lost_by_key: M
     for operation in operations:  # ordered by invocation time
         if operation.key is None or operation.key not in lost_by_key:
             continue
-        if operation.outcome == "ok" and operation.f in _WRITES and operation.result != "false":
+        if operation.outcome == "ok" and operation.f in OVERWRITES and operation.result != "false":
             changes.setdefault(operation.key, []).append(operation.index)
     return {index for key, indexes in changes.items() if lost_by_key[key] for index in indexes[-lost_by_key[key] :]}
 

@@ -12,11 +12,10 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from rashomon.harness.history.events import HARNESS, NEMESIS, Event
+from rashomon.harness.history.functions import READING
 from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.text import shorten
 
-READING_FUNCTIONS = frozenset({"read", "contains", "dequeue"})
-"""The operations that return an empty result for a key that has not been written."""
 _UNAVAILABLE = 503
 _OUTAGE_MARGIN_NS = 1_000_000_000
 _MAX_TEXT_LENGTH = 150
@@ -109,11 +108,11 @@ def scan_errors(history: Iterable[Event]) -> tuple[list[ErrorCount], set[str]]:
             continue
         elif kind == "invoke":
             start_phase_by_process[process] = phase
-            if f not in READING_FUNCTIONS:
+            if f not in READING:
                 written.add(str(event.get("key")))
         else:
             is_fault_free = not active and start_phase_by_process.get(process) == phase
-            is_missing = f in READING_FUNCTIONS and str(event.get("key")) not in written
+            is_missing = f in READING and str(event.get("key")) not in written
             if kind == "ok":
                 served.add((f, event.get("replica")))
                 if is_fault_free:

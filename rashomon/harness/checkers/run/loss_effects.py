@@ -25,7 +25,8 @@ from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.formats.jepsen import is_transaction
-from rashomon.harness.history.operations import TAKES_VALUE, pair_events
+from rashomon.harness.history.functions import READS, TAKES_VALUE
+from rashomon.harness.history.operations import pair_events
 from rashomon.harness.history.values import canonical
 
 EFFECTS_BY_LOSS = {
@@ -135,7 +136,7 @@ def _steps(operation: _Operation) -> Iterator[tuple[str, Any, Iterable[Any]]]:
     elif f == "list":
         yield "r", key, [entry[0] for entry in _elements(result) if isinstance(entry, list) and entry]
     else:
-        yield "r" if f in ("read", "get") else "take", key, _elements(result)
+        yield "r" if f in READS else "take", key, _elements(result)
 
 
 def _elements(result: Any) -> Sequence[Any]:

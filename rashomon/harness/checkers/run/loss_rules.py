@@ -10,7 +10,8 @@ from collections.abc import Callable, Hashable, Iterable
 from typing import Any
 
 from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.checkers.run.lost_operations import MIN_FINAL_READS, READ_FUNCTIONS, FinishedKey, LossCount
+from rashomon.harness.checkers.run.lost_operations import MIN_FINAL_READS, FinishedKey, LossCount
+from rashomon.harness.history.functions import DELETE, RETURNS_VALUE
 from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
 
@@ -28,7 +29,7 @@ def in_queues(history: FinishedKey, model: Model) -> LossCount:
 
     Each indeterminate dequeue or pop may have removed one such value, and so reduces the count by one.
     """
-    takes = [operation for operation in history.operations if operation.f in READ_FUNCTIONS]
+    takes = [operation for operation in history.operations if operation.f in RETURNS_VALUE]
     taken = [take for take in takes if take.type == "ok" and take.result is not None]
     last_taken = max(map(end_of, taken), default=-1.0)
     if sum(take.result is None and take.began > last_taken for take in history.reads) < MIN_FINAL_READS:
@@ -112,14 +113,14 @@ def in_registers(history: FinishedKey, model: Model) -> LossCount:
 
 
 def _written(change: HistoryOperation, model: Model) -> Hashable:
-    if change.f == "delete":
+    if change.f == DELETE:
         return model.initial()
     return canonical(change.value[1] if change.f == "cas" else change.value)
 
 
 def _seen(operation: HistoryOperation) -> Any:
     """Return the value that a read or a successful cas saw in the register, or `_NOTHING` for other operations."""
-    if operation.f in READ_FUNCTIONS:
+    if operation.f in RETURNS_VALUE:
         return canonical(operation.result)
     return canonical(operation.value[0]) if operation.f == "cas" and operation.result is True else _NOTHING
 

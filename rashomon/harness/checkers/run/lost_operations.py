@@ -13,13 +13,11 @@ from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.traits import load_part, traits_of
 from rashomon.harness.checkers.run.final_reads import final_reads_begin
 from rashomon.harness.history.events import Event
+from rashomon.harness.history.functions import RETURNS_VALUE, SETS_VALUE, UPDATES
 from rashomon.harness.history.operations import HistoryOperation, end_of, pair_events
 from rashomon.harness.history.values import single_line
 from rashomon.harness.text import counted, list_first
 
-READ_FUNCTIONS = frozenset({"read", "get", "dequeue", "pop"})
-_CHANGES = frozenset({"write", "cas", "put", "delete", "append", "add", "remove", "enqueue", "push"})
-_WRITES = frozenset({"write", "cas", "put"})
 MIN_FINAL_READS = 2
 """The number of final reads needed to conclude that a write is lost. A single read could merely be stale."""
 _MAX_KEYS_IN_SENTENCE = 3
@@ -70,11 +68,11 @@ def find_lost_operations(
     path = traits_of(model).lost_operations_rule
     if path is None:
         return None
-    changes = [operation for operation in operations if operation.f in _CHANGES and operation.result is not False]
+    changes = [operation for operation in operations if operation.f in UPDATES and operation.result is not False]
     last_reads = [
         operation
         for operation in operations
-        if operation.f in READ_FUNCTIONS and operation.type == "ok" and operation.began > final_reads
+        if operation.f in RETURNS_VALUE and operation.type == "ok" and operation.began > final_reads
     ]
     is_settled = all(end_of(change) <= final_reads for change in changes if change.type == "ok")
     if len(last_reads) < MIN_FINAL_READS or not is_settled:
@@ -89,7 +87,7 @@ def describe_lost_operations(losses: Sequence[LostOperations]) -> str:
     statistics = lost_operation_statistics(losses)
     count, first, last = (statistics[name] for name in ("operations", "first_acknowledged", "last_acknowledged"))
     functions = {operation.f for loss in losses for operation in loss.candidates}
-    noun = "write" if functions <= _WRITES else functions.pop() if len(functions) == 1 else "operation"
+    noun = "write" if functions <= SETS_VALUE else functions.pop() if len(functions) == 1 else "operation"
     when = f"at {first:.1f} s" if f"{first:.1f}" == f"{last:.1f}" else f"between {first:.1f} s and {last:.1f} s"
     keys = [loss.key for loss in sorted(losses, key=lambda loss: -loss.lost_count) if loss.key]
     listed = single_line(list_first(keys, _MAX_KEYS_IN_SENTENCE))

@@ -9,8 +9,8 @@ from typing import Any, NamedTuple
 from rashomon.harness.checkers.anomalies import IGNORED_ON_MISSING_KEY
 from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.run.assertions import FAILED_ASSERTION
-from rashomon.harness.checkers.run.error_counts import READING_FUNCTIONS
 from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
+from rashomon.harness.history.functions import READING
 from rashomon.harness.history.operations import TRANSACTION
 
 _REJECTION = (
@@ -180,18 +180,12 @@ def _empty_result(operations: Sequence[Mapping[str, Any]]) -> str | None:
 
     An empty result is a value such as null, 0 or an empty list. Returns None in all other cases.
     """
-    reads = [
-        operation
-        for operation in operations
-        if operation.get("f") in READING_FUNCTIONS and operation.get("type") == "ok"
-    ]
+    reads = [operation for operation in operations if operation.get("f") in READING and operation.get("type") == "ok"]
     last = max(reads, key=lambda operation: _time(operation, "call"), default=None)
     if last is None or last.get("result"):
         return None
     done = [
-        operation
-        for operation in operations
-        if operation.get("f") not in READING_FUNCTIONS and operation.get("type") == "ok"
+        operation for operation in operations if operation.get("f") not in READING and operation.get("type") == "ok"
     ]
     is_late = any(_time(operation, "return") < _time(last, "call") for operation in done)
     return json.dumps(last.get("result")) if is_late else None

@@ -9,14 +9,13 @@ from typing import Any
 from rashomon.harness.history.events import HARNESS, NEMESIS, Event
 from rashomon.harness.history.formats.jepsen import RETURNING, ResultTracker
 from rashomon.harness.history.formats.text import BadLine
+from rashomon.harness.history.functions import RETURNS_VALUE
 from rashomon.harness.history.operations import (
     PairedOperations,
     fills_in,
 )
 from rashomon.harness.history.values import canonical, show
 
-RETURNS_VALUE = frozenset(("read", "get", "dequeue", "pop"))
-"""The functions that return a previously written value."""
 TAKES_NO_VALUE = RETURNS_VALUE | {"delete", "acquire", "release"}
 RETURNS_NO_TEXT = frozenset(
     ("write", "put", "append", "cas", "delete", "add", "remove", "contains", "enqueue", "push", "acquire", "release")

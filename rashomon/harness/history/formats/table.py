@@ -40,7 +40,7 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import NEMESIS, Event
 from rashomon.harness.history.formats.jepsen import RETURNING, ResultTracker
 from rashomon.harness.history.formats.never import is_never
-from rashomon.harness.history.formats.results import RETURNS_NO_TEXT, RETURNS_VALUE, TAKES_NO_VALUE
+from rashomon.harness.history.formats.results import RETURNS_NO_TEXT, TAKES_NO_VALUE
 from rashomon.harness.history.formats.rows import (
     FIELDS,
     STEPS,
@@ -55,6 +55,7 @@ from rashomon.harness.history.formats.rows import (
 )
 from rashomon.harness.history.formats.text import MAX_TIME_NS, NULL_WORDS, BadLine, numbered_lines
 from rashomon.harness.history.formats.times import NUMBER
+from rashomon.harness.history.functions import RETURNS_VALUE
 from rashomon.harness.history.operations import FINAL, AnonymousProcess, HistoryOperation
 from rashomon.harness.history.values import parse_json, visible, whole_number
 

@@ -15,7 +15,8 @@ from typing import Any, NamedTuple
 from rashomon.harness.checkers.models.records import CREATE
 from rashomon.harness.checkers.result import Finding
 from rashomon.harness.history.events import Event
-from rashomon.harness.history.operations import TAKES_VALUE, HistoryOperation
+from rashomon.harness.history.functions import SETS_VALUE, TAKES_VALUE
+from rashomon.harness.history.operations import HistoryOperation
 
 _TRACER = re.compile(r"\br\d+-\d+|(?<![\d.])\d{7,20}")
 _WRITING = {*TAKES_VALUE, CREATE} - {"remove"}
@@ -99,7 +100,7 @@ class WrittenValues:
         tracer = max(witness_by_tracer, key=lambda tracer: self.write_by_tracer[tracer].call_ns)
         write = self.write_by_tracer[tracer]
         is_acknowledged = write.type == "ok" and (write.return_ns or 0) <= observer.call_ns
-        older = seen.pop() if write.f in ("write", "cas", "put") and len(seen) == 1 else None
+        older = seen.pop() if write.f in SETS_VALUE and len(seen) == 1 else None
         witness = write if is_acknowledged else witness_by_tracer[tracer]
         return MissedWrite(write, tracer, witness, observer, older if older in self.write_by_tracer else None)
 

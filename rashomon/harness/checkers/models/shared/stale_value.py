@@ -20,6 +20,7 @@ from typing import NamedTuple
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.models.model import State
+from rashomon.harness.history.functions import DELETE, READS, WRITES
 from rashomon.harness.history.operations import HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
 
@@ -83,7 +84,7 @@ class _Observation(NamedTuple):
 
 
 def _values_seen(operation: HistoryOperation) -> Iterator[Hashable]:
-    if operation.type == "ok" and operation.f in ("read", "get"):
+    if operation.type == "ok" and operation.f in READS:
         yield canonical(operation.result)
     elif operation.type == "ok" and operation.f == "cas" and operation.result:
         yield canonical(operation.value[0])
@@ -91,11 +92,11 @@ def _values_seen(operation: HistoryOperation) -> Iterator[Hashable]:
 
 def _values_written(operation: HistoryOperation, initial: State) -> Iterator[Hashable]:
     """Yield the value that the operation wrote, or may have written if it is indeterminate. Yields nothing for an append."""
-    if operation.f in ("write", "put"):
+    if operation.f in WRITES:
         yield canonical(operation.value)
     elif operation.f == "cas" and operation.result is not False:
         yield canonical(operation.value[1])
-    elif operation.f == "delete":
+    elif operation.f == DELETE:
         yield initial
 
 
