@@ -2,6 +2,7 @@
 
     curl -X PUT localhost:28001/kv/x -d 5       5
     curl localhost:28002/kv/x                   5
+    curl -X DELETE localhost:28003/kv/x         null
 
 The harness uses `POST /op` instead, where each request carries a client ID and a sequence number. For `/kv/KEY`, the
 replica acts as the client. It forwards the request to the leader, and retries while the cluster elects a leader. It
@@ -25,6 +26,7 @@ from rashomon.node.runtime import Busy, encode
 MAX_REQUEST_SECONDS = 10.0
 """The time limit for a `/kv/KEY` request, including the wait for a leader and for the leader's response."""
 _RETRY_SECONDS = 0.1
+_FUNCTION_BY_METHOD = {"GET": "read", "DELETE": "delete"}
 _FORWARDED_HEADER = "X-Rashomon-Passed-On"
 """Marks a request that another replica forwarded. Such a request is not forwarded again."""
 
@@ -68,10 +70,10 @@ def add_kv_service(app: Flask, replica: Replica) -> None:
         finally:
             connection.close()
 
-    @app.route("/kv/<path:key>", methods=["GET", "PUT"])
+    @app.route("/kv/<path:key>", methods=["GET", "PUT", "DELETE"])
     def kv(key: str) -> Response:
         value = _value(request.get_data()) if request.method == "PUT" else None
-        operation = Operation(f="read" if request.method == "GET" else "write", key=key, value=value)
+        operation = Operation(f=_FUNCTION_BY_METHOD.get(request.method, "write"), key=key, value=value)
         deadline = time.monotonic() + MAX_REQUEST_SECONDS
         while (remaining := deadline - time.monotonic()) > 0:
             outcome = perform(operation, remaining)

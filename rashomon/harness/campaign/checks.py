@@ -6,7 +6,15 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 
 from rashomon.harness.checkers import CHECKERS
-from rashomon.harness.checkers.checker import Checker, CheckOptions, ExpectedOperation, Limits, run_checker
+from rashomon.harness.checkers import run as run_checkers_package
+from rashomon.harness.checkers.checker import (
+    Checker,
+    CheckerTraits,
+    CheckOptions,
+    ExpectedOperation,
+    Limits,
+    run_checker,
+)
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.run.assertions import Assertions
@@ -26,6 +34,7 @@ from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.spec.run import RunSpec, ScenarioSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocols import PROTOCOLS
+from rashomon.node.registry import declared_traits
 
 
 def default_checkers(spec: RunSpec) -> tuple[str, ...]:
@@ -48,6 +57,18 @@ def checker_names(spec: RunSpec) -> tuple[str, ...]:
     asserted = (Assertions.name,) if spec.checks.assertions else ()
     names = (*names, *(name for name in (*asserted, *always) if name not in names))
     return (*(name for name in names if name != REQUIREMENTS), REQUIREMENTS) if spec.require else names
+
+
+def can_check_deletes(spec: RunSpec) -> bool:
+    """Return whether a checker of the run verifies deleted keys, and no other checker would skip or misread them."""
+    checkers = [CHECKERS.trusted(name) for name in checker_names(spec)]
+    others = [checker for checker in checkers if not declared_traits(checker, CheckerTraits).checks_deletes]
+    return len(others) < len(checkers) and all(map(is_about_the_run, others))
+
+
+def is_about_the_run(checker: type[Checker]) -> bool:
+    """Return whether a checker examines faults, errors or times, and not the values that clients saw."""
+    return checker.__module__.startswith(f"{run_checkers_package.__name__}.")
 
 
 def make_checkers(spec: RunSpec, without: Collection[str] = ()) -> list[Checker]:

@@ -12,21 +12,24 @@ from typing import Any, TypeVar
 
 from pydantic import BaseModel, ValidationError
 
-from rashomon.harness.campaign.checks import checker_names, default_checkers
+from rashomon.harness.campaign.checks import can_check_deletes, checker_names, default_checkers
 from rashomon.harness.campaign.promises import with_system_promises
 from rashomon.harness.checkers import CHECKERS
+from rashomon.harness.checkers.anomalies import RESURRECTED_KEY
 from rashomon.harness.fault_catalog import FAULTS, with_implied_options
+from rashomon.harness.history.functions import DELETE
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.simulator.programs.clock_choice import resolve_clock
 from rashomon.harness.spec.run import ChecksSpec, ClientsSpec, FaultChoice, FaultStream, Named, RunSpec
 from rashomon.harness.spec.simulation import SERVER_EMULATION
+from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.system import System
 from rashomon.harness.workloads import WORKLOADS, default_candidates
 from rashomon.harness.workloads.flows import FlowsWorkload
-from rashomon.harness.workloads.workload import Workload
+from rashomon.harness.workloads.workload import Workload, WorkloadTraits
 from rashomon.node.machine import Operation
 from rashomon.node.machines import MACHINES
-from rashomon.node.registry import UnknownName
+from rashomon.node.registry import UnknownName, declared_traits
 
 SIMULATED_SERVER_RATE = 30.0
 """The default number of operations per second for servers in virtual time, where each operation costs CPU time."""
@@ -132,7 +135,7 @@ def _workloads_by_fit(system: System, methods: Set[str]) -> list[str]:
     """Return the workloads that a client with these methods supports, with the best fit first."""
 
     def fit(name: str) -> tuple[int, int, bool]:
-        functions = set(functions_of(name))
+        functions = set(functions_of(name)) - {DELETE}  # no workload sends it by default
         # Ties go to `list-append`, because it detects more anomalies than `bank`.
         return len(functions & methods), -len(functions - methods), name == "list-append"
 
@@ -222,6 +225,23 @@ def workload_options(system: System, workload: Named) -> dict[str, Any]:
         ):
             defaults["final_reads_per_key"] = 0
     return _with_defaults(model, {**defaults, **workload.options})
+
+
+def options_for_search(case: RunSpec) -> dict[str, Any]:
+    """Return the workload options that a search should add to a loaded case, such as `{"delete": 1}`.
+
+    There are none if the campaign states them, if the system or the checkers may not support deletes, or if the case expects
+    particular anomalies, because a resurrected key would then be a mismatch.
+    """
+    workload_class = WORKLOADS[case.workload.name]
+    options = declared_traits(workload_class, WorkloadTraits).delete_options
+    is_stated = not options.keys().isdisjoint(case.workload.stated)
+    if not options or is_stated or case.machine != workload_class.machine:
+        return {}
+    if case.expected_anomalies and RESURRECTED_KEY not in (*case.expected_anomalies, *case.tolerated_anomalies):
+        return {}
+    can_delete = make_system(case.system.name, case.system.options, case.machine).can_delete
+    return dict(options) if can_delete and can_check_deletes(case) else {}
 
 
 def _complete_clients(case: RunSpec, system: System) -> ClientsSpec:

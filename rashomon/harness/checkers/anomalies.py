@@ -6,7 +6,7 @@ docs/concepts/anomalies.md defines them. The `invariants` checker uses the names
 
 from __future__ import annotations
 
-from typing import Literal, get_args
+from typing import Final, Literal, get_args
 
 Anomaly = Literal[
     # Any model
@@ -17,6 +17,7 @@ Anomaly = Literal[
     # Registers and key-value stores
     "stale read",
     "lost write",
+    "resurrected key",
     "order reversed",
     "cas on a stale value",
     "append to a stale value",
@@ -67,6 +68,8 @@ Anomaly = Literal[
     "lost mail",
     "mark from nowhere",
 ]
+
+RESURRECTED_KEY: Final = "resurrected key"
 
 ANOMALIES: tuple[Anomaly, ...] = get_args(Anomaly)
 

@@ -184,6 +184,8 @@ class CheckerTraits(NamedTuple):
 
     The shrinker then removes operations and faults, but keeps the replicas, timeouts, network and clients.
     """
+    checks_deletes: bool = False
+    """Whether the checker verifies the keys of a register that are deleted. A search sends deletes only if one does."""
 
 
 class Checker(ABC):

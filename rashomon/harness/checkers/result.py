@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any, Literal
 
+from rashomon.harness.checkers.anomalies import RESURRECTED_KEY
 from rashomon.harness.checkers.text.describe import round_times
 from rashomon.harness.checkers.text.finding_text import render_bars
 from rashomon.harness.checkers.text.maelstrom_gaps import MaelstromGap
@@ -169,16 +170,24 @@ def sort_findings(findings: Iterable[Finding]) -> list[Finding]:
     """Sort findings so that the most useful comes first, because users often read only the first finding.
 
     The criteria, in order of priority: lost data first, minimal proofs first, simple values first, fewer operations
-    first, and earlier violations first.
+    first, and earlier violations first. The best resurrected key is at least second, so that no limit on findings hides it.
     """
 
-    def sort_key(finding: Finding) -> tuple[bool, bool, bool, int, int]:
+    def sort_key(finding: Finding) -> tuple[int, bool, bool, int, int]:
         values = [operation[name] for operation in finding.operations for name in ("value", "result")]
         has_complex_values = not all(map(_is_simple_value, values))
-        is_lost = finding.anomaly.startswith("lost")
-        return not is_lost, not finding.minimal, has_complex_values, len(finding.operations), finding.prefix_end or 0
+        rank = 2 if not is_lasting_damage(finding) else 1 if finding.anomaly == RESURRECTED_KEY else 0
+        return rank, not finding.minimal, has_complex_values, len(finding.operations), finding.prefix_end or 0
 
-    return sorted(findings, key=sort_key)
+    ordered = sorted(findings, key=sort_key)
+    if position := next((index for index, finding in enumerate(ordered) if finding.anomaly == RESURRECTED_KEY), 0):
+        ordered.insert(1, ordered.pop(position))
+    return ordered
+
+
+def is_lasting_damage(finding: Finding) -> bool:
+    """Return whether a finding shows that data was lost, or that a deleted key has returned."""
+    return finding.anomaly.startswith("lost") or finding.anomaly == RESURRECTED_KEY
 
 
 def _is_simple_value(value: Any) -> bool:

@@ -25,7 +25,9 @@ Caches and asynchronous replicas are allowed to return stale values, so by defau
 campaign sets `checks.staleness_limit_ms`, a read whose lower bound exceeds the limit is a violation. A read is always a
 violation if its value was never written, if the write failed, or if the write was called after the read returned.
 
-A key is skipped if a value was written to it twice, or if it has operations other than reads, writes and
+A delete counts as a write of null. A read of null is attributed to the delete, or the initial state, that makes it least stale.
+
+A key is skipped if a value was written to it twice, or if it has operations other than reads, writes, deletes and
 compare-and-sets. In these cases, the checker could not tell which write produced the value that a read returned.
 
 Statistics: `reads`, `stale`, `back_in_time` and `missed_own` count reads. `median_ms`, `p95_ms` and `most_ms` summarize
@@ -46,8 +48,8 @@ from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChe
 from rashomon.harness.checkers.text.describe import called, returned, seconds, who
 from rashomon.harness.checkers.written_values import NO_VALUE, ambiguous_keys, problem_of_origin, written_value
 from rashomon.harness.history.events import Event
-from rashomon.harness.history.functions import READS
-from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.functions import DELETE, READS
+from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
 
 
@@ -73,11 +75,12 @@ class _WrittenValue:
 
 
 class _Values:
-    """The values of one key, each written once."""
+    """The values of one key, each written once. The value of a delete is the delete itself, and None is the initial value."""
 
     def __init__(self, by_value: dict[Hashable, _WrittenValue]) -> None:
         self.by_value = by_value
         ordered = sorted(by_value.values(), key=lambda value: value.write.began)
+        self._deletes = [value.write for value in ordered if value.write.f == DELETE]
         self._calls = [_Instant(value.write.began, value.write.call_ns) for value in ordered]
         self._positions = [value.write.began for value in ordered]
         self._first_written_from = list(accumulate((value.written_by for value in reversed(ordered)), min))[::-1]
@@ -86,6 +89,13 @@ class _Values:
         """
         self._all_written_up_to = list(accumulate((value.written_by.position for value in ordered), max))
         """For each write in call order, the position by which it and all earlier writes had certainly taken effect."""
+
+    def source_of(self, read: HistoryOperation) -> Hashable:
+        """Return the value that a read returned. For null, that is the newest delete that the read can have seen, if any."""
+        if read.result is not None:
+            return canonical(read.result)
+        deletes = (delete for delete in self._deletes if not precedes(read, delete))
+        return max(deletes, key=lambda delete: self.by_value[delete].written_by, default=None)
 
     def overwritten_by(self, value: Hashable) -> _Instant:
         """Return the earliest instant by which the value had certainly been overwritten."""
@@ -129,12 +139,15 @@ class Staleness(SinglePassChecker):
     if the write was called after the read returned.
 
     A key is skipped if the same value is written to it twice, if null is written to it, or if it has operations other
-    than reads, writes and compare-and-sets.
+    than reads, writes, deletes and compare-and-sets.
+
+    Without a limit, this checker verifies eventual consistency: the run is still a violation if its final reads show a
+    lost write, a resurrected key, or a replica that has not caught up.
     """
 
     name = "staleness"
     question = "How stale were the reads, in milliseconds, and did they stay within the limit if one is set?"
-    traits = CheckerTraits(needs_distinct_values=True)
+    traits = CheckerTraits(needs_distinct_values=True, checks_deletes=True)
 
     def __init__(self) -> None:
         super().__init__()
@@ -181,6 +194,8 @@ class Staleness(SinglePassChecker):
                 self.count("reads")
                 if self._has_origin(history, values, operation):
                     self._measure(history, values, operation, known)
+            elif operation.f == DELETE and operation.result is not False:
+                known.append(_Seen(operation, True))
             elif operation.result is not False:
                 known.append(_Seen(canonical(written_value(operation)), True))
 
@@ -207,7 +222,7 @@ class Staleness(SinglePassChecker):
 
     def _measure(self, history: KeyHistory, values: _Values, read: HistoryOperation, known: list[_Seen]) -> None:
         """Measure the staleness of a read. `known` lists the values that its process has seen so far, and is updated."""
-        value = canonical(read.result)
+        value = values.source_of(read)
         overwritten = values.overwritten_by(value)
         at_most_ms = ((read.return_ns or 0) - values.not_overwritten_before(value).ns) / 1e6
         self._at_most_ms = max(self._at_most_ms, at_most_ms)
@@ -220,6 +235,8 @@ class Staleness(SinglePassChecker):
         newer = [entry for entry in known if values.is_older(value, entry.value)]
         self.count("back_in_time", any(not entry.own for entry in newer))
         self.count("missed_own", any(seen.own for seen in newer))
+        if read.result is None and value is not None:
+            return  # the read may have seen the initial state instead of the delete
         # Drop older values. Any value that is older than them is also older than this value.
         known[:] = [seen for seen in known if not values.is_older(seen.value, value)]
         if _Seen(value, False) not in known:
@@ -228,7 +245,7 @@ class Staleness(SinglePassChecker):
     def _add_too_stale(
         self, history: KeyHistory, values: _Values, read: HistoryOperation, overwritten: _Instant, stale_ms: float
     ) -> None:
-        value = canonical(read.result)
+        value = values.source_of(read)
         write = [] if value is None else [values.by_value[value].write]
         newer = [operation for operation in history.operations if operation.ended == overwritten.position][:1]
         when = "".join(f", when {who(operation)} had {_past_action(operation)}" for operation in newer)
@@ -243,13 +260,15 @@ class Staleness(SinglePassChecker):
 
 def _find_values(history: KeyHistory) -> _Values | None:
     """Return the values written to a key, or None if the writer of a value may be ambiguous."""
-    if ambiguous_keys(history.operations):
+    if ambiguous_keys(operation for operation in history.operations if operation.f != DELETE):
         return None
-    by_value = {
+    by_value: dict[Hashable, _WrittenValue] = {
         canonical(value): _WrittenValue(operation, _return_of(operation))
         for operation in history.operations
         if (value := written_value(operation)) is not NO_VALUE
     }
+    for delete in history.possible(DELETE):  # one that returned false may have changed nothing
+        by_value[delete] = _WrittenValue(delete, _NEVER if delete.result is False else _return_of(delete))
     for operation in history.operations:
         if operation.type != "ok":
             continue
@@ -265,6 +284,8 @@ def _find_values(history: KeyHistory) -> _Values | None:
 
 def _past_action(operation: HistoryOperation) -> str:
     """Format an operation as a past participle phrase: `read 5` or `written 5`."""
+    if operation.f == DELETE:
+        return "deleted the key"
     return f"read {show(operation.result)}" if operation.f in READS else f"written {show(written_value(operation))}"
 
 

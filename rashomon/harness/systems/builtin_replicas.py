@@ -18,6 +18,7 @@ from rashomon.faults.cluster import ClockReading, ClusterError, Link, Ping, Wipe
 from rashomon.faults.parallel import in_parallel
 from rashomon.harness.errors import root_cause_message
 from rashomon.harness.files import python_path
+from rashomon.harness.history.functions import DELETE
 from rashomon.harness.invariants.declaration import invariants_of
 from rashomon.harness.systems.builtin_client import HttpClient
 from rashomon.harness.systems.client import Client
@@ -26,6 +27,7 @@ from rashomon.harness.systems.place import PING_SECONDS, ClockOffset, Connect
 from rashomon.harness.systems.system import Place, System, http_ping
 from rashomon.node.consistency import ConsistencyLevel
 from rashomon.node.machine import Machine
+from rashomon.node.machines.kv import KeyValue
 from rashomon.node.message_log import FILES as MESSAGE_LOG_FILES
 from rashomon.node.protocol import Outcome, Protocol
 from rashomon.node.protocols import PROTOCOLS
@@ -97,6 +99,10 @@ class BuiltinReplicas(System):
 
     def unsupported_reason(self, machine: type[Machine], functions: Iterable[str] = ()) -> str | None:
         return self.protocol.unsupported_reason(machine, functions)
+
+    @property
+    def can_delete(self) -> bool:
+        return not self.unsupported_reason(KeyValue, [DELETE])
 
     def isolation_level(self, options: Mapping[str, Any]) -> str:
         level = ConsistencyLevel.parse(self.protocol.consistency)

@@ -23,7 +23,7 @@ _SUFFICIENT_METHOD_SETS = [
     {"transaction"},
 ]
 """A client class can run at least one workload if it has all the methods in any of these sets."""
-_CALLED_METHODS = {"connect", "role", "cas", "remove", "contains"}.union(*_SUFFICIENT_METHOD_SETS)
+_CALLED_METHODS = {"connect", "role", "cas", "delete", "remove", "contains"}.union(*_SUFFICIENT_METHOD_SETS)
 _DYNAMIC_METHODS = "__getattr__"
 """A key in `ClientClass.members` that marks a class which may gain methods at run time, through `__getattr__`,
 `setattr`, a class decorator or a metaclass.

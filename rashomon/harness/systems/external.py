@@ -43,6 +43,7 @@ from rashomon.faults.cluster import CLIENT, ClusterError
 from rashomon.harness.checkers.isolation.settings import level_of_setting
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import PACKAGE_DIRECTORY
+from rashomon.harness.history.functions import DELETE
 from rashomon.harness.in_runner import install_advice, is_in_runner
 from rashomon.harness.spec.run import RunSpec, assign_parts
 from rashomon.harness.systems.assertion import problem_of_assertions
@@ -191,6 +192,10 @@ class ExternalSystem(System):
             return f"{self.description.client or '`http`'} has no {missing[0]!r}"
         return None
 
+    @property
+    def can_delete(self) -> bool:
+        return DELETE in (self.methods or ()) and not self.problem_of_call(DELETE, 1)
+
     def isolation_level(self, options: Mapping[str, Any]) -> str:
         return level_of_setting(str(options.get("isolation", "")), self.description.levels).level
 
@@ -223,7 +228,9 @@ class ExternalSystem(System):
 
     def problem_of_call(self, function: str, arguments: int) -> str | None:
         """Return why the client's method `function` cannot be called with this many arguments, or None if it can."""
-        return self.client_class.problem_of_call(function, arguments) if self.client_class is not None else None
+        if self.http is not None:
+            return self.http.problem_of_delete if function == DELETE else None
+        return self.client_class and self.client_class.problem_of_call(function, arguments)
 
     @property
     def problem_of_environment(self) -> str | None:

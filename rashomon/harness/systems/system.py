@@ -256,6 +256,11 @@ class System(ABC):
         """
         return None
 
+    @property
+    def can_delete(self) -> bool:
+        """Whether the system is known to support `delete`, so that a search may send it without being asked to."""
+        return False
+
     def problem_of_workload(self, workload: str) -> str | None:
         """Return why the system cannot run the workload with this name, regardless of its client, or None."""
         return None

@@ -415,6 +415,8 @@ class ClientProcess(ABC):
             before_retry,
         )
         outcome = result.outcome
+        if outcome.result is not None:
+            outcome = outcome._replace(result=context.workload.recorded_result(operation, outcome.result))
         completion = {"type": outcome.type, **event, "replica": result.replica}
         if outcome.type != "ok":
             completion["error"] = outcome.error

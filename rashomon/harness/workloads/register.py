@@ -22,20 +22,35 @@ write.
 
 **Mixed keys.** On a shared key, another client's write soon hides a lost write. With the option `mixed_keys`, half of the
 operations on busy keys therefore go to keys that only one client writes. The others go to the group's shared key.
+
+**Deletes and single writes.** With the option `delete`, clients also write, read and delete keys of their own,
+`k<client>.d<number>` (see `deleted_keys.py`). With `single_write`, they write keys that are never changed again,
+`k<client>.w<number>`. The final reads have to read all these keys on every replica, so only the first 20 clients use them.
 """
 
 from __future__ import annotations
 
+import math
+import sys
 from collections.abc import Mapping
 from typing import Any, ClassVar, Self
 
 from pydantic import Field, SerializerFunctionWrapHandler, model_serializer, model_validator
 
 from rashomon.faults.randomness import random_share_for
+from rashomon.harness.history.functions import DELETE
+from rashomon.harness.workloads.deleted_keys import DeletionStep, deletion_step
 from rashomon.harness.workloads.keyed import NEAR_VALUES, KeyedWorkload, StoredValueOptions, choose_by_weight
 from rashomon.harness.workloads.odd_values import look_alike, near_value
 from rashomon.harness.workloads.pacing import client_of
-from rashomon.harness.workloads.workload import RETURNS_RESULT, SENDS_VALUE, Memory, OperationNeeds, WorkloadTraits
+from rashomon.harness.workloads.workload import (
+    RETURNS_RESULT,
+    SENDS_KEY,
+    SENDS_VALUE,
+    Memory,
+    OperationNeeds,
+    WorkloadTraits,
+)
 from rashomon.node.machine import Operation
 from rashomon.node.option_types import Share, Weight
 
@@ -45,6 +60,8 @@ compare it.
 """
 _MISSING_KEY_FACTOR = 5
 _PRIVATE_SHARE = 0.5
+_MAX_CLIENTS_WITH_OWN_KEYS = 20
+_SINGLE_WRITE = "single write"
 
 
 class RegisterOptions(StoredValueOptions):
@@ -60,6 +77,18 @@ class RegisterOptions(StoredValueOptions):
         default=2.0,
         description="The weight of compare-and-set operations in the operation mix, relative to `read` and `write`. Use 0 for "
         "a system without compare-and-set.",
+    )
+    delete: Weight = Field(
+        default=0.0,
+        description="The weight of deletes, relative to `read`, `write` and `cas`. Each delete has a key of its own, which its "
+        "client writes and reads first, and which then stays deleted. This finds the anomaly `resurrected key`. Only the "
+        "first 20 clients delete keys. `rashomon explore` sets this option if the client and the checkers support deletes.",
+    )
+    single_write: Weight | None = Field(
+        default=None,
+        description="The weight of writes to keys that are written only once, relative to `read`, `write` and `cas`. No "
+        "conflict can explain the loss of such a write. Only the first 20 clients send them. The default is the weight of "
+        "`delete`, or 1 with `consistency: eventual`.",
     )
     failing_cas: Share = Field(
         default=0.1,
@@ -88,13 +117,17 @@ class RegisterOptions(StoredValueOptions):
     @model_serializer(mode="wrap")
     def _leave_out_unused(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
         """Omit `readers: 0` from the stored options if `shared_keys` is set, because `shared_keys` then decides which
-        clients only read. Omit `mixed_keys: false`, which older runs lack. The base class omits `near_values: 0`.
+        clients only read. Omit the defaults of options that older runs lack. The base class omits `near_values: 0`.
         """
         options = super()._leave_out_unused(serialize)
         if self.shared_keys and not self.readers:
             del options["readers"]
         if not self.mixed_keys:
             del options["mixed_keys"]
+        if not self.delete:
+            del options["delete"]
+        if self.single_write is None:
+            del options["single_write"]
         return options
 
     @model_validator(mode="after")
@@ -112,7 +145,8 @@ class Register(KeyedWorkload):
     final reads show which writes the system has kept.
 
     This workload finds violations of linearizability: lost writes, stale reads, values that were never written, and two
-    successful compare-and-sets that expected the same value.
+    successful compare-and-sets that expected the same value. With the option `delete`, it also finds deleted keys that
+    return. The client then needs `delete(key)`, whose result is ignored.
     """
 
     name = "register"
@@ -120,7 +154,12 @@ class Register(KeyedWorkload):
     key_prefix = "k"
     takes_null = True
     machine = "kv"
-    operation_needs = {"read": RETURNS_RESULT, "write": SENDS_VALUE, "cas": OperationNeeds(("key", "old", "new"), True)}
+    operation_needs = {
+        "read": RETURNS_RESULT,
+        "write": SENDS_VALUE,
+        "cas": OperationNeeds(("key", "old", "new"), True),
+        DELETE: SENDS_KEY,
+    }
     model = "register"
     checkers = ("linearizable", "availability", "faults")
     Options = RegisterOptions
@@ -135,26 +174,44 @@ class Register(KeyedWorkload):
             "readers": (0.0, 0.5, 0.5),
         },
         more_option_values=NEAR_VALUES,
+        delete_options={"delete": 1},
     )
     options: RegisterOptions
 
     def plan(self, process: int, number: int) -> Operation:
+        client = client_of(process, self.clients)
+        if step := self._deletion_step(client, number):
+            value = self.number(process, number) if step.f == "write" else None
+            return {"f": step.f, "key": f"{self.key_prefix}{client}.d{step.cycle}", "value": value}
         key, f = self.key(process, number), self._function(process, number)
+        if f == _SINGLE_WRITE:
+            return {"f": "write", "key": f"{self.key_prefix}{client}.w{number}", "value": self.number(process, number)}
         if f == "read":
             return {"f": "read", "key": key, "value": None}
         if f == "cas":
             return {"f": f, "key": key, "value": [None, self.comparable_value(process, number)]}
         return {"f": f, "key": key, "value": self.value(process, number)}
 
+    def _deletion_step(self, client: int, number: int) -> DeletionStep | None:
+        options = self.options
+        if not options.delete or client >= _MAX_CLIENTS_WITH_OWN_KEYS or self._only_reads(client):
+            return None
+        other_operations = (options.read + options.write + options.cas) / options.delete
+        return deletion_step(self.seed, client, number, math.ceil(min(other_operations, sys.maxsize)))
+
     def _function(self, process: int, number: int) -> str:
         options = self.options
-        has_readers = options.readers or (options.shared_keys and not options.mixed_keys)
-        if has_readers and self._only_reads(client_of(process, self.clients)):
+        client = client_of(process, self.clients)
+        if self._only_reads(client):
             return "read"
         weights = {"read": options.read, "write": options.write, "cas": options.cas}
+        if client < _MAX_CLIENTS_WITH_OWN_KEYS:
+            weights[_SINGLE_WRITE] = options.delete if options.single_write is None else options.single_write
         return choose_by_weight(self.rng(process, number), weights)
 
     def _only_reads(self, client: int) -> bool:
+        if not (self.options.readers or (self.options.shared_keys and not self.options.mixed_keys)):
+            return False
         members = self.members(self.group(client))
         if not self.options.readers and self.placement is None:
             return (client + self.seed) % 2 == 1 and len(members) > 1
@@ -214,12 +271,16 @@ class Register(KeyedWorkload):
         f, key, value = operation["f"], operation["key"], operation["value"]
         if f == "read":
             memory[key] = result
-        elif f == "write":
+        elif f in ("write", DELETE):
             memory[key] = value
         elif result is True:
             memory[key] = value[1]
         elif value[0] != NEVER_WRITTEN:  # a `cas` that must fail says nothing about the current value
             memory.pop(key, None)
+
+    def recorded_result(self, operation: Operation, result: Any) -> Any:
+        # False would mean that nothing was changed, but stores disagree on what a delete returns.
+        return None if operation["f"] == DELETE else result
 
     def planned_part(self, operation: Operation) -> Any:
         f, key, value = operation["f"], operation["key"], operation["value"]

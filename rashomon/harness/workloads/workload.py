@@ -64,6 +64,10 @@ class WorkloadTraits:
     """Like `option_values`, but chosen with a separate random stream. Adding an option here does not change the choices
     that existing seeds make from `option_values`.
     """
+    delete_options: Mapping[str, Any] = field(default_factory=dict)
+    """The options that make the workload delete keys. `rashomon explore` adds them if the system and the checkers support
+    deletes.
+    """
 
 
 class OperationNeeds(NamedTuple):
@@ -237,6 +241,10 @@ class Workload(ABC):
     def as_recorded(self, operation: Operation) -> Operation:
         """Return the operation as the history records it. The value may include facts that only the checker needs."""
         return operation
+
+    def recorded_result(self, operation: Operation, result: Any) -> Any:
+        """Return the result of a successful operation as the history records it."""
+        return result
 
     @classmethod
     def with_run_suffix(cls, operation: Operation, suffix: str) -> Operation:

@@ -1,12 +1,13 @@
-"""The machine `kv`: a register for each key, with read, write and compare-and-set.
+"""The machine `kv`: a register for each key, with read, write, compare-and-set and delete.
 
-A key that was never written holds null, and writing null deletes the key. Values are compared as JSON values. Objects
+A key that was never written holds null, and writing null equals a delete. Values are compared as JSON values. Objects
 and arrays are compared by content, 1 equals 1.0, and true does not equal 1::
 
     {"f": "write", "key": "x", "value": 1}          -> null
     {"f": "cas", "key": "x", "value": [1, 2]}       -> true, and x holds 2
     {"f": "cas", "key": "x", "value": [true, 3]}    -> false, and x still holds 2
     {"f": "read", "key": "x", "value": null}        -> 2
+    {"f": "delete", "key": "x", "value": null}      -> null, and x holds null
 """
 
 from __future__ import annotations
@@ -17,13 +18,14 @@ from rashomon.node.machine import Executed, Machine, Operation
 
 
 class KeyValue(Machine):
-    """A key-value store with read, write and compare-and-set. A key that was never written holds null."""
+    """A key-value store with read, write, compare-and-set and delete. A key that was never written holds null."""
 
     name = "kv"
     functions = {
         "read": "takes no value; returns the key's value, or null if it was never written",
         "write": "writes `value` to the key; returns null",
         "cas": "takes [from, to]; if the key holds `from`, writes `to` and returns true; otherwise returns false",
+        "delete": "takes no value; removes the key if it exists; returns null",
     }
     queries = frozenset({"read"})
 
@@ -36,8 +38,8 @@ class KeyValue(Machine):
             return f"kv has no function {f!r}: use one of {', '.join(self.functions)}"
         if not isinstance(key, str) or not key:
             return f"kv needs a key that is a string and not empty, not {key!r}"
-        if f == "read" and value is not None:
-            return f"a read takes no value, not {value!r}"
+        if f in ("read", "delete") and value is not None:
+            return f"a {f} takes no value, not {value!r}"
         if f == "cas" and not (isinstance(value, list) and len(value) == 2):
             return f"a cas takes the value [from, to], not {value!r}"
         return None
@@ -47,7 +49,7 @@ class KeyValue(Machine):
         current = self._values.get(key)
         if operation["f"] == "read":
             return Executed(current, None)
-        if operation["f"] == "write":
+        if operation["f"] in ("write", "delete"):
             return Executed(None, [key, value])
         expected, new = value
         if json_equal(current, expected):

@@ -82,8 +82,8 @@ NEVER_LESS = "what a replica has of another's updates never becomes less"
 CAUSES_FIRST = "an update is installed after all that it depends on"
 SAME_STATE = "replicas that have the same updates are equal"
 
-BLIND = "write"
-"""The only supported operation that changes the state: a blind write, whose effect does not depend on the current value."""
+BLIND = ("write", "delete")
+"""The only supported operations that change the state: blind writes, whose effect does not depend on the current value."""
 UPDATES_PER_MESSAGE = 100
 UPDATES_KEPT = 2_000
 """The number of updates per writer that a replica retains for lagging peers. A peer that lags further gets the whole
@@ -144,7 +144,7 @@ class Causal(RecordCountingProtocol):
     )
     consistency = "causal"
     tolerates = "f of f + 1 replicas"
-    machines = {"kv": frozenset({"read", BLIND})}
+    machines = {"kv": frozenset({"read", *BLIND})}
     machines_reason = "an operation that depends on the current value, such as cas, requires consensus"
     Options = CausalOptions
     invariants_class = "rashomon.harness.invariants.causal:CausalInvariants"
@@ -238,7 +238,7 @@ class Causal(RecordCountingProtocol):
         operation = request.operation
         if self.machine.is_query(operation):
             self.io.reply(request, Outcome.ok(self.machine.execute(operation).result))
-        elif operation["f"] != BLIND:
+        elif operation["f"] not in BLIND:
             self.io.reply(request, Outcome.fail("causal offers reads and writes: anything else would need agreement"))
         elif (last := self.clients.get(request.client, -1)) > request.sequence:
             self.io.reply(request, Outcome.info("an earlier request than the last one of this client: forgotten"))

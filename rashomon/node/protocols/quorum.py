@@ -74,8 +74,8 @@ Version = tuple[int, int]
 RequestId = tuple[str, int]
 
 NO_VERSION: Version = (0, 0)
-BLIND = "write"
-"""The only supported operation that changes the state: a blind write, whose effect does not depend on the current value."""
+BLIND = ("write", "delete")
+"""The only supported operations that change the state: blind writes, whose effect does not depend on the current value."""
 PENDING_LIMIT = 10_000
 
 NEVER_OLDER = "a copy never becomes older"
@@ -171,7 +171,7 @@ class Quorum(RecordCountingProtocol):
     )
     Options = QuorumOptions
     invariants_class = "rashomon.harness.invariants.quorum:QuorumInvariants"
-    machines = {"kv": frozenset({"read", BLIND})}
+    machines = {"kv": frozenset({"read", *BLIND})}
     machines_reason = "an operation that depends on the current value, such as cas, requires consensus"
     traits = ProtocolTraits(
         trigger_messages=("ask", "copy", "forward", "store", "stored"),
@@ -262,7 +262,7 @@ class Quorum(RecordCountingProtocol):
             self.io.reply(request, Outcome.fail("too many requests are open"))
         elif self.machine.is_query(request.operation):
             self._begin(QuorumOperation(0, request.operation, self.io.now(), self.io.now(), requests=[request]))
-        elif request.operation["f"] != BLIND:
+        elif request.operation["f"] not in BLIND:
             self.io.reply(request, Outcome.fail("quorum offers reads and writes: anything else would need agreement"))
         elif self._numbered_by(id) == self.io.id:
             task = self._write(id, request.operation)

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
-from rashomon.harness.checkers.checker import Checker, CheckOptions, Limits
+from rashomon.harness.checkers.checker import Checker, CheckerTraits, CheckOptions, Limits
 from rashomon.harness.checkers.limits import Budget, Stopped, max_operations
 from rashomon.harness.checkers.linearizable.scheduler import (
     KeyPartition,
@@ -49,6 +49,7 @@ class Linearizable(Checker):
 
     name = "linearizable"
     question = "Is there a single order of the operations that explains all results and respects real-time order?"
+    traits = CheckerTraits(checks_deletes=True)
 
     def __init__(self, linearization: bool = False, verdict_only: bool = False) -> None:
         """If `linearization` is true, the result for a valid history includes a linearization.
@@ -103,7 +104,7 @@ class Linearizable(Checker):
         if violated and not self.verdict_only:
             # These modules are slow to import.
             from rashomon.harness.checkers.linearizable.explain.findings import explain_violations
-            from rashomon.harness.checkers.run.lost_operations import find_lost_operations
+            from rashomon.harness.checkers.run.lost_operations import find_lost_operations, without_lost_deletes
 
             reporter.set_phase("explaining")
             left_mb = max(_MIN_MB_TO_EXPLAIN, reporter.limits.memory_mb - round(max(0.0, budget.grown_mb())))
@@ -114,7 +115,7 @@ class Linearizable(Checker):
                 losses = (
                     find_lost_operations(partition.key, partition.operations, model, since) for partition in violated
                 )
-                part.losses = [loss for loss in losses if loss is not None]
+                part.losses = list(filter(None, (loss and without_lost_deletes(loss, model) for loss in losses)))
         elif self.linearization and not violated and not undecided:
             from rashomon.harness.checkers.linearizable.linearization import linearize_partitions  # slow to import
 

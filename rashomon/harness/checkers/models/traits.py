@@ -39,6 +39,8 @@ class ModelTraits(NamedTuple):
     """The import path of the function that finds the acknowledged writes that a replica lacks after healing. See
     `rashomon.harness.checkers.run.missing_updates`.
     """
+    reports_resurrected_keys: bool = False
+    """Whether a lost delete is reported as a resurrected key, and is therefore not counted as a lost write."""
     doubt_guess: str | None = None
     """The import path of a function `(record, limits)` that gives a second opinion on a violation when the model was
     guessed.

@@ -13,8 +13,8 @@ from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.traits import load_part, traits_of
 from rashomon.harness.checkers.run.final_reads import final_reads_begin
 from rashomon.harness.history.events import Event
-from rashomon.harness.history.functions import RETURNS_VALUE, SETS_VALUE, UPDATES
-from rashomon.harness.history.operations import HistoryOperation, end_of, pair_events
+from rashomon.harness.history.functions import DELETE, RETURNS_VALUE, SETS_VALUE, UPDATES
+from rashomon.harness.history.operations import HistoryOperation, end_of, pair_events, precedes
 from rashomon.harness.history.values import single_line
 from rashomon.harness.text import counted, list_first
 
@@ -68,7 +68,7 @@ def find_lost_operations(
     path = traits_of(model).lost_operations_rule
     if path is None:
         return None
-    changes = [operation for operation in operations if operation.f in UPDATES and operation.result is not False]
+    changes = [operation for operation in operations if operation.f in UPDATES and _may_have_effect(operation, model)]
     last_reads = [
         operation
         for operation in operations
@@ -80,6 +80,19 @@ def find_lost_operations(
     rule: LossRule = load_part(path)
     count, candidates = rule(FinishedKey(key, operations, changes, last_reads), model)
     return LostOperations(key, count, candidates) if count else None
+
+
+def _may_have_effect(change: HistoryOperation, model: Model) -> bool:
+    return change.result is not False or (change.f == DELETE and not model.pure(change))
+
+
+def without_lost_deletes(loss: LostOperations, model: Model) -> LostOperations | None:
+    """Remove the lost deletes from a loss, with the writes that they had deleted, if the model reports them separately."""
+    last_delete = next((change for change in reversed(loss.candidates) if change.f == DELETE), None)
+    if last_delete is None or not traits_of(model).reports_resurrected_keys:
+        return loss
+    writes = [change for change in loss.candidates if precedes(last_delete, change)]
+    return LostOperations(loss.key, len(writes), writes) if writes else None
 
 
 def describe_lost_operations(losses: Sequence[LostOperations]) -> str:

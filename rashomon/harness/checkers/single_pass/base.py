@@ -54,7 +54,7 @@ class SinglePassChecker(Checker):
 
     def __init__(self) -> None:
         self.findings: list[Finding] = []
-        """The violations found so far, at most `MAX_FINDINGS`."""
+        """The violations found so far. Beyond `MAX_FINDINGS`, only the first of each anomaly is added."""
         self.statistics: dict[str, Any] = {}
 
     @abstractmethod
@@ -106,7 +106,7 @@ class SinglePassChecker(Checker):
         """Record a violation. `proof` lists the operations that prove it, the most important first, since it may be
         truncated.
         """
-        if len(self.findings) >= MAX_FINDINGS:
+        if len(self.findings) >= MAX_FINDINGS and any(finding.anomaly == anomaly for finding in self.findings):
             return
         in_order = sorted(proof[:_MAX_SHOWN], key=lambda operation: operation.began)
         end = max((operation.return_ns for operation in in_order if operation.return_ns is not None), default=None)

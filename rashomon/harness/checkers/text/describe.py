@@ -102,6 +102,7 @@ def seen(value: Any) -> str:
     return shorten(show(value, 10**9), _MAX_LENGTH, end=_MAX_LENGTH - 15)
 
 
+DELETED_KEY_RETURNED = "A deleted key came back."
 REENTRANT_LOCK = (
     "if the holder is allowed to acquire this lock again, check the history with the model "
     "rashomon.harness.checkers.models.lock:ReentrantLock"

@@ -12,7 +12,8 @@ The following is randomized:
   clock drift. This applies only if the campaign's `simulation` sets nothing except `liveness_seconds`.
 - Protocol: a common factor for all timeouts, and sizes such as the snapshot interval.
 - Clients: their number, rate, timeout and retries, and whether they follow the leader.
-- Workload: how many clients share a key and for how long, and the mix of operations.
+- Workload: how many clients share a key and for how long, and the mix of operations. One run in four also deletes keys, if
+  the system and the checkers can.
 - Liveness check: whether the minority is killed, isolated, or cut off in one direction, as far as the campaign has such
   partitions. If the protocol deduplicates requests, `last_requests` is enabled too.
 - Size: from 2 replicas up to the case's number, most often 3, and from 5 seconds up to the case's duration.
@@ -35,7 +36,7 @@ from __future__ import annotations
 from rashomon.harness.explore.subject_kinds import subject_kind
 from rashomon.harness.spec.run import RunSpec
 
-GENERATOR_VERSION = 4
+GENERATOR_VERSION = 5
 """Raise this number when seeds generate other runs, so that a saved seed is not mistaken for the run that failed."""
 
 

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from pydantic import BaseModel
 
 from rashomon.harness.campaign.checks import checker_names
+from rashomon.harness.campaign.defaults import options_for_search
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import CheckerTraits
 from rashomon.harness.explore.generate.option_values import randomize_options, run_rng
@@ -17,6 +18,7 @@ from rashomon.node.registry import declared_traits
 
 MIN_SECONDS = 5.0
 MIN_REPLICAS = 3
+_SHARE_WITH_DELETES = 0.25
 
 # In a small cluster each replica is hit more often. Even sizes expose errors in computing majorities.
 CLUSTER_SIZES = (2, 3, 3, 3, 3, 4, 4, 5, 5, 6, 7)
@@ -44,4 +46,6 @@ def randomize_workload(case: RunSpec, has_bursts: bool, seed: int) -> Named:
     needs_distinct_values = has_bursts or any(checker.needs_distinct_values for checker in checkers)
     if needs_distinct_values and "near_values" not in workload.options:
         randomized.options.pop("near_values", None)
+    if run_rng(seed, "deletes").random() < _SHARE_WITH_DELETES:
+        randomized.options.update(options_for_search(case))
     return randomized

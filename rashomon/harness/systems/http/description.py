@@ -11,6 +11,7 @@ from urllib.parse import unquote
 
 from pydantic import BaseModel, ConfigDict, Field, field_validator, model_validator
 
+from rashomon.harness.history.functions import DELETE
 from rashomon.harness.systems.executables.http_pages import MAX_PAGES
 from rashomon.harness.systems.executables.http_templates import OperationTemplate, RequestTemplate
 from rashomon.harness.systems.executables.templates import placeholders_in
@@ -387,9 +388,8 @@ class HttpDescription(BaseModel):
                 )
             saved = _saved_by(step for step in (*self.login, *self.operations.values()) if step.user == operation.user)
             _check_names(operation, options, [*HTTP_ARGUMENTS, *sorted(saved)], place, HTTP_ARGUMENTS)
-            unmet = [operation.unmet_need(needs) for needs in _needs_of(name, self.operations)]
-            if unmet and all(unmet):
-                raise validation_error(f"{name!r} has no {unmet[0]}", "http", *place)
+            if name != DELETE and (problem := self._problem_of_needs(name)):
+                raise validation_error(problem, "http", *place)
             for function in (function for function, names in self._taken_from(name).items() if not names):
                 sentence = (
                     f"{name!r} must use an ID that {function!r} saves, under a name that does not suggest a secret"
@@ -397,6 +397,15 @@ class HttpDescription(BaseModel):
                 raise validation_error(f"{sentence}, as in `save: {{order: id}}`", "http", *place)
         for name, flow in self.flows.items():
             self._check_flow(name, flow, options)
+
+    @property
+    def problem_of_delete(self) -> str | None:
+        """Why the request of `delete` cannot delete one key, or None. That is an error only in a run that sends deletes."""
+        return self._problem_of_needs(DELETE) if DELETE in self.operations else None
+
+    def _problem_of_needs(self, name: str) -> str | None:
+        unmet = [self.operations[name].unmet_need(needs) for needs in _needs_of(name, self.operations)]
+        return f"{name!r} has no {unmet[0]}" if unmet and all(unmet) else None
 
     def _check_flow(self, name: str, flow: Flow, options: Collection[str]) -> None:
         """Reject a step that uses a value that neither `login` nor an earlier step saves."""
@@ -461,4 +470,5 @@ def _needs_of(function: str, described: Collection[str]) -> list[OperationNeeds]
     of the workload's other operations, probably belongs to a user's workload.
     """
     declared = [workload.operation_needs for workload in workloads_with_operation(function)]
-    return [needs[function] for needs in declared if len(needs.keys() & described) >= min(2, len(needs))]
+    telling = set(described) - {DELETE}  # any service may have a delete
+    return [needs[function] for needs in declared if len(needs.keys() & telling) >= min(2, len(needs))]

@@ -88,6 +88,15 @@ class ModelExplainer(Generic[ModelType]):
         """Translate a non-linearizable key to another model, or return None to explain it with this model."""
         return None
 
+    def explain_final_state(
+        self, operations: Sequence[HistoryOperation], final_reads: int | None
+    ) -> Explanation | None:
+        """Explain lasting damage to a non-linearizable key, which its first violations may not show, or return None.
+
+        The explanation's `also_named` is the whole proof, and ends with a read that shows the damage.
+        """
+        return None
+
     def failed_writes_to_suspect(
         self, failed: Sequence[HistoryOperation], values: Collection[Hashable] | None
     ) -> list[HistoryOperation]:

@@ -22,7 +22,7 @@ from rashomon.harness.checkers.linearizable.scheduler import KeyPartition, shoul
 from rashomon.harness.checkers.linearizable.search import SearchProgress
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.user_model import GuardedModel, guard_model, limit_guarded_model
-from rashomon.harness.checkers.result import Finding, sort_findings
+from rashomon.harness.checkers.result import Finding, is_lasting_damage, sort_findings
 from rashomon.harness.checkers.text.describe import did, seconds
 from rashomon.harness.history.gc_pause import garbage_collection_paused
 from rashomon.harness.history.operations import HistoryOperation
@@ -138,6 +138,7 @@ def _explain_here(
         budget = Budget(Limits(share, limits.memory_mb, limits.cancelled))
         with garbage_collection_paused() if partition.result.algorithm == "near-linear" else nullcontext():
             findings = _findings_of_partition(partition, limit_guarded_model(model, budget), budget, final_reads)
+        findings.sort(key=lambda finding: not is_lasting_damage(finding))
         first_findings += findings[:1]
         further_findings += findings[1:]
     return first_findings + sort_findings(further_findings)[: max(0, _MAX_FINDINGS - len(first_findings))]
@@ -150,13 +151,28 @@ def _findings_of_partition(
     view = _view(partition, model, budget)
     view.final_reads = final_reads
     by_subject: dict[frozenset[object], Finding] = {}
+    damage = explainer_of(model).explain_final_state(partition.operations, final_reads)
+    if damage is not None:
+        by_subject[frozenset()] = _finding_of_final_state(partition.key, damage)
     counterexamples = find_counterexamples(view.operations, view.model, view.result, budget)
     for counterexample in islice(counterexamples, _MAX_FINDINGS_PER_KEY):
+        if damage is not None and _is_same_read(counterexample.failing_operation, damage.also_named[-1]):
+            continue
         by_subject.setdefault(_subject(counterexample), _finding(view, counterexample, budget))
     by_sentence: dict[str, Finding] = {}
     for finding in by_subject.values():
         by_sentence.setdefault(finding.sentence, finding)
     return list(by_sentence.values())
+
+
+def _finding_of_final_state(key: str, damage: Explanation) -> Finding:
+    proof = sorted(damage.also_named, key=lambda operation: operation.began)
+    shown = [operation.as_json() for operation in proof]
+    return Finding(_CHECKER, damage.anomaly, damage.sentence, key, shown, damage.also_named[-1].return_ns)
+
+
+def _is_same_read(operation: HistoryOperation, read: HistoryOperation) -> bool:
+    return operation.f == read.f and canonical(operation.result) == canonical(read.result)
 
 
 def _subject(counterexample: Counterexample) -> frozenset[object]:

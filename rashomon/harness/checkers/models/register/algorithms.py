@@ -5,10 +5,11 @@ window that has duplicate values.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.algorithms import ModelAlgorithms, search_both_ways
-from rashomon.harness.checkers.linearizable.decision import PartitionResult, as_result
+from rashomon.harness.checkers.linearizable.decision import PartitionResult, Undecided, as_result
 from rashomon.harness.checkers.linearizable.search import SearchProgress
 from rashomon.harness.checkers.models.model import State
 from rashomon.harness.checkers.models.register.fast import decide, linearize
@@ -16,22 +17,29 @@ from rashomon.harness.checkers.models.register.model import Register
 from rashomon.harness.checkers.models.register.windows import WithInitialState, split_into_windows
 from rashomon.harness.checkers.models.shared.last_operations import search_last_operations
 from rashomon.harness.checkers.models.shared.stale_value import find_stale_value
+from rashomon.harness.history.functions import DELETE
 from rashomon.harness.history.operations import HistoryOperation
 
 
 class RegisterAlgorithms(ModelAlgorithms[Register]):
     def decide_fast(self, operations: Sequence[HistoryOperation], budget: Budget) -> PartitionResult | None:
         initial = self.model.initial()
-        return as_result(decide(operations, initial, budget)) or prove_stale_value(operations, initial, budget)
+        has_deletes = any(operation.f == DELETE for operation in operations)  # the initial value then repeats
+        result = None if has_deletes else as_result(decide(operations, initial, budget))
+        return result or prove_stale_value(operations, initial, budget)
 
     def linearize_fast(self, operations: Sequence[HistoryOperation], budget: Budget) -> list[HistoryOperation]:
+        if any(operation.f == DELETE for operation in operations):
+            raise Undecided("the key was deleted, so its initial value occurs again")
         return linearize(operations, self.model.initial(), budget)
 
     def decide_by_search(
         self, operations: Sequence[HistoryOperation], budget: Budget, progress: SearchProgress
     ) -> PartitionResult:
         originals = {operation.index: operation for operation in operations}
-        return decide_windows(operations, originals, self.model.initial(), budget, progress)
+        translated = self.model.with_deletes_as_writes(operations)
+        result = decide_windows(translated, originals, self.model.initial(), budget, progress)
+        return replace(result, proof=[originals[operation.index] for operation in result.proof])
 
 
 def prove_stale_value(operations: Sequence[HistoryOperation], initial: State, budget: Budget) -> PartitionResult | None:

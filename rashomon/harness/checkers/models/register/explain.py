@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Collection, Hashable, Sequence
 
 from msgspec.structs import replace
@@ -9,13 +10,17 @@ from msgspec.structs import replace
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.abstraction import NEVER_READ
 from rashomon.harness.checkers.linearizable.explain.core import Core, find_core
+from rashomon.harness.checkers.linearizable.explain.explainer import Translation
 from rashomon.harness.checkers.linearizable.explain.prefixes import interval_of
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
+from rashomon.harness.checkers.linearizable.scheduler import KeyPartition
 from rashomon.harness.checkers.models.model import Model, State
 from rashomon.harness.checkers.models.register import sentences
 from rashomon.harness.checkers.models.register.clusters import is_failed_cas, is_writer, observed_values, written_value
+from rashomon.harness.checkers.models.register.deletes import DeletesAsWrites, explain_resurrection
 from rashomon.harness.checkers.models.register.model import Register
 from rashomon.harness.checkers.models.shared.one_value import OneValueExplainer
+from rashomon.harness.history.functions import DELETE
 from rashomon.harness.history.operations import HistoryOperation, end_of
 
 _INITIAL_WIDTH = 200
@@ -27,6 +32,27 @@ class RegisterExplainer(OneValueExplainer[Register]):
 
     def explain(self, violation: Violation) -> Explanation:
         return sentences.explain(violation)
+
+    def translate(self, partition: KeyPartition, budget: Budget) -> Translation | None:
+        originals = {operation.index: operation for operation in (*partition.operations, *partition.failed)}
+        if not any(operation.f == DELETE for operation in originals.values()):
+            return None
+        assert partition.result is not None
+        operations = self.model.with_deletes_as_writes(partition.operations)
+        by_index = {operation.index: operation for operation in operations}
+        failing = partition.result.failing_operation
+        result = dataclasses.replace(
+            partition.result,
+            proof=[by_index[operation.index] for operation in partition.result.proof],
+            failing_operation=failing and by_index[failing.index],
+        )
+        failed = self.model.with_deletes_as_writes(partition.failed)
+        return DeletesAsWrites(operations, failed, self.model, result, originals)
+
+    def explain_final_state(
+        self, operations: Sequence[HistoryOperation], final_reads: int | None
+    ) -> Explanation | None:
+        return explain_resurrection(operations, self.model.initial(), final_reads)
 
     def rank_candidate(
         self, operation: HistoryOperation, failing: HistoryOperation, is_named: bool

@@ -5,8 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+from msgspec.structs import replace
+
 from rashomon.harness.checkers.models.model import Model, State
 from rashomon.harness.checkers.models.traits import ModelTraits
+from rashomon.harness.history.functions import DELETE
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical, describe_unexpected_value, json_value, show
 
@@ -33,7 +36,7 @@ class Register(OneValue):
     """A register that holds a single value, initially null.
 
     A `cas` (compare-and-set) that returns false changes nothing. It is an observation, like a read: at some point during
-    the operation, the register did not hold `from`.
+    the operation, the register did not hold `from`. A `delete` is checked as a write of the initial value.
     """
 
     name = "register"
@@ -41,14 +44,16 @@ class Register(OneValue):
         "read": "returns the current value, which is initially null",
         "write": "sets the register to the value",
         "cas": "the value is [from, to]; sets the register to `to` and returns true if it held `from`, and otherwise false",
+        "delete": "sets the register to its initial value; the result is ignored",
     }
-    changes = ("write", "cas")
+    changes = ("write", "cas", "delete")
     observations = ("read",)
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.register.algorithms:RegisterAlgorithms",
         explainer="rashomon.harness.checkers.models.register.explain:RegisterExplainer",
         lost_operations_rule="rashomon.harness.checkers.run.loss_rules:in_registers",
         missing_updates_rule="rashomon.harness.checkers.run.missing_updates:in_registers",
+        reports_resurrected_keys=True,
         is_preferred_guess=True,
         has_initial_value=True,
         supports_causal_check=True,
@@ -58,6 +63,8 @@ class Register(OneValue):
     def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         if operation.f == "write":
             return [canonical(operation.value)]
+        if operation.f == DELETE:
+            return [self._initial]
         unknown = operation.type == "info"
         if operation.f == "read":
             if unknown or canonical(operation.result) == state:
@@ -71,9 +78,16 @@ class Register(OneValue):
     def problem(self, operation: HistoryOperation) -> str | None:
         if operation.f == "cas":
             return problem_of_cas(operation)
-        if operation.f == "read":
-            return None if operation.value is None else describe_unexpected_value("read", operation.value)
+        if operation.f in ("read", DELETE):
+            return None if operation.value is None else describe_unexpected_value(operation.f, operation.value)
         return None if operation.f == "write" else super().problem(operation)
+
+    def with_deletes_as_writes(self, operations: Sequence[HistoryOperation]) -> list[HistoryOperation]:
+        """Return the operations with each delete replaced by a write of the initial value that has the same index."""
+        return [
+            replace(operation, f="write", value=self.initial_value, result=None) if operation.f == DELETE else operation
+            for operation in operations
+        ]
 
 
 def compare_and_set(state: State, operation: HistoryOperation) -> Sequence[State] | str:

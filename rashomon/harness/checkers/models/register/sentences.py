@@ -34,6 +34,7 @@ from rashomon.harness.checkers.text.describe import (
     who,
 )
 from rashomon.harness.checkers.text.initial_value_hint import initial_value_hint
+from rashomon.harness.history.functions import DELETE
 from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
 
@@ -110,7 +111,9 @@ class _Explainer:
             if is_writer(operation):
                 self.writers_by_value.setdefault(written_value(operation), []).append(operation)
         self.repeated = {value for value, writers in self.writers_by_value.items() if len(writers) > 1}
-        """The values that were written more than once."""
+        """The values that were written more than once. A delete repeats the initial value."""
+        if any(original(writer).f == DELETE for writer in self._writers_in_history(self.initial)):
+            self.repeated.add(self.initial)
         self.first_seen: dict[Hashable, float] = {}
         """For each value, the earliest return of an operation that saw it."""
         for operation in self.history:

@@ -1,0 +1,100 @@
+"""Explains the violations of a register that was deleted: a key that has returned, and stale reads of the deleted value."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from rashomon.harness.checkers.anomalies import RESURRECTED_KEY
+from rashomon.harness.checkers.linearizable.explain.explainer import Translation
+from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import are_enough
+from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
+from rashomon.harness.checkers.models.model import State
+from rashomon.harness.checkers.models.register import sentences
+from rashomon.harness.checkers.models.register.clusters import is_writer, written_value
+from rashomon.harness.checkers.models.shared.wording import acknowledged, fact, format_finding, invoked
+from rashomon.harness.checkers.text.describe import DELETED_KEY_RETURNED
+from rashomon.harness.history.functions import DELETE
+from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
+from rashomon.harness.history.values import canonical
+
+
+def explain_resurrection(
+    operations: Sequence[HistoryOperation], initial: State, final_reads: int | None
+) -> Explanation | None:
+    """Explain a key that has a value for good, although an acknowledged delete followed every write of that value.
+
+    As for a lost write, all final reads must show this. A write that was acknowledged after the delete is lost instead.
+    """
+    deletes = [operation for operation in operations if operation.f == DELETE and operation.type == "ok"]
+    reads = [operation for operation in operations if operation.f == "read" and operation.type == "ok"]
+    if not (deletes and reads) or (value := canonical(reads[-1].result)) == initial:
+        return None
+    delete = deletes[-1]
+    writes = [operation for operation in operations if is_writer(operation)]
+    sources = [write for write in writes if written_value(write) == value]
+    if not sources or any(write.type == "ok" and precedes(delete, write) for write in writes):
+        return None
+    shown = [read for read in reads if canonical(read.result) == value]
+    evidence = [max(sources, key=end_of)]
+    if not precedes(evidence[0], delete):
+        evidence.append(min(shown, key=end_of))
+        if len(sources) > 1 or not precedes(evidence[-1], delete):
+            return None
+    last_other = max((read for read in reads if canonical(read.result) != value), key=end_of, default=None)
+    if last_other is not None and final_reads is not None and end_of(last_other) > final_reads:
+        return None
+    returned = [read for read in shown if precedes(delete, read) and (last_other is None or precedes(last_other, read))]
+    if not are_enough(returned, final_reads):
+        return None
+    evidence.append(delete)
+    if last_other is not None and canonical(last_other.result) == initial and last_other.began > delete.began:
+        evidence.append(last_other)
+    evidence.append(returned[0])
+    ending = "Every later read returned that value too."
+    sentence = format_finding(DELETED_KEY_RETURNED, *map(_describe, evidence), ending)
+    return Explanation(RESURRECTED_KEY, sentence, tuple(evidence))
+
+
+def _describe(operation: HistoryOperation) -> str:
+    if operation.f == "read":
+        return fact(operation)
+    return acknowledged(operation) if operation.type == "ok" else invoked(operation)
+
+
+@dataclass
+class DeletesAsWrites(Translation):
+    """A register whose deletes are translated to writes of its initial value."""
+
+    original_by_index: dict[int, HistoryOperation]
+
+    def evidence_for(self, operation: HistoryOperation) -> HistoryOperation | None:
+        return None
+
+    def explain(self, violation: Violation, shown: Sequence[HistoryOperation]) -> Explanation:
+        return self._deleted_value_read(violation) or sentences.explain(violation, self._original)
+
+    def _original(self, operation: HistoryOperation) -> HistoryOperation:
+        return self.original_by_index[operation.index]
+
+    def _deleted_value_read(self, violation: Violation) -> Explanation | None:
+        """Explain a read of a value that was written once, after a delete had been acknowledged or seen."""
+        *earlier, late = sorted(violation.core, key=lambda operation: operation.began)
+        if late.f != "read" or not earlier:
+            return None
+        value, initial = canonical(late.result), self.model.initial()
+        writes = [operation for operation in self.operations if is_writer(operation)]
+        sources = [write for write in writes if written_value(write) == value]
+        witness = earlier[-1]
+        if value == initial or len(sources) != 1 or not precedes(witness, late):
+            return None
+        removals = [witness]
+        if witness.f == "read" and canonical(witness.result) == initial:
+            removals = [write for write in writes if written_value(write) == initial and not precedes(witness, write)]
+        removals = list(map(self._original, removals))
+        if not removals or any(removal.f != DELETE for removal in removals):
+            return None
+        named = {*map(self._original, (*sources, *violation.core)), removals[-1]}
+        evidence = sorted(named, key=lambda operation: operation.began)
+        sentence = format_finding("A read returned a value that had already been deleted.", *map(_describe, evidence))
+        return Explanation("stale read", sentence, tuple(evidence))
