@@ -20,6 +20,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
+from rashomon.harness.checkers.anomalies import RESURRECTED_KEY
 from rashomon.harness.checkers.checker import Checker, CheckerTraits, CheckOptions
 from rashomon.harness.checkers.result import CheckResult, Finding, Verdict, worst
 from rashomon.harness.checkers.run.assertions import Assertions
@@ -107,12 +108,14 @@ def _problem_of_operations_in_run(history: Sequence[Event], options: CheckOption
 # ---- the end of a run
 
 
-def condition_event(condition: str, problem: str | None, finding: Finding | None = None) -> Event:
+def condition_event(condition: str, problem: str | None, finding: Finding | None = None, *others: Finding) -> Event:
     """Return the history event that records a condition. It is met if there is neither a problem nor a finding."""
     event: dict[str, Any] = {"type": "info", "process": HARNESS, "f": _CONDITION, "condition": condition}
     if finding is None:
         return {**event, "value": problem or condition, "is_met": problem is None}
     proof = {"anomaly": finding.anomaly, "of_key": finding.key, "operations": finding.operations}
+    if others:
+        event["others"] = [condition_event(condition, None, other) for other in others]
     return {**event, "value": finding.sentence, "is_met": False, **proof}
 
 
@@ -123,7 +126,7 @@ class Conditions(Checker):
 
     name = "conditions"
     question = "Did the operations work, and was the data there after healing, on every replica?"
-    traits = CheckerTraits(shown_by_final_reads=(UNREADABLE_KEY, REPLICA_BEHIND, LOST_WRITE))
+    traits = CheckerTraits(shown_by_final_reads=(UNREADABLE_KEY, REPLICA_BEHIND, LOST_WRITE, RESURRECTED_KEY))
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         unmet = list(self._unmet_after_healing(history, options)) if options.verifies_recovery else []
@@ -144,9 +147,18 @@ class Conditions(Checker):
                 sentence = "the run ended before its recovery was verified, so it may have missed a lost write"
                 yield CheckResult(self.name, "unknown", sentence, unmet=condition)
             elif "anomaly" in event:
-                text, operations = str(event["value"]), list(event["operations"])
-                finding = Finding(self.name, event["anomaly"], text, event["of_key"], operations, event["time"])
-                yield CheckResult(self.name, "violation", first_line(text), [finding], unmet=condition)
+                findings = [
+                    Finding(
+                        self.name,
+                        proof["anomaly"],
+                        str(proof["value"]),
+                        proof["of_key"],
+                        list(proof["operations"]),
+                        event["time"],
+                    )
+                    for proof in (event, *event.get("others", ()))
+                ]
+                yield CheckResult(self.name, "violation", first_line(findings[0].sentence), findings, unmet=condition)
             elif not event["is_met"]:
                 yield CheckResult(self.name, "unknown", str(event["value"]), unmet=condition)
 
