@@ -18,6 +18,7 @@ from rashomon.harness.campaign.axes import (
     parse_workload,
 )
 from rashomon.harness.campaign.check_point import check_point
+from rashomon.harness.campaign.checker_fit import check_checker_fit
 from rashomon.harness.campaign.client_placement import with_clients_for_all_replicas
 from rashomon.harness.campaign.defaults import complete_case, complete_scenario, default_workload
 from rashomon.harness.campaign.expectation import Expectation, check_anomaly_names, parse_expectation
@@ -190,7 +191,7 @@ def make_cases(
             check_point(case, case.scenario)
         in_system = ignored_in_system(case, system, "systems", system_number)
         in_faults = ignored_in_faults(case, system, "faults", nemesis_number)
-        for setting in (*in_system, *in_faults):
+        for setting in (*in_system, *in_faults, *check_checker_fit(case)):
             on_ignored(setting)
         if case.scenario is not None:
             case = complete_scenario(case, own_keys)

@@ -7,12 +7,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any, TypeVar
 
 from pydantic import BaseModel, ValidationError
 
 from rashomon.harness.campaign.checks import can_check_deletes, checker_names, default_checkers
+from rashomon.harness.campaign.consistency import with_promised_checkers, workload_for_promise
 from rashomon.harness.campaign.promises import with_system_promises
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.anomalies import RESURRECTED_KEY
@@ -23,7 +24,7 @@ from rashomon.harness.simulator.programs.clock_choice import resolve_clock
 from rashomon.harness.spec.run import ChecksSpec, ClientsSpec, FaultChoice, FaultStream, Named, RunSpec
 from rashomon.harness.spec.simulation import SERVER_EMULATION
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.system import System
+from rashomon.harness.systems.system import EVENTUAL, System
 from rashomon.harness.workloads import WORKLOADS, default_candidates
 from rashomon.harness.workloads.flows import FlowsWorkload
 from rashomon.harness.workloads.workload import Workload, WorkloadTraits
@@ -40,7 +41,7 @@ _Chosen = TypeVar("_Chosen", Named, FaultChoice)
 def complete_case(case: RunSpec, system: System) -> RunSpec:
     """Return the case with all defaults filled in for its system, workload, faults, clients and checkers."""
     case = system.with_defaults(case).model_copy(update={"system": _complete(case.system, system.Options)})
-    case = resolve_clock(case)
+    case = with_promised_checkers(resolve_clock(case), system)
     if case.cluster_kind.runs_servers:
         case = case.model_copy(update={"server_emulation": SERVER_EMULATION})
     streams = [_complete_stream(stream) for stream in case.nemesis.streams]
@@ -111,9 +112,10 @@ def default_workload(system: System, machine: str | None) -> Named:
     names = [name for name in default_candidates() if WORKLOADS[name].machine == machine] if machine else []
     default = names[0] if names else system.default_workload
     methods = getattr(system, "methods", None)
-    if methods is None or can_serve(system, default, methods):
-        return Named(name=default)
-    return Named(name=next(iter(_workloads_by_fit(system, methods)), default))
+    if methods is not None and not can_serve(system, default, methods):
+        fitting = _workloads_by_fit(system, methods)
+        default = next(iter([*filter(partial(workload_for_promise, system), fitting), *fitting]), default)
+    return Named(name=workload_for_promise(system, default) or default)
 
 
 def distinct_workloads(system: System) -> list[str]:
@@ -124,7 +126,8 @@ def distinct_workloads(system: System) -> list[str]:
     shared.
     """
     chosen = [default_workload(system, None).name]
-    for name in _workloads_by_fit(system, getattr(system, "methods", None) or set()):
+    fitting = _workloads_by_fit(system, getattr(system, "methods", None) or set())
+    for name in filter(None, map(partial(workload_for_promise, system), fitting)):
         taken = {function for other in chosen for function in functions_of(other)} - {"read", TRANSACTION}
         if name not in chosen and taken.isdisjoint(functions_of(name)):
             chosen.append(name)
@@ -208,6 +211,8 @@ def workload_options(system: System, workload: Named) -> dict[str, Any]:
     model = workload_class.Options
     client = system.client_interface
     defaults = dict(workload_class.defaults_for_client(client.methods) if client and client.methods else {})
+    if system.consistency == EVENTUAL:
+        defaults |= workload_class.eventual_options
     if "odd_values" in model.model_fields and not system.takes_odd_values:
         defaults["odd_values"] = 0.0
     if system.client_interface is not None and workload_class.machine:

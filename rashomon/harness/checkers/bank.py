@@ -16,7 +16,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from rashomon.harness.checkers.checker import CheckOptions
+from rashomon.harness.checkers.checker import CheckerTraits, CheckOptions
 from rashomon.harness.checkers.isolation.models import LEVELS, MODEL_OF
 from rashomon.harness.checkers.isolation.of_runs import Isolation, LevelOptions
 from rashomon.harness.checkers.models.bank import check_transfers, summarize_totals
@@ -44,6 +44,7 @@ class Bank(Isolation):
 
     name = "bank"
     question = "Does every transaction that reads all accounts see the same total?"
+    traits = CheckerTraits(needs_one_of=(TRANSACTION, "transfer"))
     Options = LevelOptions
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:

@@ -254,7 +254,7 @@ class Causal(Checker):
     name = "causal"
     question = "Was an effect ever seen without its cause?"
     valid_sentence = "every read is consistent with its causal past"
-    traits = CheckerTraits(needs_distinct_values=True)
+    traits = CheckerTraits(needs_distinct_values=True, needs_one_of=(*READS, "cas"))
 
     def __init__(self, minimize: bool = True) -> None:
         """If `minimize` is true, operations that a finding does not need are removed from it."""
@@ -401,7 +401,9 @@ class Convergent(Causal):
     name = "convergent"
     question = "Do all clients agree on the order of concurrent writes?"
     valid_sentence = "a single order of all writes explains every read"
-    traits = CheckerTraits(needs_distinct_values=True, shown_by_final_reads=("lost write",))
+    traits = CheckerTraits(
+        needs_distinct_values=True, needs_one_of=(*READS, "cas"), shown_by_final_reads=("lost write",)
+    )
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         result = super().check(history, options)

@@ -186,6 +186,12 @@ class CheckerTraits(NamedTuple):
     """
     checks_deletes: bool = False
     """Whether the checker verifies the keys of a register that are deleted. A search sends deletes only if one does."""
+    needs_one_of: tuple[str, ...] = ()
+    """Functions of which a workload must have one, or else the checker's verdict is always `unknown`. Empty for any."""
+    needs_sequential_model: bool = False
+    """Whether the checker works only with a model that has a sequential specification."""
+    unreadable_workloads: tuple[str, ...] = ()
+    """Further built-in workloads whose results the checker cannot read."""
 
 
 class Checker(ABC):

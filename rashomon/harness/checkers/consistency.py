@@ -21,7 +21,7 @@ from typing import Literal, get_args
 from pydantic import Field
 
 from rashomon.harness.checkers.causal import Causal
-from rashomon.harness.checkers.checker import Limits
+from rashomon.harness.checkers.checker import CheckerTraits, Limits
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.models import traits_by_name
@@ -56,6 +56,7 @@ class Consistency(OperationsChecker):
 
     name = "consistency"
     question = "What is the strongest consistency model that holds: linearizable, sequential or causal?"
+    traits = CheckerTraits(needs_sequential_model=True)
     Options = ConsistencyOptions
 
     def __init__(self, at_least: str = "causal") -> None:

@@ -30,7 +30,7 @@ from typing import NamedTuple
 
 from msgspec import structs
 
-from rashomon.harness.checkers.checker import Checker, CheckOptions, Limits
+from rashomon.harness.checkers.checker import Checker, CheckerTraits, CheckOptions, Limits
 from rashomon.harness.checkers.limits import Budget, Stopped
 from rashomon.harness.checkers.models.model import Model, State
 from rashomon.harness.checkers.models.rule_model import RuleModel, describe_missing_specification
@@ -108,6 +108,7 @@ class Sequential(OperationsChecker):
     question = (
         "Is there a single order of all operations that explains every result and preserves each process's order?"
     )
+    traits = CheckerTraits(needs_sequential_model=True)
 
     def check_validated_record(
         self, record: PairedOperations, model: Model, limits: Limits, final_from: float = NEVER

@@ -147,7 +147,7 @@ class Staleness(SinglePassChecker):
 
     name = "staleness"
     question = "How stale were the reads, in milliseconds, and did they stay within the limit if one is set?"
-    traits = CheckerTraits(needs_distinct_values=True, checks_deletes=True)
+    traits = CheckerTraits(needs_distinct_values=True, checks_deletes=True, needs_one_of=tuple(READS))
 
     def __init__(self) -> None:
         super().__init__()

@@ -12,6 +12,8 @@ from rich.markup import escape
 from rich.text import Text
 
 from rashomon.harness.campaign.case_names import without_shared_parts
+from rashomon.harness.campaign.consistency import suggest_eventual_consistency
+from rashomon.harness.campaign.expectation import anomalies_of
 from rashomon.harness.cli.case import print_network, run_case
 from rashomon.harness.cli.check_client import PrintedClientCheck, check_new_clients
 from rashomon.harness.cli.options import is_verbose
@@ -89,9 +91,10 @@ def run_campaign(
     summary = summarize_runs(title, runs, rerun)
     if runner.not_started:
         summary.notes.append(f"{len(runner.not_started)} of {len(cases)} cases were not started.")
-    summary.notes += runner.notes
+    notes = [*runner.notes, *_consistency_advice(cases, runs)[:1]]
+    summary.notes += notes
     _print_table(out, runs)
-    print_plain(out, *runner.notes)
+    print_plain(out, *notes)
     if stories is None and not whole_stories:
         out.print("To see every step of a scenario, select it with --only, or add --story.", style="dim")
     if not is_verbose() and any(run.findings and not run.as_expected for run in runs):
@@ -103,6 +106,16 @@ def run_campaign(
         summary.notes.append(f"Check the client{advice}")
     _write_overview(out, runner)
     return publish(summary, outcome, directory, fields)
+
+
+def _consistency_advice(cases: Sequence[RunSpec], runs: Sequence[RunResult]) -> list[str]:
+    case_by_name = {case.case: case for case in cases}
+    sentences = (
+        suggest_eventual_consistency(case_by_name[run.case], anomalies_of(run.checks))
+        for run in runs
+        if run.case in case_by_name
+    )
+    return list(filter(None, sentences))
 
 
 class _PrintedRunner(CampaignRunner):

@@ -16,13 +16,15 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from rashomon.faults.traits import FaultTraits
+from rashomon.harness.checkers.anomalies import RESURRECTED_KEY
 from rashomon.harness.checkers.flows.checker import FlowsChecker
 from rashomon.harness.checkers.run.conditions import Conditions
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
+from rashomon.harness.checkers.text.describe import DELETED_KEY_RETURNED
 from rashomon.harness.checkers.text.finding_lines import is_invariant
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection, find_injections
-from rashomon.harness.history.functions import OVERWRITES
+from rashomon.harness.history.functions import DELETE, OVERWRITES
 from rashomon.harness.report.fault_timeline import RoleInterval, has_no_majority, read_roles, replica_order
 from rashomon.harness.report.narration.point import CheckedPoint
 from rashomon.harness.report.operations import DisplayedOperation, last_time, read_operations
@@ -80,13 +82,16 @@ class Causes:
         if not finding.operations or self.has_programs or self.has_steps or finding.facts:
             return ""
         last = max(finding.operations, key=lambda operation: operation.call)
+        if finding.anomaly == RESURRECTED_KEY:
+            successor = self._successor(finding.operations, last)
+            return f"{_describe_symptom(finding)}: {successor} took over without the delete" if successor else ""
         if finding.anomaly in _LOST and (successor := self._successor(finding.operations, last)):
             return f"{_LOST[finding.anomaly]} was lost: {successor} took over without it"
         if finding.anomaly in (*_LOST, "stale read"):
             earlier = [operation for operation in finding.operations if (operation.returned or 0) <= last.call]
             write = _last_acknowledged_write(earlier)
             if write and (outage := self._describe_outage(write.replica, write.returned)):
-                return f"{write.replica} acknowledged a write while it {outage}"
+                return f"{write.replica} acknowledged a {DELETE if write.f == DELETE else 'write'} while it {outage}"
             is_lost = finding.anomaly in _LOST and finding.key in self.keys_with_lost_writes
             since = _latest_hindrance(earlier)
             if not is_lost and (outage := self._describe_outage(last.replica, last.call, since)):
@@ -250,7 +255,7 @@ def headline(result: RunResult, causes: Causes, point: CheckedPoint | None = Non
         return cause
     if causes.has_steps or first.checker == FlowsChecker.name:
         return first.lines.headline.rstrip(".")
-    if result.gone:
+    if result.gone and first.anomaly != RESURRECTED_KEY:
         return _first_clause(result.gone)
     if is_invariant(first.checker):
         # The anomaly's name is the rule that was violated. A finding with a single line is too long for a headline.
@@ -261,6 +266,8 @@ def headline(result: RunResult, causes: Causes, point: CheckedPoint | None = Non
 
 
 def _describe_symptom(finding: FindingView) -> str:
+    if finding.anomaly == RESURRECTED_KEY:
+        return DELETED_KEY_RETURNED.rstrip(".")
     return f"{_LOST[finding.anomaly]} was lost" if finding.anomaly in _LOST else capitalize(finding.anomaly)
 
 
@@ -316,7 +323,9 @@ def _last_acknowledged_write(operations: Sequence[DisplayedOperation]) -> Displa
     changes = [
         operation
         for operation in operations
-        if operation.outcome == "ok" and operation.value is not None and not operation.only_reads
+        if operation.outcome == "ok"
+        and (operation.value is not None or operation.f == DELETE)
+        and not operation.only_reads
     ]
     return max(changes, key=lambda operation: operation.returned or 0, default=None)
 

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Sequence
 from pathlib import Path
 
+from rashomon.harness.campaign.checks import is_about_the_run
+from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.clusters.records import state_directory
 from rashomon.harness.files import write_atomically
 from rashomon.harness.sources import is_description_path, source_of
@@ -47,26 +50,32 @@ def mark_passed(system: str, in_virtual_time: bool = False) -> None:
         marker_file(system, FAILED).unlink(missing_ok=True)
 
 
-def mark_failed(system: str, workload: Named, sentence: str, in_virtual_time: bool = False) -> None:
+def mark_failed(
+    system: str, workload: Named, sentence: str, in_virtual_time: bool = False, *, checkers: Sequence[str] = ()
+) -> None:
     write_atomically(
-        marker_file(system, FAILED + _VIRTUAL * in_virtual_time), json.dumps([_workload_key(workload), sentence])
+        marker_file(system, FAILED + _VIRTUAL * in_virtual_time),
+        json.dumps([_workload_key(workload, checkers), sentence]),
     )
 
 
-def known_failure(system: str, workload: Named, in_virtual_time: bool = False) -> str | None:
+def known_failure(
+    system: str, workload: Named, in_virtual_time: bool = False, *, checkers: Sequence[str] = ()
+) -> str | None:
     """Return the description of the bug that the client's last check found, or None.
 
-    The result is also None if that check used a different workload, or if the system's files have changed since.
+    The result is also None if that check used another workload or other checkers, or if the system's files have changed since.
     """
     try:
         stated, sentence = json.loads(marker_file(system, FAILED + _VIRTUAL * in_virtual_time).read_text("utf-8"))
     except (OSError, ValueError):
         return None
-    return str(sentence) if stated == _workload_key(workload) else None
+    return str(sentence) if stated == _workload_key(workload, checkers) else None
 
 
-def _workload_key(workload: Named) -> str:
-    return json.dumps([workload.name, {name: workload.options.get(name) for name in sorted(workload.stated)}])
+def _workload_key(workload: Named, checkers: Sequence[str]) -> str:
+    options = {name: workload.options.get(name) for name in sorted(workload.stated)}
+    return json.dumps([workload.name, options, *(name for name in checkers if not is_about_the_run(CHECKERS[name]))])
 
 
 def has_passed(system: str, in_virtual_time: bool = False) -> bool:

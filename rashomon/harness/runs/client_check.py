@@ -19,8 +19,12 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Literal
 
-from rashomon.harness.campaign.load import Overrides, load_campaign, parse_campaign
+from rashomon.harness.campaign.checks import is_about_the_run
+from rashomon.harness.campaign.load import Overrides, parse_campaign
+from rashomon.harness.checkers import CHECKERS
+from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.run.conditions import STAYED_INSIDE
+from rashomon.harness.checkers.run.liveness import Liveness
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
     EXIT_BAD_INPUT,
@@ -133,7 +137,9 @@ class ClientCheck:
         real_cases = _in_real_time(cases)
         in_virtual_time = not real_cases
         has_passed = checked_clients.has_passed(system, in_virtual_time)
-        if not has_passed and (problem := checked_clients.known_failure(system, cases[0].workload, in_virtual_time)):
+        checkers = _weaker_checks(cases[0].workload, cases).get("checkers", ())
+        problem = checked_clients.known_failure(system, cases[0].workload, in_virtual_time, checkers=checkers)
+        if problem and not has_passed:
             self.show_earlier_failure(system, problem)
             return ClientVerdict(EXIT_VIOLATION, problem)
         if real_cases:
@@ -151,6 +157,7 @@ class ClientCheck:
             "replicas": case.parts or case.replicas,
             "workloads": _stated_workloads(case.workload),
             "clients": case.clients.model_dump(include={"mode", "timeout_seconds", "concurrency"}),
+            "checks": {**_weaker_checks(case.workload, cases), "options": case.checks.options, "assertions": []},
         }
         data = {**read_document(_CLUSTER_CAMPAIGN).data, **stated}
         (check,) = parse_campaign(data, _CLUSTER_CAMPAIGN, is_generated=True)
@@ -209,7 +216,10 @@ class ClientCheck:
         workloads = None if workload is None else _stated_workloads(workload)
         cluster: Literal["simulated"] | None = "simulated" if in_virtual_time else None
         campaign = _EMBEDDED_CAMPAIGN if make_system(system).is_embedded else _CAMPAIGN
-        (case,) = load_campaign(campaign, Overrides(systems=[system], workloads=workloads, cluster=cluster))
+        data = read_document(campaign).data
+        checks = {**data.get("checks", {}), **(_weaker_checks(workload, cases) if workload else {})}
+        overrides = Overrides(systems=[system], workloads=workloads, cluster=cluster)
+        (case,) = parse_campaign({**data, "checks": checks}, campaign, overrides, is_generated=True)
         case = _with_lowest_load(case, cases)
         title = f"{_TITLE} on a single replica" if is_optional else _TITLE
         outcome, directory = self.run_case(title, case)
@@ -221,7 +231,9 @@ class ClientCheck:
             outcome, directory = self.run_case(title, case)
         verdict = self._verdict(case, outcome, directory)
         if verdict.exit_code == EXIT_VIOLATION:
-            checked_clients.mark_failed(system, case.workload, verdict.problem, in_virtual_time)
+            checked_clients.mark_failed(
+                system, case.workload, verdict.problem, in_virtual_time, checkers=case.checks.checkers
+            )
         elif verdict.exit_code == EXIT_AS_EXPECTED:
             checked_clients.mark_passed(system, in_virtual_time)
         if is_optional and verdict.blocks_campaign and not self.interrupt.is_set():
@@ -256,6 +268,19 @@ class ClientCheck:
 
 def _stated_workloads(workload: Named) -> list[Any]:
     return [{workload.name: {name: workload.options[name] for name in workload.stated}}]
+
+
+def _weaker_checks(workload: Named, cases: Sequence[RunSpec]) -> dict[str, Any]:
+    """Return the `checks` of a case that runs this workload without `linearizable`, so that the check of the client reports
+    nothing that the campaign allows. The result is empty if there is no such case.
+    """
+    for case in cases:
+        checks = case.checks
+        is_weaker = checks.checkers and Linearizable.name not in checks.checkers
+        if is_weaker and case.workload.name == workload.name and case.expect != "unknown":
+            checkers = [name for name in checks.checkers if not is_about_the_run(CHECKERS[name])]
+            return {"checkers": checkers or [Liveness.name], "staleness_limit_ms": checks.staleness_limit_ms}
+    return {}
 
 
 def _in_real_time(cases: Sequence[RunSpec]) -> list[RunSpec]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, field_validator, model_validator
 
@@ -163,6 +163,12 @@ class Description(BaseModel):
         "With this key, faults can use the target `leader`, and `clients: {mode: leader}` sends all operations to the leader. "
         "If a sharded system has several leaders, faults target one of them. By default, no replica is treated as the leader.",
     )
+    consistency: Literal["linearizable", "eventual"] = Field(
+        default="linearizable",
+        description="What the system promises for single operations. With `eventual`, stale reads are only measured, while "
+        "lost writes, resurrected keys and replicas that do not catch up are violations. A campaign's `checks.checkers` "
+        "take precedence.",
+    )
     converges: bool = Field(
         default=True,
         description="Whether every replica that serves reads eventually has every acknowledged write. If so, a replica that "
@@ -253,6 +259,14 @@ class Description(BaseModel):
         if bool(self.client) == (self.http is not None):
             raise ValueError(
                 "a system needs exactly one of `client` (a class, as `file.py:Class`) and `http` (HTTP requests)"
+            )
+        return self
+
+    @model_validator(mode="after")
+    def _can_keep_its_promise(self) -> Description:
+        if self.consistency == "eventual" and not self.converges:
+            raise ValueError(
+                "`consistency: eventual` promises that the replicas converge: remove it, or `converges: false`"
             )
         return self
 

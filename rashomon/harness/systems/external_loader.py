@@ -22,7 +22,7 @@ from rashomon.harness.systems.description import (
     program_without_here,
     reject_common_errors,
 )
-from rashomon.harness.systems.external import ExternalSystem
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem
 from rashomon.harness.systems.http.document import DescriptionDocument
 from rashomon.harness.systems.ignored_keys import ignored_keys
 from rashomon.harness.systems.survived_faults import parse_survived_faults
@@ -114,6 +114,9 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     members["assertions"], members["http"] = description.assertions, description.http
     members["runs_scripts"], members["cluster_scripts"] = not description.addresses, description.cluster_scripts
     members["survived_faults"] = parse_survived_faults(description.survives)
+    members["consistency"] = description.consistency
+    is_builtin = path.parent == BUILTIN_SYSTEMS_DIRECTORY.resolve()
+    members["may_promise_less"] = not is_builtin and "consistency" not in description.model_fields_set
     members["record_name"] = description.record_name
     members["is_embedded"] = description.is_embedded
     members["needs_docker"] = bool(description.compose)

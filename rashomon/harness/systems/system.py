@@ -42,6 +42,8 @@ from rashomon.harness.systems.software import Software
 from rashomon.node.machine import Machine
 from rashomon.node.protocol import SERVER, SPARE, Outcome
 
+EVENTUAL = "eventual"
+"""The `consistency` of a system that may return stale reads."""
 HARNESS = "harness"
 """The name of the harness as a network endpoint. Faults never affect its connections. The workload's clients are called
 `client`.
@@ -79,6 +81,10 @@ class System(ABC):
     """The pydantic model of the options that a campaign can set, usually a subclass of `SystemOptions`."""
     roles: tuple[str, ...] = ()
     """The roles that replicas may report in their status. Empty if the roles are unknown."""
+    consistency: str = "linearizable"
+    """What the system promises for single operations: `linearizable` or `eventual`. It selects the default checkers."""
+    may_promise_less: bool = False
+    """Whether the user has a description of the system that does not state its `consistency`."""
     leader_role: str | None = None
     """The `role` that the leader reports in its status, or None if the system has no leader."""
     can_restore_members: bool = False

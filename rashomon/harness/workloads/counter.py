@@ -38,6 +38,7 @@ class Counter(KeyedWorkload):
     operation_needs = {"add": SENDS_KEY, "read": RETURNS_RESULT}
     model = "counter"
     checkers = ("linearizable", "counter", "availability", "faults")
+    eventual_workload = "g-counter"
     Options = CounterOptions
     traits = WorkloadTraits(
         option_values=BUSY_KEYS, more_option_values={"add": (2.0, 10.0), "largest": (1, 1, 3, 1000)}

@@ -162,6 +162,8 @@ class Register(KeyedWorkload):
     }
     model = "register"
     checkers = ("linearizable", "availability", "faults")
+    eventual_checker = "staleness"
+    eventual_options = {"cas": 0.0, "single_write": 1.0}
     Options = RegisterOptions
     traits = WorkloadTraits(
         option_values={

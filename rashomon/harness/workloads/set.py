@@ -66,6 +66,7 @@ class Set(KeyedWorkload):
     }
     model = "set"
     checkers = ("linearizable", "set", "availability", "faults")
+    eventual_workload = "g-set"
     Options = SetOptions
     traits = WorkloadTraits(
         option_values=BUSY_KEYS, more_option_values={**NEAR_VALUES, "add": (4.0, 4.0, 15.0), "remove": (1.0, 4.0)}

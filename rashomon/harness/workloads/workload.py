@@ -187,6 +187,12 @@ class Workload(ABC):
     """Whether a run is `unknown` if no call of some function succeeded, however few calls there were."""
     is_eventual: ClassVar[bool] = False
     """Whether reads may be stale until the quiet period is over. A shrunk run then keeps that period and the final reads."""
+    eventual_checker: ClassVar[str] = ""
+    """The checker that replaces `linearizable` for a system with `consistency: eventual`, if there is one."""
+    eventual_options: ClassVar[Mapping[str, Any]] = {}
+    """The default options for such a system."""
+    eventual_workload: ClassVar[str] = ""
+    """The workload to run instead on such a system, if this workload has no `eventual_checker`."""
     is_for_applications: ClassVar[bool] = False
     """Whether a system with this workload is an application, so that `rashomon explore` tries the steps of a request."""
     record_headlines: ClassVar[Mapping[str, str]] = {}

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from rashomon.harness.checkers.checker import Checker, CheckOptions
+from rashomon.harness.checkers.checker import Checker, CheckerTraits, CheckOptions
 from rashomon.harness.checkers.flows.causes import RaceCause, find_causes
 from rashomon.harness.checkers.flows.details import RACES, RaceDetails
 from rashomon.harness.checkers.flows.evidence import REASON_BY_OVERLAP, is_chance, problems_of_flow
@@ -44,6 +44,7 @@ class FlowsChecker(Checker):
 
     name = "flows"
     question = "Did concurrent requests leave behind what they leave behind one at a time?"
+    traits = CheckerTraits(needs_one_of=("flow",))
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         flows = find_flows(history)

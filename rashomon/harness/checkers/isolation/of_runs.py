@@ -28,7 +28,7 @@ from rashomon.harness.checkers.run.lost_operations import (
 from rashomon.harness.checkers.text.describe import called, round_times, seen, who
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import BadHistory, Event, read_history
-from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.operations import TRANSACTION, HistoryOperation
 from rashomon.harness.history.values import single_line
 from rashomon.node.registry import unknown_name
 
@@ -79,7 +79,7 @@ class Isolation(Checker):
     name = "isolation"
     question = "Which isolation level do the transactions satisfy, and was an acknowledged write lost?"
     Options: ClassVar[type[LevelOptions]] = IsolationOptions
-    traits = CheckerTraits(shown_by_final_reads=("lost write",))
+    traits = CheckerTraits(shown_by_final_reads=("lost write",), needs_one_of=(TRANSACTION,))
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         level, durability = self.options.level, getattr(self.options, "durability", True)

@@ -49,7 +49,7 @@ class Linearizable(Checker):
 
     name = "linearizable"
     question = "Is there a single order of the operations that explains all results and respects real-time order?"
-    traits = CheckerTraits(checks_deletes=True)
+    traits = CheckerTraits(checks_deletes=True, needs_sequential_model=True)
 
     def __init__(self, linearization: bool = False, verdict_only: bool = False) -> None:
         """If `linearization` is true, the result for a valid history includes a linearization.

@@ -17,6 +17,7 @@ from rashomon.harness.checkers.run.final_reads import final_reads_begin
 from rashomon.harness.checkers.run.lost_operations import FinishedKey, LossRule
 from rashomon.harness.checkers.written_values import NO_VALUE, written_value
 from rashomon.harness.history.events import Event
+from rashomon.harness.history.functions import DELETE, READS
 from rashomon.harness.history.operations import HistoryOperation, pair_events, precedes
 from rashomon.harness.history.values import canonical
 
@@ -28,6 +29,18 @@ class ReplicaGap(NamedTuple):
     """The latest final read of the key on the replica that lacks the write."""
     holder: HistoryOperation | None
     """A final read that shows the write on another replica, or None if no replica has it."""
+    earlier: Sequence[HistoryOperation] = ()
+    """The operations which show that the value in `read` is older than `write`, if the finding depends on them."""
+
+    @property
+    def is_resurrection(self) -> bool:
+        """Whether `write` is a delete, and its key has come back instead of only remaining on a replica that lags."""
+        return self.write.f == DELETE and bool(self.earlier)
+
+    @property
+    def may_be_conflict(self) -> bool:
+        """Whether all replicas agree on another write, which a store without causality may have preferred."""
+        return self.holder is None and self.write.f != DELETE and bool(self.earlier)
 
 
 def find_missing_updates(history: Sequence[Event], model: Model) -> list[ReplicaGap]:
@@ -46,6 +59,11 @@ def in_registers(history: Sequence[Event], model: Model) -> Iterator[ReplicaGap]
     """Compare the replicas with each other, because weak consistency lets either of two writes win, even the earlier."""
     for key, operations, changes, reads in _by_key(history, model):
         writers = {canonical(value): write for write in changes if (value := written_value(write)) is not NO_VALUE}
+        if deletes := [change for change in changes if change.f == DELETE]:
+            if resurrections := list(_resurrections(FinishedKey(key, operations, changes, reads))):
+                yield from resurrections
+                continue
+            writers[None] = next((delete for delete in reversed(deletes) if delete.type == "ok"), deletes[-1])
         for read in reads:
             kept = writers.get(canonical(read.result))
             for holder in reads:
@@ -58,7 +76,40 @@ def in_registers(history: Sequence[Event], model: Model) -> Iterator[ReplicaGap]
         begin = min(read.began for read in reads) - 1
         latest = [operation for operation in operations if not operation.is_final or operation in reads]
         for lost in find_missing_causal_writes(latest, begin):
-            yield from (ReplicaGap(key, lost.write, read, None) for read in lost.reads)
+            yield from (ReplicaGap(key, lost.write, read, None, lost.earlier) for read in lost.reads)
+
+
+def _resurrections(history: FinishedKey) -> Iterator[ReplicaGap]:
+    """Yield the final reads of a value that a replica had served and then deleted, unless the reader only missed the delete.
+
+    A delete may lose against any value that its replica had not seen, and an indeterminate write may take effect again.
+    """
+    key, operations, changes, final_reads = history
+    reads = [operation for operation in operations if operation.f in READS and operation.type == "ok"]
+    deletes = [change for change in changes if change.f == DELETE and change.type == "ok"]
+    holder = next((read for read in final_reads if read.result is None), None)
+    for final in (read for read in final_reads if read.result is not None):
+        value = canonical(final.result)
+        sources = [
+            change
+            for change in changes
+            if (written := written_value(change)) is not NO_VALUE and canonical(written) == value
+        ]
+        for delete in deletes:
+            before = (read for read in reads if read.replica == delete.replica and precedes(read, delete))
+            served = next((read for read in before if canonical(read.result) == value), None)
+            if served is None or not sources or not all(precedes(source, delete) for source in sources):
+                continue
+            if holder is None or final.replica == delete.replica or _has_shown_delete(reads, final):
+                yield ReplicaGap(key, delete, final, holder, (sources[-1], served))
+                break
+
+
+def _has_shown_delete(reads: Sequence[HistoryOperation], final: HistoryOperation) -> bool:
+    """Return whether the replica of a final read had returned the same value before, and then null."""
+    own = [read for read in reads if read.replica == final.replica and precedes(read, final)]
+    first = next((read for read in own if canonical(read.result) == canonical(final.result)), final)
+    return any(read.result is None and precedes(first, read) for read in own)
 
 
 def in_collections(history: Sequence[Event], model: Model) -> Iterator[ReplicaGap]:

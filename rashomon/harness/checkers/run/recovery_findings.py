@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from rashomon.harness.checkers.result import Finding
+from rashomon.harness.checkers.anomalies import RESURRECTED_KEY
+from rashomon.harness.checkers.result import Finding, sort_findings
 from rashomon.harness.checkers.run.conditions import LOST_WRITE, REPLICA_BEHIND, UNREADABLE_KEY, Conditions
 from rashomon.harness.checkers.run.missing_updates import ReplicaGap
-from rashomon.harness.checkers.text.describe import called, returned, seen, via, what, who
+from rashomon.harness.checkers.text.describe import DELETED_KEY_RETURNED, called, returned, seen, via, what, who
+from rashomon.harness.history.functions import DELETE
 from rashomon.harness.history.operations import TRANSACTION, HistoryOperation
 from rashomon.harness.history.values import single_line
 from rashomon.harness.text import list_names
@@ -39,10 +41,35 @@ def unreadable_key_finding(
     return _finding(UNREADABLE_KEY, lines, write.key, [write, *failures, working])
 
 
+def missing_update_findings(updates: Sequence[ReplicaGap], recovery_seconds: float) -> list[Finding]:
+    """Return a finding for the missing writes and one for the resurrected keys, as far as there are any. Losses come first."""
+    resurrections = [update for update in updates if update.is_resurrection]
+    others = [update for update in updates if not update.is_resurrection]
+    findings = [missing_update_finding(others, recovery_seconds)] if others else []
+    if resurrections:
+        findings.append(_resurrection_finding(resurrections, recovery_seconds))
+    return sort_findings(findings)
+
+
+def _resurrection_finding(updates: Sequence[ReplicaGap], recovery_seconds: float) -> Finding:
+    key, delete, read, _, (write, served) = updates[0]
+    keys = sorted({update.key for update in updates})
+    lines = [
+        DELETED_KEY_RETURNED,
+        f"{_describe_write(write, key)} was acknowledged at {returned(write)}.",
+        f"{served.replica} returned {seen(served.result)} at {returned(served)}.",
+        f"{what(delete)} was acknowledged at {returned(delete)}.",
+        f"{read.replica} returned {seen(read.result)} at {called(read)}.",
+        f"After {recovery_seconds:g} s without faults, the deleted {describe_keys(keys)} still existed.",
+    ]
+    return _finding(RESURRECTED_KEY, lines, key, [write, served, delete, read])
+
+
 def missing_update_finding(updates: Sequence[ReplicaGap], recovery_seconds: float) -> Finding:
     """Return the finding for writes that were still missing in the last round of final reads."""
-    key, write, read, holder = next((update for update in updates if update.holder is None), updates[0])
+    key, write, read, holder, _ = next((update for update in updates if update.holder is None), updates[0])
     keys = sorted({update.key for update in updates if update.read.replica == read.replica})
+    noun = "changes" if write.f == DELETE else "writes"
     lines = [
         "An acknowledged write was lost."
         if holder is None
@@ -53,7 +80,7 @@ def missing_update_finding(updates: Sequence[ReplicaGap], recovery_seconds: floa
             for shown in (holder, read)
             if shown is not None
         ),
-        f"After {recovery_seconds:g} s without faults, {read.replica} still lacked writes to {describe_keys(keys)}.",
+        f"After {recovery_seconds:g} s without faults, {read.replica} still lacked {noun} to {describe_keys(keys)}.",
     ]
     return _finding(LOST_WRITE if holder is None else REPLICA_BEHIND, lines, key, [write, read, holder or read])
 

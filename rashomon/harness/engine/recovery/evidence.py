@@ -25,7 +25,7 @@ from rashomon.harness.checkers.run.liveness import destroys_data
 from rashomon.harness.checkers.run.missing_updates import ReplicaGap, find_missing_updates
 from rashomon.harness.checkers.run.recovery_findings import (
     describe_keys,
-    missing_update_finding,
+    missing_update_findings,
     unreadable_key_finding,
 )
 from rashomon.harness.engine.recovery.final_reads import RETRY_PAUSE_SECONDS, PatientFinalReads
@@ -34,6 +34,7 @@ from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.history.operations import TRANSACTION, HistoryOperation, pair_events
 from rashomon.harness.history.values import canonical
 from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.system import EVENTUAL, System
 from rashomon.harness.workloads.final_readers import FinalReadRound
 from rashomon.harness.workloads.workload import FinalOperation, keys_of, operation_of, written_keys
 from rashomon.node.machine import Operation
@@ -263,6 +264,8 @@ class VerifiedFinalReads(PatientFinalReads):
         keys = set(super()._keys_with_missing_writes(events, since))
         self._missing = []
         suspects = keys | _keys_with_different_results(events) if self._must_catch_up else set()
+        if self._allows_conflicts:
+            keys.clear()  # the workload's rule assumes that the later of two writes wins
         if self._awaited is not None:
             suspects.intersection_update(self._awaited)
         if suspects and self._stale_seconds < math.inf:
@@ -270,6 +273,8 @@ class VerifiedFinalReads(PatientFinalReads):
             with suppress(BadHistory, TypeError, ValueError):  # the checkers report results of the wrong type
                 missing = find_missing_updates(self._events_of_keys(events, suspects), MODELS[self._workload.model]())
                 self._missing = [gap for gap in missing if gap.key in suspects and gap.read.replica in members]
+        if self._allows_conflicts:
+            self._missing = [gap for gap in self._missing if not gap.may_be_conflict]
         self._has_lagged = self._has_lagged or any(gap.holder for gap in self._missing)
         keys |= {update.key for update in self._missing}
         self._awaited = keys if self._awaited is None else keys.intersection(self._awaited)
@@ -299,9 +304,18 @@ class VerifiedFinalReads(PatientFinalReads):
         return workload.model in MODELS.paths and isolation.get("durability", True) and not is_strict
 
     @cached_property
+    def _allows_conflicts(self) -> bool:
+        """Whether a write may lose against any other write of its key, as under `consistency: eventual`."""
+        has_eventual_checker = self._workload.eventual_checker in self._spec.checks.checkers
+        return has_eventual_checker and self._must_catch_up and self._system.consistency == EVENTUAL
+
+    @cached_property
+    def _system(self) -> System:
+        return make_system(self._spec.system.name, self._spec.system.options, self._spec.machine)
+
+    @cached_property
     def _stale_seconds(self) -> float:
-        system = self._spec.system
-        return make_system(system.name, system.options, self._spec.machine).stale_seconds(system.options)
+        return self._system.stale_seconds(self._spec.system.options)
 
     def _check_missing_updates(self) -> Event:
         if not self._missing and self._refused:
@@ -323,7 +337,7 @@ class VerifiedFinalReads(PatientFinalReads):
         else:
             doubt = self._doubt_about_cluster()
         if doubt is None:
-            return condition_event(CAUGHT_UP, None, missing_update_finding(confirmed, seconds))
+            return condition_event(CAUGHT_UP, None, *missing_update_findings(confirmed, seconds))
         problem = f"{update.read.replica} lacked an acknowledged write to {update.key} after healing, but {doubt}"
         return condition_event(CAUGHT_UP, problem)
 

@@ -100,7 +100,10 @@ def generate_server_run(case: ExploredServers, seed: int) -> RunSpec:
     (run,) = load_entry(entry)
     workload = WORKLOADS[run.workload.name]
     # Where no read may be stale, waiting a minute for a missing write would not change the verdict.
-    is_patient = run.patient_final_reads and bool(run.require or workload.is_eventual or workload.has_transactions())
+    may_be_stale = (
+        workload.is_eventual or workload.has_transactions() or workload.eventual_checker in run.checks.checkers
+    )
+    is_patient = run.patient_final_reads and bool(run.require or may_be_stale)
     changes = {"campaign": case.campaign, "patient_final_reads": is_patient}
     return run.model_copy(update={**changes, **Expectation.from_spec(case).as_spec_fields()})
 

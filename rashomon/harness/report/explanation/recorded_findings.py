@@ -12,6 +12,7 @@ from rashomon.harness.clusters.recording import RecordedTraffic
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operations import pair_events
+from rashomon.harness.report.explanation.deleted_value import MissedDelete, explain_missed_delete, find_missed_delete
 from rashomon.harness.report.explanation.packets.recorded_run import RecordedRun
 from rashomon.harness.report.explanation.replica_states import ReplicaStates
 from rashomon.harness.report.explanation.traffic import seconds
@@ -23,6 +24,7 @@ from rashomon.harness.report.operations import last_time
 _MISSED_WRITES = (
     "stale read",
     "lost write",
+    "resurrected key",
     "order reversed",
     "cas on a stale value",
     "cas refused wrongly",
@@ -39,6 +41,8 @@ _MISSED_WRITES = (
 )
 """The anomalies whose last operation may have missed a write."""
 _REPEATED_WRITES = ("appended twice", "created twice", "dequeued twice", "value from nowhere", "no such place")
+_ALLOW_LAG = ("conditions", "staleness")
+"""The checkers that allow a write to be acknowledged before it is replicated."""
 _MAX_REPEATED = 3
 _MAX_ADDRESSES = 50
 
@@ -85,16 +89,29 @@ class RecordingExplainer:
                 return self._with_addresses(replace(explanation, values=[tracer]))
         if finding.anomaly not in _MISSED_WRITES:
             return None
+        proof = [self._operation_by_index.get(operation.get("index", -1)) for operation in finding.operations]
+        if missed_delete := find_missed_delete(list(filter(None, proof))):
+            return self._explain_missed_delete(missed_delete)
         missed = self._values.missed_write(finding, self._operation_by_index)
         if missed is None and self._values.write_by_tracer:
             return _no_path("the proof has no missed write whose value can be recognized in the traffic")
-        return missed and self._explain_missed(missed)
+        return missed and self._explain_missed(missed, may_lag=finding.checker in _ALLOW_LAG)
 
-    def _explain_missed(self, missed: MissedWrite) -> MessageExplanation | None:
+    def _without_recording(self) -> MessageExplanation:
+        return _no_path(f"the traffic between the replicas was not recorded, because {self._cluster.why_not_recorded}")
+
+    def _explain_missed_delete(self, missed: MissedDelete) -> MessageExplanation | None:
         if (run := self._run) is None:
-            return _no_path(
-                f"the traffic between the replicas was not recorded, because {self._cluster.why_not_recorded}"
-            )
+            return self._without_recording()
+        value = run.follow(missed.tracer) if missed.tracer in self._values.write_by_tracer else None
+        if value is None:
+            return _no_path("the recorded traffic does not have the write of the deleted value")
+        explanation = explain_missed_delete(run, missed, value)
+        return explanation and self._with_addresses(explanation)
+
+    def _explain_missed(self, missed: MissedWrite, may_lag: bool) -> MessageExplanation | None:
+        if (run := self._run) is None:
+            return self._without_recording()
         if missed.write.call_ns <= run.complete_from_ns:
             return _no_path(
                 "only the end of a long run's traffic is kept, here from "
@@ -107,7 +124,7 @@ class RecordingExplainer:
         is_visible = run.visibility.encodings if run.visibility.has_samples else value.messages
         if not (is_visible or is_alone or run.visibility.is_plain):
             return _no_path(_describe_invisible(run))
-        explanation = explain_missed_write(run, missed, value, reader)
+        explanation = explain_missed_write(run, missed, value, reader, may_lag=may_lag)
         served = {operation: run.clients.served(operation) for operation in (missed.write, missed.observer)}
         responses = [
             f"{node} to p{operation.process}'s {operation.f}: {response}"

@@ -45,10 +45,14 @@ class PathCause(NamedTuple):
     messages: Sequence[TracedMessage] = ()
 
 
-def explain_missed_write(run: RecordedRun, missed: MissedWrite, value: SightedValue, reader: str) -> MessageExplanation:
-    """`reader` is the replica that got the request of the operation that has missed the write."""
+def explain_missed_write(
+    run: RecordedRun, missed: MissedWrite, value: SightedValue, reader: str, *, may_lag: bool = False
+) -> MessageExplanation:
+    """`reader` is the replica that got the request of the operation that has missed the write. With `may_lag`, the system
+    is allowed to acknowledge a write before it is replicated, so that is no cause.
+    """
     path = _Path(run, missed, value, reader)
-    cause = path.cause() or PathCause("")
+    cause = path.cause(may_lag) or PathCause("")
     route, messages = path.describe_route()
     changes = path.describe_changes() if cause.line is None else cause.line
     facts = [path.describe_write(), route, changes, path.describe_read()]
@@ -196,10 +200,10 @@ class _Path:
 
     # ---- the cause
 
-    def cause(self) -> PathCause | None:
+    def cause(self, may_lag: bool) -> PathCause | None:
         tests = (
             self._repeated_older,
-            self._too_few_copies,
+            self._never_repaired if may_lag else self._too_few_copies,
             self._election,
             self._lost_by_all,
             self._backlog,
@@ -230,6 +234,17 @@ class _Path:
         verb = "acknowledged" if self.missed.witness is self.missed.write else "exposed"
         when = "before any other replica had it" if len(holders) == 1 else f"when only {_names(holders)} had it"
         return PathCause(f"{self._origin} {verb} the write {when}")
+
+    def _never_repaired(self) -> PathCause | None:
+        """The write did not reach the source after a fault, although a replica that has it never restarted."""
+        holders = self._holders(self._read_end_ns)
+        if all(self.run.states.restart(node, since, self._read_end_ns) for node, since in holders.items()):
+            return None
+        if not (self._read.is_final and self._is_source_known and self._lacks(self._source, self._read_end_ns)):
+            return None
+        fault = self._update(self._source).hindrance()
+        when = f", even after {fault.fault} #{fault.number} had ended" if fault else ""
+        return PathCause(f"the write never reached {self._source}{when}")
 
     @property
     def _is_lost_by_origin(self) -> bool:

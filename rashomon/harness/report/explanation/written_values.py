@@ -80,6 +80,9 @@ class WrittenValues:
         """Return the latest write of a proof that its last operation has missed, or None if that write has no tracer."""
         proof = [operation_by_index.get(operation.get("index")) for operation in finding.operations]
         succeeded = [operation for operation in proof if operation is not None and operation.type == "ok"]
+        if finding.anomaly == "replica behind":  # the last read may be that of a replica which has the write
+            written = set(map(self.tracer_of, succeeded))
+            succeeded = [operation for operation in succeeded if written.isdisjoint(tracers_in(operation.result))]
         if not succeeded:
             return None
         observer = max(succeeded, key=lambda operation: operation.call_ns)

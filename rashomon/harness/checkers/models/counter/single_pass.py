@@ -6,6 +6,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from itertools import accumulate
 
+from rashomon.harness.checkers.checker import CheckerTraits
 from rashomon.harness.checkers.models.shared.wording import action, format_finding
 from rashomon.harness.checkers.single_pass.base import MAX_FINDINGS, KeyHistory, SinglePassChecker
 from rashomon.harness.history.operations import HistoryOperation, precedes
@@ -37,6 +38,7 @@ class CounterChecker(SinglePassChecker):
 
     name = "counter"
     question = "Is every sum that was read possible, given the amounts that were added?"
+    traits = CheckerTraits(unreadable_workloads=("register", "causal", "log", "set"))
 
     def __init__(self) -> None:
         super().__init__()

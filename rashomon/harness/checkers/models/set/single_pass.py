@@ -6,6 +6,7 @@ from collections.abc import Hashable
 from dataclasses import dataclass, field
 from statistics import median
 
+from rashomon.harness.checkers.checker import CheckerTraits
 from rashomon.harness.checkers.models.shared.wording import acknowledged, action, fact, format_finding
 from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
 from rashomon.harness.history.operations import HistoryOperation, precedes
@@ -54,6 +55,7 @@ class SetChecker(SinglePassChecker):
 
     name = "set"
     question = "Is every added element still in the set, and is every removed element absent?"
+    traits = CheckerTraits(unreadable_workloads=("register", "causal", "lin-kv", "write-once", "counter"))
 
     def __init__(self) -> None:
         super().__init__()
