@@ -30,7 +30,7 @@ from typing import NamedTuple
 
 from msgspec import structs
 
-from rashomon.harness.checkers.checker import Checker, CheckOptions, Limits
+from rashomon.harness.checkers.checker import Checker, CheckerTraits, CheckOptions, Limits
 from rashomon.harness.checkers.limits import Budget, Stopped
 from rashomon.harness.checkers.models.model import Model, State
 from rashomon.harness.checkers.models.rule_model import RuleModel, describe_missing_specification
@@ -38,8 +38,9 @@ from rashomon.harness.checkers.models.user_model import guard_model
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.run.final_reads import final_reads_position
 from rashomon.harness.checkers.text.describe import did, who
-from rashomon.harness.checkers.written_values import NO_VALUE, READS, written_value
+from rashomon.harness.checkers.written_values import NO_VALUE, written_value
 from rashomon.harness.history.events import BadHistory, Event
+from rashomon.harness.history.functions import READS
 from rashomon.harness.history.operations import NEVER, HistoryOperation, PairedOperations, pair_events
 from rashomon.harness.history.values import canonical, single_line
 
@@ -107,6 +108,7 @@ class Sequential(OperationsChecker):
     question = (
         "Is there a single order of all operations that explains every result and preserves each process's order?"
     )
+    traits = CheckerTraits(needs_sequential_model=True)
 
     def check_validated_record(
         self, record: PairedOperations, model: Model, limits: Limits, final_from: float = NEVER

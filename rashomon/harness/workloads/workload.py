@@ -64,6 +64,10 @@ class WorkloadTraits:
     """Like `option_values`, but chosen with a separate random stream. Adding an option here does not change the choices
     that existing seeds make from `option_values`.
     """
+    delete_options: Mapping[str, Any] = field(default_factory=dict)
+    """The options that make the workload delete keys. `rashomon explore` adds them if the system and the checkers support
+    deletes.
+    """
 
 
 class OperationNeeds(NamedTuple):
@@ -183,6 +187,12 @@ class Workload(ABC):
     """Whether a run is `unknown` if no call of some function succeeded, however few calls there were."""
     is_eventual: ClassVar[bool] = False
     """Whether reads may be stale until the quiet period is over. A shrunk run then keeps that period and the final reads."""
+    eventual_checker: ClassVar[str] = ""
+    """The checker that replaces `linearizable` for a system with `consistency: eventual`, if there is one."""
+    eventual_options: ClassVar[Mapping[str, Any]] = {}
+    """The default options for such a system."""
+    eventual_workload: ClassVar[str] = ""
+    """The workload to run instead on such a system, if this workload has no `eventual_checker`."""
     is_for_applications: ClassVar[bool] = False
     """Whether a system with this workload is an application, so that `rashomon explore` tries the steps of a request."""
     record_headlines: ClassVar[Mapping[str, str]] = {}
@@ -237,6 +247,10 @@ class Workload(ABC):
     def as_recorded(self, operation: Operation) -> Operation:
         """Return the operation as the history records it. The value may include facts that only the checker needs."""
         return operation
+
+    def recorded_result(self, operation: Operation, result: Any) -> Any:
+        """Return the result of a successful operation as the history records it."""
+        return result
 
     @classmethod
     def with_run_suffix(cls, operation: Operation, suffix: str) -> Operation:
