@@ -185,7 +185,7 @@ class Description(BaseModel):
         description="The system's options and their default values. A campaign overrides them with "
         "`systems: [{my.yaml: {quick: true}}]`. Scripts get each option as an environment variable (`$quick`), HTTP "
         "requests as a placeholder (`{quick}`), and a client class in `self.options`. An option called `isolation` names "
-        "the isolation level of transactions.",
+        "the isolation level of transactions. A list reaches a script as JSON, and a single value counts as a list of one.",
     )
     levels: dict[str, str] = Field(
         default={},
