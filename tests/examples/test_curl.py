@@ -7,8 +7,7 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.examples.candidates import delete_candidates, write_candidates
-from rashomon.harness.examples.candidates import read_candidates, status_candidates, write_candidates
+from rashomon.harness.examples.candidates import delete_candidates, read_candidates, status_candidates, write_candidates
 from rashomon.harness.examples.curl import find_examples
 
 

@@ -183,7 +183,88 @@ def test_the_description_is_learned(init, tmp_path, style, expected):
 
 @pytest.mark.parametrize(
     ("style", "expected"),
-    [("envelope", snapshot()), ("field", snapshot()), ("query", snapshot()), ("raw", snapshot()), ("command", snapshot())],
+    [
+        (
+            "envelope",
+            snapshot(
+                {
+                    "delete": {
+                        "request": "DELETE /kv/{key}",
+                        "acknowledged": [{"body": {"ok": True}}],
+                        "missing": [{"status": 200, "body": {"ok": False, "error": "no such key", "message": None}}],
+                    },
+                    "cas": {
+                        "request": "POST /kv/{key}",
+                        "body": {"value": "{new}", "expected": "{old}"},
+                        "acknowledged": [{"body": {"ok": True}}],
+                        "mismatch": [
+                            {"status": 200, "body": {"ok": False, "error": "mismatch", "message": None}},
+                            {"status": 200, "body": {"ok": False, "error": "no such key", "message": None}},
+                        ],
+                    },
+                }
+            ),
+        ),
+        ("field", snapshot({"delete": {"request": "DELETE /key/{key}", "acknowledged": [{"body": {"": ""}}]}})),
+        (
+            "query",
+            snapshot(
+                {
+                    "delete": {
+                        "request": "GET /delete?key={key}",
+                        "acknowledged": [{"body": {"": "done\n"}}],
+                        "missing": [{"status": 200, "text": "was not found"}],
+                    },
+                    "cas": {
+                        "request": "GET /cas?key={key}&x={new}&y={old}",
+                        "acknowledged": [{"body": {"swapped": True}}],
+                        "mismatch": [{"status": 200, "body": {"swapped": False, "error": None, "message": None}}],
+                        "compares_null": False,
+                    },
+                }
+            ),
+        ),
+        (
+            "raw",
+            snapshot(
+                {
+                    "delete": {
+                        "request": "DELETE /{key}",
+                        "acknowledged": [{"body": {"": ""}}],
+                        "missing": [{"status": 404, "body": {"": ""}}],
+                    },
+                    "cas": {
+                        "request": "PUT /{key}",
+                        "body": "{new}",
+                        "headers": {"If-Match": '"{old}"', "Content-Type": "application/x-www-form-urlencoded"},
+                        "acknowledged": [{"body": {"": ""}}],
+                        "mismatch": [{"status": 412, "body": {"": ""}}],
+                        "compares_null": False,
+                    },
+                }
+            ),
+        ),
+        (
+            "command",
+            snapshot(
+                {
+                    "delete": {
+                        "request": "POST /execute",
+                        "body": {"command": "DEL {key}"},
+                        "acknowledged": [{"body": {"code": 0, "result": 1}}],
+                        "missing": [{"status": 200, "body": {"code": 0, "result": 0, "error": None, "message": None}}],
+                    },
+                    "cas": {
+                        "request": "POST /execute",
+                        "body": {"command": "CAS {key} {old} {new}"},
+                        "acknowledged": [{"body": {"code": 0, "result": 1}}],
+                        "mismatch": [{"status": 200, "body": {"code": 0, "result": 0, "error": None, "message": None}}],
+                        "compares_null": False,
+                    },
+                }
+            ),
+        ),
+    ],
     ids=list(CHANGES),
 )
 def test_a_delete_and_a_compare_and_set_are_learned(init, tmp_path, style, expected):
@@ -196,15 +277,41 @@ def test_a_delete_and_a_compare_and_set_are_learned(init, tmp_path, style, expec
     assert case.workload.options["delete"] == 1
 
 
-def test_a_deleted_key_may_read_differently_from_one_that_was_never_written(init, tmp_path):
-    init("raw", "gone", f"{EXAMPLES['raw']}\n{CHANGES['raw']}")
-    read = learned(tmp_path)["http"]["operations"]["read"]
-    assert (read["results"], read["missing"]) == ({404: None}, [{"status": 410}])
+@pytest.mark.parametrize(
+    ("style", "bug", "pattern"),
+    [
+        ("raw", "gone", {"status": 410, "body": {"": ""}}),
+        ("envelope", "marks-deleted", {"body": {"data.deleted": True}}),
+    ],
+)
+def test_a_deleted_key_may_read_differently_from_one_that_was_never_written(init, tmp_path, style, bug, pattern):
+    init(style, bug, f"{EXAMPLES[style]}\n{CHANGES[style]}")
+    operations = learned(tmp_path)["http"]["operations"]
+    assert "delete" in operations
+    assert operations["read"]["missing"][-1] == pattern
 
 
 @pytest.mark.parametrize(
     ("bug", "f", "line"),
-    [("keeps-deleted", "delete", snapshot()), ("deletes-prefix", "delete", snapshot()), ("ignores-expected", "cas", snapshot())],
+    [
+        (
+            "keeps-deleted",
+            "delete",
+            snapshot("delete       left out: `DELETE /{key}` (line 3): the key kept its value after n1: 204"),
+        ),
+        (
+            "deletes-prefix",
+            "delete",
+            snapshot("delete       left out: `DELETE /{key}` (line 3): it also deletes other keys"),
+        ),
+        (
+            "ignores-expected",
+            "cas",
+            snapshot(
+                "cas          left out: `PUT /{key}` (line 4): the right and a wrong expected value both got n1: 204"
+            ),
+        ),
+    ],
 )
 def test_an_unconfirmed_operation_is_left_out(init, tmp_path, bug, f, line):
     done, _ = init("raw", bug, f"{EXAMPLES['raw']}\n{CHANGES['raw']}")

@@ -75,7 +75,7 @@ class Store:
         if self.bug == "deletes-prefix":
             for other in [other for other in self.values if other.startswith(key)]:
                 del self.values[other]
-        if self.bug != "keeps-deleted":
+        if self.bug not in ("keeps-deleted", "marks-deleted"):
             self.values.pop(key, None)
         return existed
 
@@ -117,6 +117,8 @@ class Store:
             if self.leads:
                 self.values[url.path] = value
             return 200, {"ok": True, "node": int(self.name[1:])}
+        if url.path in self.deleted and url.path in self.values and self.bug == "marks-deleted":
+            return 200, {"ok": True, "data": {"value": self.values[url.path], "deleted": True}}
         if url.path not in self.values:
             return 200, {"ok": False, "error": "no such key"}
         return 200, {"ok": True, "data": {"value": self.values[url.path]}}

@@ -9,7 +9,7 @@ from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.client_interface import NON_OPERATION_METHODS
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem
 from rashomon.harness.systems.system import System
-from rashomon.harness.workloads import WORKLOADS
+from rashomon.harness.workloads import WORKLOADS, make_workload
 
 
 def describe_unknown_operations(specs: Sequence[RunSpec], systems_by_name: Mapping[str, System]) -> Iterator[str]:
@@ -39,9 +39,12 @@ def describe_unsent_operations(spec: RunSpec, system: System, sent: Collection[s
     unsent = _described_operations(system).difference(sent)
     if system.path.parent == BUILTIN_SYSTEMS_DIRECTORY.resolve():  # its other methods serve other workloads
         unsent &= _operations_of([spec.workload.name])
+    if not unsent:
+        return []
+    options = make_workload(spec).options
     return [
         f"`{operation}` (set the workload's option `{operation}: 1`)"
-        if spec.workload.options.get(operation) == 0
+        if getattr(options, operation, None) == 0
         else f"`{operation}`"
         for operation in sorted(unsent)
     ]

@@ -12,6 +12,8 @@ from rashomon.harness.examples.key_probe import KeyProbe, LearnedChange, Unconfi
 from rashomon.harness.examples.requests_search import WorkingRequests, is_valid
 from rashomon.harness.examples.swaps import learn_cas
 
+_UNSAFE_DELETE = "it was not sent, because it has no key, or has words that may select other keys"
+
 
 @dataclass
 class LearnedChanges:
@@ -47,7 +49,7 @@ def learn_changes(
             changes.left_out[f] = reasons[0] if reasons else f"{likely[0]} (line {likely[0].line}): {lack}"
 
     known = [requests.write, requests.read]
-    learn("delete", learn_delete, delete_candidates(deletions, known), deletions, "it may delete more than one key")
+    learn("delete", learn_delete, delete_candidates(deletions, known), deletions, _UNSAFE_DELETE)
     if probe and (delete := changes.by_function.get("delete")):
         probe = probe.describing("delete", delete.operation)
     others = [example for example in examples if example not in (requests.write.example, requests.read.example)]

@@ -2,14 +2,21 @@
 
 from __future__ import annotations
 
+import re
 from functools import partial
 
 from rashomon.harness.examples.candidates import Candidate
 from rashomon.harness.examples.key_probe import SAMPLES, KeyProbe, LearnedChange, Unconfirmed, successful_response
 from rashomon.harness.examples.responses import LearnedKey, may_mean_missing, quote
 from rashomon.harness.examples.sender import Attempt
-from rashomon.harness.systems.http.observed import ObservedResponse, pattern_of_missing_key, specific_pattern
+from rashomon.harness.systems.http.observed import (
+    ObservedResponse,
+    ResponsePattern,
+    pattern_of_missing_key,
+    specific_pattern,
+)
 
+_TOMBSTONE_FIELD = re.compile(r"(?i)delete|tombstone|removed")
 _MAX_FAILURES = 2
 """A store with a bug may restore a key before it is read. Such a delete is still learned, so that a run finds the bug."""
 
@@ -53,7 +60,16 @@ def _delete_keys(probe: KeyProbe, first_key: str) -> tuple[list[ObservedResponse
     raise Unconfirmed(f"the key kept its value after {quote(response)}")
 
 
+def _tombstone_pattern(read: Attempt) -> ResponsePattern | None:
+    """Return a pattern for a response that marks its key as deleted. Such a response may still have the last value."""
+    fields = read.response.fields if read.response else {}
+    marks = {path: True for path, value in fields.items() if value is True and _TOMBSTONE_FIELD.search(path)}
+    return {"body": marks} if marks else None
+
+
 def _lacks_value(value: int, read: Attempt) -> bool:
+    if _tombstone_pattern(read):
+        return True
     if read.outcome.type == "ok":
         return bool(read.outcome.result != value)
     return read.response is not None and may_mean_missing(read.response)
@@ -65,7 +81,7 @@ def _learn_deleted_key(probe: KeyProbe, reads: list[Attempt]) -> list[LearnedKey
         return []
     responses = [read.response for read in reads if read.response]
     operation = probe.http["operations"]["read"]
-    pattern = pattern_of_missing_key(responses, operation["result"])
+    pattern = _tombstone_pattern(reads[0]) or pattern_of_missing_key(responses, operation["result"])
     if pattern:
         probe = probe.describing("read", {**operation, "missing": [*operation.get("missing", []), pattern]})
         written = probe.write_key()  # the pattern must not hide a value
