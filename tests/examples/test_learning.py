@@ -10,10 +10,11 @@ import yaml
 from click.testing import CliRunner
 from inline_snapshot import snapshot
 
+from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.cli.main import main
-from rashomon.harness.examples import requests_search, responses
+from rashomon.harness.examples import key_probe, requests_search, responses
 from tests.support.snapshots import wording
-from tests.support.styled_store import EXAMPLES, Store, server_of
+from tests.support.styled_store import CHANGES, EXAMPLES, Store, server_of
 
 pytestmark = pytest.mark.slow
 
@@ -24,6 +25,7 @@ def init(tmp_path, monkeypatch):
     monkeypatch.setattr(requests_search, "SEARCH_SECONDS", 8.0)
     monkeypatch.setattr(requests_search, "_HOPELESS_SECONDS", 0.0)
     monkeypatch.setattr(responses, "_SETTLING_SECONDS", 0.0)
+    monkeypatch.setattr(key_probe, "_EFFECT_SECONDS", 0.5)
 
     def init(style, bug="", examples=None, answer="y\n"):
         (tmp_path / "README.md").write_text(EXAMPLES[style] if examples is None else examples)
@@ -177,6 +179,146 @@ def test_the_description_is_learned(init, tmp_path, style, expected):
     assert "/shutdown" not in leader.paths
     assert all(key.removeprefix("/kv").lstrip("/").startswith("rashomon-") for key in leader.values)
     assert "rashomon explore store.yaml" in done.output
+
+
+@pytest.mark.parametrize(
+    ("style", "expected"),
+    [
+        (
+            "envelope",
+            snapshot(
+                {
+                    "delete": {
+                        "request": "DELETE /kv/{key}",
+                        "acknowledged": [{"body": {"ok": True}}],
+                        "missing": [{"status": 200, "body": {"ok": False, "error": "no such key", "message": None}}],
+                    },
+                    "cas": {
+                        "request": "POST /kv/{key}",
+                        "body": {"value": "{new}", "expected": "{old}"},
+                        "acknowledged": [{"body": {"ok": True}}],
+                        "mismatch": [
+                            {"status": 200, "body": {"ok": False, "error": "mismatch", "message": None}},
+                            {"status": 200, "body": {"ok": False, "error": "no such key", "message": None}},
+                        ],
+                    },
+                }
+            ),
+        ),
+        ("field", snapshot({"delete": {"request": "DELETE /key/{key}", "acknowledged": [{"body": {"": ""}}]}})),
+        (
+            "query",
+            snapshot(
+                {
+                    "delete": {
+                        "request": "GET /delete?key={key}",
+                        "acknowledged": [{"body": {"": "done\n"}}],
+                        "missing": [{"status": 200, "text": "was not found"}],
+                    },
+                    "cas": {
+                        "request": "GET /cas?key={key}&x={new}&y={old}",
+                        "acknowledged": [{"body": {"swapped": True}}],
+                        "mismatch": [{"status": 200, "body": {"swapped": False, "error": None, "message": None}}],
+                        "compares_null": False,
+                    },
+                }
+            ),
+        ),
+        (
+            "raw",
+            snapshot(
+                {
+                    "delete": {
+                        "request": "DELETE /{key}",
+                        "acknowledged": [{"body": {"": ""}}],
+                        "missing": [{"status": 404, "body": {"": ""}}],
+                    },
+                    "cas": {
+                        "request": "PUT /{key}",
+                        "body": "{new}",
+                        "headers": {"If-Match": '"{old}"', "Content-Type": "application/x-www-form-urlencoded"},
+                        "acknowledged": [{"body": {"": ""}}],
+                        "mismatch": [{"status": 412, "body": {"": ""}}],
+                        "compares_null": False,
+                    },
+                }
+            ),
+        ),
+        (
+            "command",
+            snapshot(
+                {
+                    "delete": {
+                        "request": "POST /execute",
+                        "body": {"command": "DEL {key}"},
+                        "acknowledged": [{"body": {"code": 0, "result": 1}}],
+                        "missing": [{"status": 200, "body": {"code": 0, "result": 0, "error": None, "message": None}}],
+                    },
+                    "cas": {
+                        "request": "POST /execute",
+                        "body": {"command": "CAS {key} {old} {new}"},
+                        "acknowledged": [{"body": {"code": 0, "result": 1}}],
+                        "mismatch": [{"status": 200, "body": {"code": 0, "result": 0, "error": None, "message": None}}],
+                        "compares_null": False,
+                    },
+                }
+            ),
+        ),
+    ],
+    ids=list(CHANGES),
+)
+def test_a_delete_and_a_compare_and_set_are_learned(init, tmp_path, style, expected):
+    done, leader = init(style, examples=f"{EXAMPLES[style]}\n{CHANGES[style]}")
+    assert done.exit_code == 0, done.output
+    operations = learned(tmp_path)["http"]["operations"]
+    assert {f: operations[f] for f in ("delete", "cas") if f in operations} == expected
+    assert leader.deleted and all("rashomon-" in key for key in leader.deleted)
+    (case,) = load_campaign(tmp_path / "break-store.yaml")
+    assert case.workload.options["delete"] == 1
+
+
+@pytest.mark.parametrize(
+    ("style", "bug", "pattern"),
+    [
+        ("raw", "gone", {"status": 410, "body": {"": ""}}),
+        ("envelope", "marks-deleted", {"body": {"data.deleted": True}}),
+    ],
+)
+def test_a_deleted_key_may_read_differently_from_one_that_was_never_written(init, tmp_path, style, bug, pattern):
+    init(style, bug, f"{EXAMPLES[style]}\n{CHANGES[style]}")
+    operations = learned(tmp_path)["http"]["operations"]
+    assert "delete" in operations
+    assert operations["read"]["missing"][-1] == pattern
+
+
+@pytest.mark.parametrize(
+    ("bug", "f", "line"),
+    [
+        (
+            "keeps-deleted",
+            "delete",
+            snapshot("delete       left out: `DELETE /{key}` (line 3): the key kept its value after n1: 204"),
+        ),
+        (
+            "deletes-prefix",
+            "delete",
+            snapshot("delete       left out: `DELETE /{key}` (line 3): it also deletes other keys"),
+        ),
+        (
+            "ignores-expected",
+            "cas",
+            snapshot(
+                "cas          left out: `PUT /{key}` (line 4): the right and a wrong expected value both got n1: 204"
+            ),
+        ),
+    ],
+)
+def test_an_unconfirmed_operation_is_left_out(init, tmp_path, bug, f, line):
+    done, _ = init("raw", bug, f"{EXAMPLES['raw']}\n{CHANGES['raw']}")
+    assert learned(tmp_path)["http"]["operations"].keys() == {"read", "write", "delete", "cas"} - {f}
+    assert [text.strip() for text in done.output.splitlines() if "left out" in text] == [line]
+    assert ("delete" in (tmp_path / "break-store.yaml").read_text()) == (f != "delete")
+    assert "rashomon explore" in done.output
 
 
 def test_nothing_is_sent_to_a_running_cluster_without_consent(init, tmp_path):

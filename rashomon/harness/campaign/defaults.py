@@ -7,26 +7,30 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any, TypeVar
 
 from pydantic import BaseModel, ValidationError
 
-from rashomon.harness.campaign.checks import checker_names, default_checkers
+from rashomon.harness.campaign.checks import can_check_deletes, checker_names, default_checkers
+from rashomon.harness.campaign.consistency import with_promised_checkers, workload_for_promise
 from rashomon.harness.campaign.promises import with_system_promises
 from rashomon.harness.checkers import CHECKERS
+from rashomon.harness.checkers.anomalies import RESURRECTED_KEY
 from rashomon.harness.fault_catalog import FAULTS, with_implied_options
+from rashomon.harness.history.functions import DELETE
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.simulator.programs.clock_choice import resolve_clock
 from rashomon.harness.spec.run import ChecksSpec, ClientsSpec, FaultChoice, FaultStream, Named, RunSpec
 from rashomon.harness.spec.simulation import SERVER_EMULATION
-from rashomon.harness.systems.system import System
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.system import EVENTUAL, System
 from rashomon.harness.workloads import WORKLOADS, default_candidates
 from rashomon.harness.workloads.flows import FlowsWorkload
-from rashomon.harness.workloads.workload import Workload
+from rashomon.harness.workloads.workload import Workload, WorkloadTraits
 from rashomon.node.machine import Operation
 from rashomon.node.machines import MACHINES
-from rashomon.node.registry import UnknownName
+from rashomon.node.registry import UnknownName, declared_traits
 
 SIMULATED_SERVER_RATE = 30.0
 """The default number of operations per second for servers in virtual time, where each operation costs CPU time."""
@@ -37,7 +41,7 @@ _Chosen = TypeVar("_Chosen", Named, FaultChoice)
 def complete_case(case: RunSpec, system: System) -> RunSpec:
     """Return the case with all defaults filled in for its system, workload, faults, clients and checkers."""
     case = system.with_defaults(case).model_copy(update={"system": _complete(case.system, system.Options)})
-    case = resolve_clock(case)
+    case = with_promised_checkers(resolve_clock(case), system)
     if case.cluster_kind.runs_servers:
         case = case.model_copy(update={"server_emulation": SERVER_EMULATION})
     streams = [_complete_stream(stream) for stream in case.nemesis.streams]
@@ -108,9 +112,10 @@ def default_workload(system: System, machine: str | None) -> Named:
     names = [name for name in default_candidates() if WORKLOADS[name].machine == machine] if machine else []
     default = names[0] if names else system.default_workload
     methods = getattr(system, "methods", None)
-    if methods is None or can_serve(system, default, methods):
-        return Named(name=default)
-    return Named(name=next(iter(_workloads_by_fit(system, methods)), default))
+    if methods is not None and not can_serve(system, default, methods):
+        fitting = _workloads_by_fit(system, methods)
+        default = next(iter([*filter(partial(workload_for_promise, system), fitting), *fitting]), default)
+    return Named(name=workload_for_promise(system, default) or default)
 
 
 def distinct_workloads(system: System) -> list[str]:
@@ -121,7 +126,8 @@ def distinct_workloads(system: System) -> list[str]:
     shared.
     """
     chosen = [default_workload(system, None).name]
-    for name in _workloads_by_fit(system, getattr(system, "methods", None) or set()):
+    fitting = _workloads_by_fit(system, getattr(system, "methods", None) or set())
+    for name in filter(None, map(partial(workload_for_promise, system), fitting)):
         taken = {function for other in chosen for function in functions_of(other)} - {"read", TRANSACTION}
         if name not in chosen and taken.isdisjoint(functions_of(name)):
             chosen.append(name)
@@ -132,7 +138,7 @@ def _workloads_by_fit(system: System, methods: Set[str]) -> list[str]:
     """Return the workloads that a client with these methods supports, with the best fit first."""
 
     def fit(name: str) -> tuple[int, int, bool]:
-        functions = set(functions_of(name))
+        functions = set(functions_of(name)) - {DELETE}  # no workload sends it by default
         # Ties go to `list-append`, because it detects more anomalies than `bank`.
         return len(functions & methods), -len(functions - methods), name == "list-append"
 
@@ -205,6 +211,8 @@ def workload_options(system: System, workload: Named) -> dict[str, Any]:
     model = workload_class.Options
     client = system.client_interface
     defaults = dict(workload_class.defaults_for_client(client.methods) if client and client.methods else {})
+    if system.consistency == EVENTUAL:
+        defaults |= workload_class.eventual_options
     if "odd_values" in model.model_fields and not system.takes_odd_values:
         defaults["odd_values"] = 0.0
     if system.client_interface is not None and workload_class.machine:
@@ -222,6 +230,23 @@ def workload_options(system: System, workload: Named) -> dict[str, Any]:
         ):
             defaults["final_reads_per_key"] = 0
     return _with_defaults(model, {**defaults, **workload.options})
+
+
+def options_for_search(case: RunSpec) -> dict[str, Any]:
+    """Return the workload options that a search should add to a loaded case, such as `{"delete": 1}`.
+
+    There are none if the campaign states them, if the system or the checkers may not support deletes, or if the case expects
+    particular anomalies, because a resurrected key would then be a mismatch.
+    """
+    workload_class = WORKLOADS[case.workload.name]
+    options = declared_traits(workload_class, WorkloadTraits).delete_options
+    is_stated = not options.keys().isdisjoint(case.workload.stated)
+    if not options or is_stated or case.machine != workload_class.machine:
+        return {}
+    if case.expected_anomalies and RESURRECTED_KEY not in (*case.expected_anomalies, *case.tolerated_anomalies):
+        return {}
+    can_delete = make_system(case.system.name, case.system.options, case.machine).can_delete
+    return dict(options) if can_delete and can_check_deletes(case) else {}
 
 
 def _complete_clients(case: RunSpec, system: System) -> ClientsSpec:

@@ -62,8 +62,9 @@ from rashomon.harness.checkers.run.final_reads import (
 )
 from rashomon.harness.checkers.single_pass.base import MAX_FINDINGS
 from rashomon.harness.checkers.text.describe import called, returned, via, who
-from rashomon.harness.checkers.written_values import NO_VALUE, READS, ambiguous_keys, problem_of_origin, written_value
+from rashomon.harness.checkers.written_values import NO_VALUE, ambiguous_keys, problem_of_origin, written_value
 from rashomon.harness.history.events import BadHistory, Event
+from rashomon.harness.history.functions import READS
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, pair_events
 from rashomon.harness.history.values import canonical, show, single_line
 
@@ -253,7 +254,7 @@ class Causal(Checker):
     name = "causal"
     question = "Was an effect ever seen without its cause?"
     valid_sentence = "every read is consistent with its causal past"
-    traits = CheckerTraits(needs_distinct_values=True)
+    traits = CheckerTraits(needs_distinct_values=True, needs_one_of=(*READS, "cas"))
 
     def __init__(self, minimize: bool = True) -> None:
         """If `minimize` is true, operations that a finding does not need are removed from it."""
@@ -400,7 +401,9 @@ class Convergent(Causal):
     name = "convergent"
     question = "Do all clients agree on the order of concurrent writes?"
     valid_sentence = "a single order of all writes explains every read"
-    traits = CheckerTraits(needs_distinct_values=True, shown_by_final_reads=("lost write",))
+    traits = CheckerTraits(
+        needs_distinct_values=True, needs_one_of=(*READS, "cas"), shown_by_final_reads=("lost write",)
+    )
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         result = super().check(history, options)

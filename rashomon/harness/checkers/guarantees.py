@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from rashomon.harness.checkers.anomalies import RESURRECTED_KEY
+
 WRITES_KEPT: Final = "writes are kept"
 DELETES_KEPT: Final = "deletes are kept"
 RESULTS_CORRECT: Final = "results are correct"
@@ -43,7 +45,7 @@ _ANOMALIES_BY_GUARANTEE = {
         "two appends behind one value",
         "log position taken twice",
     ),
-    DELETES_KEPT: ("resurrected key", "resurrected element", MISSING_DELETE),
+    DELETES_KEPT: (RESURRECTED_KEY, "resurrected element", MISSING_DELETE),
     INVARIANTS_HOLD: ("broken invariant",),
     ASSERTIONS_HOLD: ("failed assertion",),
     REPLICAS_RECOVER: (

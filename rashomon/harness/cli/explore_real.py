@@ -13,7 +13,9 @@ import yaml
 from rich.console import Console
 from rich.markup import escape
 
+from rashomon.harness.campaign.consistency import suggest_eventual_consistency
 from rashomon.harness.campaign.requirements import check_requirements
+from rashomon.harness.checkers.guarantees import READS_CURRENT
 from rashomon.harness.cli.check_client import PrintedClientCheck, check_new_clients
 from rashomon.harness.cli.options import interruptible, select_cases
 from rashomon.harness.cli.output.ci import (
@@ -42,7 +44,7 @@ from rashomon.harness.explore.real.resume import (
     start_search,
 )
 from rashomon.harness.explore.real.search import Search
-from rashomon.harness.explore.real.subject import Subject, subjects_of
+from rashomon.harness.explore.real.subject import Subject, load_entry, subjects_of
 from rashomon.harness.explore.real.trials import Trial
 from rashomon.harness.explore.saved_searches import describe_retried_seeds
 from rashomon.harness.files import locked
@@ -115,7 +117,7 @@ def explore_real(
                 fields.update(directory=str(directory), resume_notes=notes, interrupted=interrupt.is_set())
                 tables = _consistency_tables(search)
                 fields["consistency"] = consistency_as_json(tables)
-    remarks = [*_describe_regressions(search, runs_before), *_describe_coverage(search)]
+    remarks = [*_describe_regressions(search, runs_before), *_describe_coverage(search), *_suggest_promise(search)]
     printer.print_remaining()
     if not interrupt.is_set():
         client_bugs |= _check_clients_after(out, search, results)
@@ -207,6 +209,15 @@ def _describe_regressions(search: Search, runs_before: int) -> Iterator[str]:
             "The earlier findings still count, because none of the system's known files has changed. If you have changed "
             "the system elsewhere, use --seed to start a new search."
         )
+
+
+def _suggest_promise(search: Search) -> list[str]:
+    """Return the advice to promise less, once, if a system has stale reads that this would allow."""
+    findings = (finding for finding in search.state.findings if finding.guarantee == READS_CURRENT)
+    advice = (
+        suggest_eventual_consistency(load_entry(finding.best.entry)[0], finding.anomalies) for finding in findings
+    )
+    return list(islice(filter(None, advice), 1))
 
 
 def _subjects(out: Console, campaign: Path, only: str | None) -> list[Subject]:

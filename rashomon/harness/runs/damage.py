@@ -12,6 +12,7 @@ from rashomon.harness.checkers.guarantees import (
     LOSSES,
     MISSING_WRITE,
     READS_CURRENT,
+    RESULTS_CORRECT,
     WRITES_KEPT,
     guarantee_of,
     severity_rank,
@@ -49,6 +50,8 @@ def violated_guarantees(spec: RunSpec, checks: Sequence[CheckResult]) -> set[str
         violated |= {item.guarantee, WRITES_KEPT} if item.is_on_lost_key else {item.guarantee}
     if any(check.gone for check in checks):
         violated.add(WRITES_KEPT)
+    if any(check.verdict == "violation" and not check.findings for check in checks):
+        violated.add(RESULTS_CORRECT)
     return violated
 
 

@@ -10,7 +10,7 @@ A guarantee has held under a kind of fault if all of these are true:
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -41,14 +41,16 @@ from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.checkers.staleness import Staleness
 from rashomon.harness.history.events import FINAL_READS, HARNESS, BadHistory, Event
 from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.history.functions import DELETE, OVERWRITES
+from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.report.fault_kinds import NETWORK, NO_FAULT, PAUSE, faults_behind, kinds_of_injections
 from rashomon.harness.run_result import GuaranteeTest, RunGuarantees
 from rashomon.harness.runs.damage import find_damage, violated_guarantees
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS
-from rashomon.harness.workloads.workload import operation_of
+from rashomon.harness.workloads.workload import keys_of, operation_of, written_keys
+from rashomon.node.machine import Operation
 
-_DELETE = "delete"
 _GUARANTEE_BY_CHECKER = {
     ReportedViolations.name: INVARIANTS_HOLD,
     Assertions.name: ASSERTIONS_HOLD,
@@ -70,20 +72,22 @@ class _Activity:
     """The times at which operations succeeded, in nanoseconds."""
 
     first_write: float = math.inf
-    first_delete: float = math.inf
-    """The earliest delete of a written key that was never changed again, and that the final reads have read."""
+    first_lasting_write: float = math.inf
+    """The earliest write that was never overwritten, and that the final reads have read. Any other can be lost unnoticed."""
+    first_lasting_delete: float = math.inf
+    """Likewise for the deletes of written keys."""
     first_read: float = math.inf
     """The first read after a write."""
     last_read: float = -math.inf
-    has_final_reads: bool = False
     harness_events: list[Event] = field(default_factory=list)
 
 
 def _read_activity(spec: RunSpec, history: Sequence[Event]) -> _Activity:
     is_read = WORKLOADS[spec.workload.name].is_read
     activity = _Activity()
-    written: set[str] = set()
+    written_at_by_key: dict[str, int] = {}
     deleted_at_by_key: dict[str, int] = {}
+    finally_read: set[str] = set()
     is_final = False
     for event in history:
         if event.get("process") == HARNESS:
@@ -91,23 +95,38 @@ def _read_activity(spec: RunSpec, history: Sequence[Event]) -> _Activity:
             is_final = is_final or event.get("value") == FINAL_READS
         if event.get("type") not in ("ok", "info") or "key" not in event:
             continue
-        key, time, has_succeeded = event["key"], event["time"], event["type"] == "ok"
+        operation = operation_of(event)
+        time = event["time"]
+        has_succeeded = event["type"] == "ok"
         if is_final:
-            if has_succeeded:
-                activity.has_final_reads = True
-                activity.first_delete = min(activity.first_delete, deleted_at_by_key.get(key, math.inf))
-        elif event["f"] == _DELETE:
-            if has_succeeded and key in written:
-                deleted_at_by_key.setdefault(key, time)
-        elif not is_read(operation_of(event)):
-            deleted_at_by_key.pop(key, None)
-            if has_succeeded and event.get("result") is not False:
-                written.add(key)
+            finally_read.update(keys_of(operation) if has_succeeded else ())
+        elif is_read(operation):
+            if has_succeeded and activity.first_write < time:
+                activity.first_read = min(activity.first_read, time)
+                activity.last_read = time
+        elif operation["f"] == DELETE:
+            if written_at_by_key.pop(operation["key"], None) is not None and has_succeeded:
+                deleted_at_by_key[operation["key"]] = time
+        elif event.get("result") is not False:
+            for key in _overwritten_keys(operation):
+                written_at_by_key.pop(key, None)
+                deleted_at_by_key.pop(key, None)
+            for key in written_keys(operation) if has_succeeded else ():
+                written_at_by_key.setdefault(key, time)
                 activity.first_write = min(activity.first_write, time)
-        elif has_succeeded and written:
-            activity.first_read = min(activity.first_read, time)
-            activity.last_read = time
+    activity.first_lasting_write = _earliest(written_at_by_key, finally_read)
+    activity.first_lasting_delete = _earliest(deleted_at_by_key, finally_read)
     return activity
+
+
+def _overwritten_keys(change: Operation) -> list[str]:
+    if change["f"] == TRANSACTION:
+        return [key for f, key, _ in change["value"] if f == "w"]
+    return [change["key"]] if change["f"] in OVERWRITES else []
+
+
+def _earliest(time_by_key: Mapping[str, int], keys: Set[str]) -> float:
+    return min((time for key, time in time_by_key.items() if key in keys), default=math.inf)
 
 
 class GuaranteeEvidence:
@@ -156,7 +175,7 @@ class GuaranteeEvidence:
         is_durable = self._spec.checks.options.get("isolation", {}).get("durability", True)
         if traits and is_durable and (traits.missing_updates_rule or traits.lost_operations_rule):
             yield WRITES_KEPT
-            if _DELETE in self._workload.Options.model_fields:
+            if DELETE in self._workload.Options.model_fields:
                 yield DELETES_KEPT
         if not {*checkers}.isdisjoint({Staleness.name, *self._workload.checkers_for(self._spec.workload.options)[:1]}):
             yield TRANSACTIONS_ISOLATED if self._workload.has_transactions() else RESULTS_CORRECT
@@ -170,9 +189,10 @@ class GuaranteeEvidence:
     def _tested_kinds(self, guarantee: str) -> list[str]:
         """Return the kinds of fault under which the run could have seen a violation of the guarantee."""
         activity = self._activity
-        if guarantee in _SEEN_BY_FINAL_READS and not activity.has_final_reads:
-            return []
-        exposed_since = activity.first_delete if guarantee == DELETES_KEPT else activity.first_write
+        exposed_since = {
+            WRITES_KEPT: activity.first_lasting_write,
+            DELETES_KEPT: activity.first_lasting_delete,
+        }.get(guarantee, activity.first_write)
         faults = [
             fault
             for fault in self._injections
@@ -190,30 +210,36 @@ class GuaranteeEvidence:
     # ---- whether it saw none
 
     def _has_held(self, guarantee: str, violated: set[str]) -> bool:
+        if not violated:
+            return True  # the run is valid, so it meets all conditions
         if guarantee in violated or not (self._is_met(WORKS_AGAIN) or guarantee in _SEEN_BY_FINAL_READS):
             return False
         if guarantee in _SEEN_IN_ORDER:
             return violated.isdisjoint((*_SEEN_BY_FINAL_READS, *_SEEN_IN_ORDER))
         if guarantee == REPLICAS_RECOVER:
-            return self._has_no_gap(violated, is_held_elsewhere=True)
+            return self._has_no_gap(lambda gap: gap.holder is not None and not gap.is_resurrection)
         if guarantee not in _SEEN_BY_FINAL_READS:
             return True
         has_wrong_data = RESULTS_CORRECT in violated or TRANSACTIONS_ISOLATED in violated
         if has_wrong_data or not self._is_met(DATA_SEEN_AGAIN):
             return False
-        return guarantee == DELETES_KEPT or self._has_no_gap(violated, is_held_elsewhere=False)
+        if guarantee == DELETES_KEPT:
+            return self._has_no_gap(lambda gap: gap.write.f == DELETE)
+        return self._has_no_gap(self._is_lost_write)
+
+    def _is_lost_write(self, gap: ReplicaGap) -> bool:
+        is_allowed = gap.may_be_conflict and not self._promises_current_reads
+        return gap.holder is None and gap.write.f != DELETE and not is_allowed
 
     def _is_met(self, condition: str) -> bool:
         return bool(self._conditions.get(condition, {}).get("is_met"))
 
-    def _has_no_gap(self, violated: set[str], is_held_elsewhere: bool) -> bool:
-        """Return whether no replica lacks a write in the end that another replica has, or else that no replica has."""
-        if not violated:
-            return True  # the verdict `valid` includes this
+    def _has_no_gap(self, counts: Callable[[ReplicaGap], bool]) -> bool:
+        """Return whether the last reads of the replicas lack no change that counts. A finding can stand in for a gap."""
         has_doubt = not self._is_met(CAUGHT_UP) and "anomaly" not in self._conditions.get(CAUGHT_UP, {})
         if has_doubt or self._gaps is None:
             return False
-        return not any((gap.holder is not None) == is_held_elsewhere for gap in self._gaps)
+        return not any(map(counts, self._gaps))
 
     @cached_property
     def _gaps(self) -> list[ReplicaGap] | None:

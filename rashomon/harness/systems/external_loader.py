@@ -7,9 +7,10 @@ import os
 import warnings
 from functools import lru_cache
 from pathlib import Path
-from typing import Any
+from typing import Annotated, Any
 
 from pydantic import (
+    BeforeValidator,
     ValidationError,
     create_model,
 )
@@ -22,7 +23,7 @@ from rashomon.harness.systems.description import (
     program_without_here,
     reject_common_errors,
 )
-from rashomon.harness.systems.external import ExternalSystem
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem
 from rashomon.harness.systems.http.document import DescriptionDocument
 from rashomon.harness.systems.ignored_keys import ignored_keys
 from rashomon.harness.systems.survived_faults import parse_survived_faults
@@ -61,6 +62,17 @@ def _reject_missing_uploads(description: Description, document: Document) -> Non
             raise DocumentError(document.path, line, sentence)
 
 
+def _type_of(default: Any) -> Any:
+    """Return the type of an option. If its default is a list, a single value stands for a list of that value."""
+    if isinstance(default, list):
+        return Annotated[list[Any], BeforeValidator(_as_list)]
+    return type(default)
+
+
+def _as_list(value: Any) -> Any:
+    return [value] if isinstance(value, str | int | float) else value
+
+
 @lru_cache(maxsize=64)
 def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     document = read_document(path, number_keys=("results",), kind=DescriptionDocument)
@@ -92,7 +104,7 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
         raise document.error(sentence, ("run",))
     for key in ignored_keys(description):
         _log.warning("warning: %s", document.error(str(key), key.place))
-    fields: dict[str, Any] = {option: (type(default), default) for option, default in description.options.items()}
+    fields: dict[str, Any] = {option: (_type_of(default), default) for option, default in description.options.items()}
     with warnings.catch_warnings():  # names such as `schema` and `json` shadow only deprecated methods of pydantic
         warnings.simplefilter("ignore", UserWarning)
         options = create_model("Options", __base__=SystemOptions, **fields)
@@ -114,6 +126,9 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     members["assertions"], members["http"] = description.assertions, description.http
     members["runs_scripts"], members["cluster_scripts"] = not description.addresses, description.cluster_scripts
     members["survived_faults"] = parse_survived_faults(description.survives)
+    members["consistency"] = description.consistency
+    is_builtin = path.parent == BUILTIN_SYSTEMS_DIRECTORY.resolve()
+    members["may_promise_less"] = not is_builtin and "consistency" not in description.model_fields_set
     members["record_name"] = description.record_name
     members["is_embedded"] = description.is_embedded
     members["needs_docker"] = bool(description.compose)

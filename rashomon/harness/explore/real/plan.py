@@ -436,6 +436,7 @@ class Plan:
         stated = rng.choice(subject.workloads[workload])
         chooses_keys = KEY_OPTIONS.isdisjoint(stated)
         mixes_keys = chooses_keys and "mixed_keys" in WORKLOADS[workload].Options.model_fields
+        stated = {**subject.added_options(workload, stated), **stated}
         entry = {
             "systems": named(subject.cases[0].system.name, {**randomized, **subject.system_options}),
             "workloads": named(workload, {"mixed_keys": True, **stated} if mixes_keys else stated),

@@ -13,12 +13,22 @@ from typing import Any
 from rashomon.harness.explore.real.entries import WITHOUT_MODEL, faults_of, has_steps, is_value_test, with_faults
 from rashomon.harness.explore.real.plan import KEY_OPTIONS, VALUE_OPTIONS
 from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS, OPTIONAL_SHAPES
-from rashomon.harness.explore.real.subject import Entry, FaultItem, Subject, named, split_named, why_impossible
+from rashomon.harness.explore.real.subject import (
+    SINGLE_WRITE,
+    Entry,
+    FaultItem,
+    Subject,
+    named,
+    split_named,
+    why_impossible,
+)
+from rashomon.harness.history.functions import DELETE
 from rashomon.harness.sources import short_name
 from rashomon.harness.workloads.flows import FlowsWorkload
 
 _CLIENT_NUMBERS = ("concurrency", "rate_per_second", "timeout_seconds")
-_CHOSEN_OPTIONS = {"mixed_keys": True, "cas": 0, "shared_keys": False, "processes_per_key": 1}
+_ADDED_OPTIONS = {DELETE: 1, SINGLE_WRITE: 1}
+_CHOSEN_OPTIONS = {**_ADDED_OPTIONS, "mixed_keys": True, "cas": 0, "shared_keys": False, "processes_per_key": 1}
 """The workload options that a search sets. Only earlier versions set the last two."""
 _SCHEDULE_KEYS = {"every_seconds", "first_seconds", "at_seconds", "trigger"}
 _CHOSEN_KEYS = {*_SCHEDULE_KEYS, "for_seconds", "weight", "target"}
@@ -107,6 +117,8 @@ def _workload(saved: Any, subject: Subject) -> Any:
     if "value_kinds" in options and all(map(VALUE_OPTIONS.isdisjoint, stated)):
         chosen["value_kinds"] = options["value_kinds"]
     closest = next((choice for choice in matching if options == _plain({**chosen, **choice})), (matching or stated)[0])
+    added = subject.added_options(name, closest)
+    chosen = {key: value for key, value in chosen.items() if key not in _ADDED_OPTIONS or key in added}
     if not KEY_OPTIONS.isdisjoint(closest):
         chosen.pop("mixed_keys", None)
     return named(name, {**chosen, **closest})
