@@ -78,6 +78,7 @@ nav:
       - course/availability.md
   - Concepts:
       - concepts/verdicts.md
+      - concepts/consistency-report.md
       - concepts/anomalies.md
       - concepts/comparing-states.md
       - concepts/consistency-models.md

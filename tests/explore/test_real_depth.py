@@ -18,7 +18,7 @@ from rashomon.harness.explore.real.values import Acceptance, describe_left_out, 
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.workloads.value_kinds import value_of_kind
-from tests.explore.test_real_search import LOST, VALID, describe, faults_of, has_strace, play, search_of  # noqa: F401
+from tests.explore.test_real_search import LOST, OPENING, VALID, describe, faults_of, has_strace, play, search_of  # noqa: F401
 
 pytestmark = pytest.mark.slow
 
@@ -39,7 +39,7 @@ def named(cases, name):
     return [case for case in cases if case.nemesis.name == name]
 
 
-@pytest.mark.parametrize(("failover_seconds", "position"), [(1.5, 2), (12, 1)])
+@pytest.mark.parametrize(("failover_seconds", "position"), [(1.5, OPENING - 1), (12, OPENING - 2)])
 def test_a_long_outage_under_load_follows_the_opening(tmp_path, failover_seconds, position):
     search = search_of(describe(tmp_path, "read write add remove role"))
     case = first_pass(search, replace(VALID, failover_seconds=failover_seconds))[position]
@@ -89,8 +89,8 @@ def test_a_test_of_values_that_decides_nothing_is_repeated_once_for_longer(tmp_p
 def test_a_value_that_crashes_a_healthy_replica_becomes_a_finding(tmp_path):
     search, crash = search_of(describe(tmp_path)), replace(LOST, anomalies=["replica crashed"])
     acceptance = learn_acceptance([], has_failed=True)
-    play(search, lambda case: crash if "value_kinds" in case.workload.options else VALID, 7, acceptance)
-    assert [run.verdict for run in search.state.runs] == ["valid"] * 3 + ["violation"] + ["valid"] * 3
+    play(search, lambda case: crash if "value_kinds" in case.workload.options else VALID, OPENING + 4, acceptance)
+    assert [run.verdict for run in search.state.runs] == ["valid"] * OPENING + ["violation"] + ["valid"] * 3
 
 
 def test_the_long_outage_and_the_values_come_early_whichever_faults_are_allowed(tmp_path):
@@ -209,6 +209,15 @@ def test_only_faults_with_a_measured_effect_count_as_covered(tmp_path):
     assert measure_coverage(case, injections, writes) == expected
 
 
+def test_the_coverage_has_only_the_kinds_of_value_that_were_acknowledged(tmp_path):
+    (case,) = load_entry(search_of(describe(tmp_path)).plans[0].with_all_values("register"))
+    writes = [
+        operation(value=value_of_kind("1-kib", 1)),
+        operation(value=value_of_kind("64-kib", 2), type="info"),
+    ]
+    assert measure_coverage(case, [], writes).value_kinds == ["1-kib"]
+
+
 def test_the_coverage_has_three_lines(tmp_path):
     runs = [
         RunCoverage(faults=["kill", "partition"], longest_fault_seconds=22.1, writes_during_fault=40),
@@ -219,7 +228,7 @@ def test_the_coverage_has_three_lines(tmp_path):
         "The longest fault on mine lasted 22.1 s, and up to 5,120 writes succeeded during one fault."
     )
     assert values == snapshot("Values written: small integers, Unicode and strings of 1 and 64 KiB.")
-    assert "latency" in unused and "`survives`" in unused and "kill" not in unused and "upgrade" not in unused
+    assert "clock" in unused and "`survives`" in unused and "kill" not in unused and "upgrade" not in unused
 
 
 def test_a_resumed_test_of_values_still_checks_no_model(tmp_path):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from dataclasses import replace
+from itertools import takewhile
 
 import pytest
 from rich.console import Console
@@ -14,9 +15,20 @@ from rashomon.harness.explore.real.estimate import estimate_first_pass
 from rashomon.harness.explore.real.playbook import SHAPES
 from rashomon.harness.explore.real.resume import STATE, find_resumption
 from rashomon.harness.explore.real.stored_entries import rebuild_entry
-from rashomon.harness.explore.real.subject import subjects_of
+from rashomon.harness.explore.real.subject import load_entry, subjects_of
+from rashomon.harness.report.fault_kinds import planned_kinds
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
-from tests.explore.test_real_search import DUMP, LOST, VALID, after_first_pass, describe, has_strace, play, search_of  # noqa: F401
+from tests.explore.test_real_search import (  # noqa: F401
+    DUMP,
+    LOST,
+    OPENING,
+    VALID,
+    after_first_pass,
+    describe,
+    has_strace,
+    play,
+    search_of,
+)
 
 pytestmark = pytest.mark.slow
 
@@ -30,8 +42,8 @@ def test_every_shape_is_tried_before_a_finding_is_repeated(tmp_path):
     trials = [trial for trial, _ in play(search, lambda case: next(outcomes, VALID), 23)]
     purposes = [trial.purpose for trial in trials]
     before = trials[: purposes.index("repetition")]
-    assert [trial.words for trial in before if trial.purpose == "shape"] == search.plans[0].shapes
-    assert [number for number, purpose in enumerate(purposes) if purpose == "moment"] == [4]
+    assert sorted(trial.words for trial in before if trial.purpose == "shape") == sorted(search.plans[0].shapes)
+    assert [number for number, purpose in enumerate(purposes) if purpose == "moment"] == [OPENING - 1]
     assert not search.untried_shapes()
 
 
@@ -120,18 +132,32 @@ def test_stated_keys_and_times_keep_their_meaning(tmp_path):
 
 
 @pytest.mark.parametrize("misses", [0, 1, 2])
-def test_a_pattern_that_could_not_show_a_stale_read_is_repeated_once_and_then_named(tmp_path, misses):
+def test_a_pattern_that_could_not_show_a_stale_read_is_repeated_once(tmp_path, misses):
     search = search_of(describe(tmp_path))
     shape = "the leader is paused"
     outcomes = iter([replace(VALID, missed_chance="missed")] * misses)
     done = play(search, lambda case: next(outcomes, VALID) if case.nemesis.name == shape else VALID, 8)
     assert len({case.seed for trial, case in done if trial.words == shape}) == (2 if misses else 1)
-    assert search.shapes_without_stale_read_test(0) == ([shape] if misses == 2 else [])
 
 
-@pytest.mark.parametrize(("before_faults", "findings"), [(["lost write"], 1), (["stale read"], 3), ([], 3)])
-def test_an_anomaly_that_needs_no_fault_is_not_a_new_finding_under_each_fault(tmp_path, before_faults, findings):
-    search = search_of(describe(tmp_path))
-    outcomes = dict.fromkeys(["the leader is isolated", "the leader is paused", "the leader is killed"], LOST)
-    play(search, lambda case: replace(outcomes.get(case.nemesis.name, VALID), before_faults=before_faults), 8)
-    assert len(search.state.findings) == findings
+def test_each_kind_of_fault_has_a_short_run_before_the_long_outage(tmp_path):
+    search = search_of(describe(tmp_path, leader="leader_role: leader\nsurvives: [clock, restart]\n"))
+    cases = [load_entry(trial.entry)[0] for trial in search.first_pass()]
+    early = takewhile(lambda case: case.skip_idle_time, cases)
+    assert {kind for case in early for kind in planned_kinds(case)} == {*search.state.fault_kinds[0]} - {"no fault"}
+    assert search.state.fault_kinds[0] == ["no fault", "network", "pause", "crash", "power loss", "restart", "clock"]
+
+
+@pytest.mark.parametrize(
+    ("methods", "stated", "added"),
+    [
+        ("read write delete", {}, {"delete": 1}),
+        ("read write", {}, {"single_write": 1}),
+        ("read write delete", {"delete": 0}, {"single_write": 1}),
+    ],
+)
+def test_a_search_deletes_keys_if_the_client_can(tmp_path, methods, stated, added):
+    search = search_of(describe(tmp_path, methods, leader=""), workloads={"register": stated})
+    entry = search.next_trial().entry
+    assert entry["workloads"] == {"register": {"mixed_keys": True, **added, **stated}}
+    assert rebuild_entry(entry, search.plans[0].subject) == entry

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import hashlib
 import json
+import os
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
+from inline_snapshot import snapshot
 
 from rashomon.harness.cli import explore_real, real_runs
 from rashomon.harness.cli.main import main
@@ -62,16 +65,76 @@ def test_a_finding_is_tried_first_in_a_fresh_checkout_and_after_a_fix(explore, t
     purposes = [trial.purpose for trial in trials if trial.purpose != "values"]
     assert purposes == ["regression", *["shape"] * 4, *["repetition"] * 2]
     assert trials[0].entry == moved
-    assert "resuming after 1 run" in output and len(document["findings"]) == 1
+    assert "resuming after 1 run" in output
+    assert [finding["sightings"][0]["were_all_down"] for finding in document["findings"]] == [False, True]
 
     Path("serve.sh").write_text("sleep 600")
-    for expected in ("serve.sh has changed", "resuming after 2 runs"):
-        trials, document, output = explore(VALID, "--runs", "2")
-        assert [trial.purpose for trial in trials if trial.purpose != "values"] == ["regression", "shape"]
-        assert trials[0].entry == moved
-        assert expected in output and "Seeds that failed before: 1 valid" in output
-        assert (document["exit_code"], document["findings"]) == (0, [])
+    trials, document, output = explore(VALID, "--runs", "7")
+    assert [trial.purpose for trial in trials if trial.purpose != "values"] == [*["recheck"] * 5, *["shape"] * 2]
+    assert {**trials[0].entry, "seeds": moved["seeds"]} == moved
+    assert "serve.sh has changed" in output and output.count("no longer counts") == 2
+    assert (document["exit_code"], document["findings"]) == (0, [])
+    trials, document, output = explore(VALID, "--runs", "4")
+    assert [trial.purpose for trial in trials if trial.purpose != "values"] == [*["regression"] * 3, "shape"]
+    assert "resuming after 7 runs" in output and "Seeds that failed before: 3 valid" in output
+    assert (document["exit_code"], document["findings"]) == (0, [])
     assert [trial.purpose for trial in explore(VALID, "--seed", "1")[0]] == ["shape"]
+
+
+def test_a_finding_counts_until_enough_repeats_with_effective_faults_are_valid(explore):
+    explore(LOST)
+    Path("serve.sh").write_text("sleep 600")
+    trials, document, output = explore(replace(VALID, faults_took_effect=False), "--runs", "7")
+    assert [trial.purpose for trial in trials if trial.purpose != "values"] == [*["recheck"] * 6, "shape"]
+    assert document["exit_code"] == 1
+    _, document, output = explore(VALID, "--runs", "2")
+    assert document["exit_code"] == 1
+    assert snapshot(
+        "Earlier finding 1 (lost write) still counts: it was absent from 2 valid repeats with effective faults, and occurred in 1 of 1 run before the change. It needs 1 more."
+    ) in " ".join(output.split())
+    Path("serve.sh").write_text("sleep 6000")  # another version has to earn its own repeats
+    assert explore(VALID, "--runs", "2")[1]["exit_code"] == 1
+    _, document, output = explore(VALID)
+    assert document["exit_code"] == 0
+    assert "no longer counts: it was absent from 3 valid repeats" in " ".join(output.split())
+    assert "fixed" not in output
+
+
+def test_a_finding_that_survives_a_change_is_a_finding_of_the_new_search(explore):
+    explore(LOST)
+    Path("serve.sh").write_text("sleep 600")
+    trials, document, output = explore(LOST, "--runs", "2")
+    assert [trial.purpose for trial in trials if trial.purpose != "values"] == ["recheck", "shape"]
+    assert "Earlier finding 1 (lost write) occurred again, and is now finding 1." in output
+    assert document["exit_code"] == 1
+
+
+@pytest.mark.parametrize(
+    ("script", "changed", "name"),
+    [
+        ("exec python3 $HERE/store/main.py", "store/log.py", "store"),
+        ('cd "$HERE"; exec python3 -m store', "store/log.py", "store"),
+        ("PYTHONPATH=${HERE} exec python3 -m store", "store/log.py", "store"),
+        ("exec my-server --name $ME", "bin/my-server", "my-server"),
+        ("mkdir data && LEVEL=debug my-server", "bin/my-server", "my-server"),
+        ("exec DIRECTORY/bin/my-server", "bin/my-server", "my-server"),
+        ("cd $HERE; exec python3 -m store", "search.log", None),
+        ("cd $HERE; exec python3 -m store", "results/plan/copy.py", None),
+        ("exec $HERE/bin/my-server", "store/log.py", None),
+    ],
+)
+def test_a_changed_program_is_noticed_and_another_file_is_not(explore, monkeypatch, script, changed, name):
+    for path in map(Path, ("store/main.py", "store/log.py", "bin/my-server", "search.log", "results/plan/copy.py")):
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text("first")
+    Path("bin/my-server").chmod(0o755)
+    monkeypatch.setenv("PATH", str(Path("bin").resolve()), prepend=os.pathsep)
+    run = json.dumps(script.replace("DIRECTORY", str(Path.cwd())))
+    Path("mine.yaml").write_text(Path("mine.yaml").read_text().replace("exec sh $HERE/serve.sh", run))
+    explore(VALID)
+    Path(changed).write_text("second")
+    (note, *_) = explore(VALID)[1]["resume_notes"]
+    assert note.endswith(f": {name} has changed") if name else note.startswith("resuming after 1 run")
 
 
 @pytest.mark.smoke

@@ -33,7 +33,8 @@ pytestmark = pytest.mark.slow
 ARGUMENTS = {"write": ", value", "append": ", value", "add": ", value", "enqueue": ", value", "remove": ", value"}
 DUMP = (("file", "dump"), ("is", "replaced"))
 JOURNAL = (("file", "journal"), ("is", "written"))
-VALID = RunOutcome("valid", "fine", "folder")
+OPENING = 6  # runs: two with an isolated leader, one for each other kind of fault, and a long outage
+VALID = RunOutcome("valid", "fine", "folder", faults_took_effect=True)
 LOST = RunOutcome("violation", "gone", "folder", ["lost write"])
 
 
@@ -233,20 +234,20 @@ def test_each_method_gets_one_meaning(tmp_path, methods, workloads):
 
 def test_a_workload_that_fails_without_faults_is_a_finding_and_gets_no_further_runs(tmp_path):
     search = search_of(describe(tmp_path, "read write append enqueue dequeue role"))
-    done = play(search, lambda case: LOST if case.workload.name == "log" else VALID, 8)
-    assert [trial.purpose for trial, _ in done] == ["shape"] * 3 + ["first try"] * 2 + ["shape"] * 3
-    assert {case.workload.name for _, case in done[5:]} == {"register", "queue"}
+    done = play(search, lambda case: LOST if case.workload.name == "log" else VALID, OPENING + 5)
+    assert [trial.purpose for trial, _ in done] == ["shape"] * OPENING + ["first try"] * 2 + ["shape"] * 3
+    assert {case.workload.name for _, case in done[OPENING + 2 :]} == {"register", "queue"}
     assert (len(search.state.findings), search.outcome().exit_code) == (1, 1)
 
 
 def test_a_workload_that_proves_nothing_makes_the_search_unknown_also_when_it_is_resumed(tmp_path):
     search = search_of(describe(tmp_path, "read write enqueue dequeue role"))
     idle = RunOutcome("unknown", "no enqueue succeeded", "folder", set_aside="operations")
-    play(search, lambda case: idle if case.workload.name == "queue" else VALID, 4)
+    play(search, lambda case: idle if case.workload.name == "queue" else VALID, OPENING + 1)
     search.state.set_aside_earlier_doubts()
     assert search.outcome().exit_code == 2
     assert search.outcome().tallies[0].reason == snapshot(
-        "the only run with the workload queue proved nothing; run 4: no enqueue succeeded"
+        "the only run with the workload queue proved nothing; run 7: no enqueue succeeded"
     )
 
 

@@ -13,7 +13,7 @@ from rashomon.harness.campaign.load import load_campaign, parse_campaign
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real.entries import faults_of
-from rashomon.harness.explore.real.findings import add_finding, count_attempt
+from rashomon.harness.explore.real.findings import count_attempt
 from rashomon.harness.explore.real.resume import campaign_path, new_state, save_state
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import SearchState
@@ -154,7 +154,8 @@ def test_the_client_is_checked_with_as_many_replicas_as_the_search_uses(tmp_path
 def test_a_milder_anomaly_does_not_stand_in_for_a_lost_write(tmp_path):
     search = search_of(tmp_path)
     trial = search.shape(0)
-    finding = add_finding(search.state, trial, RunOutcome("violation", "lost", "run", ["stale read", "lost write"]))
+    search.record(trial, RunOutcome("violation", "lost", "run", ["stale read", "lost write"]))
+    finding = search.state.findings[0]
     assert not count_attempt(finding.best, finding, trial, RunOutcome("violation", "stale", "run", ["stale read"]))
     case = saved_case(search, tmp_path, 0)
     assert (case.expected_anomalies, case.tolerated_anomalies) == (("lost write",), ("stale read",))

@@ -12,7 +12,7 @@ from click.testing import CliRunner
 from rashomon.harness.cli.main import main
 from rashomon.harness.home.app import make_home_app
 from rashomon.harness.home.times import LocalClock
-from rashomon.harness.report import server
+from rashomon.harness.report import server, write_index
 
 MARKUP = '<img src=x onerror="alert(1)">'
 
@@ -148,3 +148,23 @@ def test_a_taken_port_gets_one_sentence(tmp_path):
 def test_the_report_of_a_run_that_could_not_be_executed_says_failed(stored):
     run = stored.run(verdict="unknown", error="n2 did not start")
     assert 'class="badge failed large"' in get(stored.root, f"/nightly/{run.name}/").text
+
+
+def guarantees(outcome="held", anomaly=None):
+    name = "writes are kept"
+    damage = [{"guarantee": name, "anomaly": anomaly, "faults": ["crash"]}] if anomaly else []
+    return {"names": [name], "tests": [{"guarantee": name, "faults": "network", "outcome": outcome}], "damage": damage}
+
+
+def test_the_cells_of_a_campaigns_consistency_report_link_to_the_latest_runs(stored):
+    stored.run(seed=1, guarantees=guarantees("unknown", "replaced by the next run"))
+    held = stored.run(seed=1, guarantees=guarantees())
+    lost = stored.run("lost write", seed=2, guarantees=guarantees("unknown", MARKUP))
+    for directory in (held, lost):
+        (directory / "report.html").touch()
+    for page in (get(stored.root, "/nightly/").text, write_index(held.parent).read_text("utf-8")):
+        cells = re.findall(r'<td data-state="(\w+)"><a href="[^"]*?([^/"]+)/[^/"]*">([^<]*)</a>', page)
+        assert [(state, run, html.unescape(text)) for state, run, text in cells] == [
+            ("held", held.name, "held"),
+            ("violated", lost.name, MARKUP),
+        ]

@@ -25,7 +25,7 @@ from rashomon.harness.checkers.run.loss_effects import is_lost_in_the_end
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.explanation.value_path import ELECTION, NOT_RECEIVED, TOO_FEW_COPIES
-from rashomon.harness.report.fault_kinds import faults_behind, kinds_of_injections
+from rashomon.harness.report.fault_kinds import NETWORK, faults_behind, in_order, kinds_of_injections
 from rashomon.harness.run_result import Damage
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS
@@ -62,6 +62,7 @@ def find_damage(
     classified = list(_classify(spec, checks))
     proves_loss = any(item.anomaly in (*LOSSES, MISSING_WRITE) and not item.is_on_lost_key for item in classified)
     conditions = [finding for check in checks if check.checker == Conditions.name for finding in check.findings]
+    constant_kinds = [NETWORK] if spec.simulation.is_unreliable else []
     damage_by_key: dict[tuple[object, ...], Damage] = {}
     for item in classified:
         is_effect = proves_loss if item.is_on_lost_key else bool(item.finding.caused_by)
@@ -73,7 +74,7 @@ def find_damage(
         damage = Damage(
             guarantee=guarantee,
             anomaly=item.anomaly,
-            faults=kinds_of_injections(faults),
+            faults=in_order([*kinds_of_injections(faults), *constant_kinds]),
             were_all_down=any(_stops_all(fault, spec) for fault in faults),
             cause=_cause_kind(item),
             finding=item.number,

@@ -219,10 +219,12 @@ class RunRecord:
         self, successes: Sequence[int], non_client_events: Sequence[Event], leader_role: str | None
     ) -> str:
         spec = self.spec
-        network, tried = spec.simulation, set()
-        if network.lost or network.duplicated or network.late or network.overtaking or spec.scenario:
+        tried = set()
+        if spec.simulation.is_unreliable or spec.scenario:
             tried.add(NETWORK)
-        if spec.cluster_kind.simulates_protocol and network.liveness_seconds:  # the liveness test kills replicas
+        if (
+            spec.cluster_kind.simulates_protocol and spec.simulation.liveness_seconds
+        ):  # the liveness test kills replicas
             tried |= {CRASH, LEADER}
         system = make_system(spec.system.name, spec.system.options, spec.machine)
         unsent = describe_unsent_operations(spec, system, self.operations.by_function)

@@ -150,6 +150,11 @@ class SimulationSpec(ExtensibleSpec):
         return between
 
     @property
+    def is_unreliable(self) -> bool:
+        """Whether the network loses, duplicates, delays or reorders messages even without a fault."""
+        return bool(self.lost or self.duplicated or self.late or self.overtaking)
+
+    @property
     def mean_latency_ms(self) -> float:
         """The average one-way latency of a message within one site."""
         return self.delay_ms + self.jitter_ms / (2 if self.distribution == "uniform" else 1)

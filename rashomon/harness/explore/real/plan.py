@@ -216,8 +216,8 @@ class Plan:
 
     def _kinds_of(self, shape: str) -> set[str]:
         """Return the kinds of the faults with which a pattern begins."""
-        faults = self._patterns.get(shape, FaultPattern({})).faults
-        return {kind_of_fault(fault, bool(options.get("power"))) for fault, options in faults.items()}
+        items = self._allowed_items(self._patterns[shape].faults) if shape in self._patterns else []
+        return {kind_of_fault(fault, bool(options.get("power"))) for item in items for fault, options in item.items()}
 
     def _shapes_for_other_kinds(self) -> list[str]:
         """Return a short pattern for each kind of fault that neither the first pattern nor those of the services have."""

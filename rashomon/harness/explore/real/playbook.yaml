@@ -56,7 +56,7 @@ shapes:
   one replica connects two sides:
     partition: {shape: bridge}
   all are restarted:
-    kill: {target: all, for_seconds: 0.5}
+    kill: {target: all, power: false, for_seconds: 0.5}
   all lose power:
     kill: {target: all, power: true, for_seconds: 0.5}
   the leader is isolated while all are restarted:

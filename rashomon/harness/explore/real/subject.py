@@ -208,6 +208,8 @@ class Subject:
             return {fault: dict(options)} if self._is_explored_by_default(fault) else None
         for stated in declared:
             max_seconds = stated.pop("for_seconds", math.inf)
+            if "faults" not in self.entry and options.get("power") is False:
+                stated.pop("power", None)  # a system that survives a power loss survives a crash
             fixed = {"power": False, **stated}
             has_conflict = any(fixed.get(name, value) != value for name, value in options.items())
             if not has_conflict and not self._overrides(fault, stated, options):

@@ -1,0 +1,74 @@
+"""The consistency reports of the built-in protocols agree with their documented guarantees. All runs are seeded."""
+
+from __future__ import annotations
+
+import pytest
+
+from rashomon.harness.explore.exploration import CaseResult
+from rashomon.harness.explore.selftest.cases import cases
+from rashomon.harness.explore.simulate_and_check import explore_run
+from rashomon.harness.report.fault_kinds import planned_kinds
+from rashomon.node.protocols import PROTOCOLS
+
+MAX_RUNS = 60
+CASES = [case for case in cases() if case.sort in ("correct", "limit")]
+FIRST_PROMISES = {case.protocol: case for case in reversed(CASES) if case.sort == "correct"}
+
+# The cell in which each known limit of tolerance.yaml has to show, and the guarantees that it leaves intact.
+LIMITS = {
+    "primary-backup(replication=async): the primary dies": ("writes are kept", "crash", ["replicas recover"]),
+    "read-only-replicas: copies lag": ("reads are current", "network", ["writes are kept"]),
+    "primary-backup(reads=any): backups answer what is not acknowledged yet": (
+        "reads are current",
+        "network",
+        ["writes are kept", "replicas recover"],
+    ),
+    "primary-backup: a partition makes two primaries": ("writes are kept", "network", []),
+}
+
+
+def explore_until(case, is_complete):
+    """Return the states of a case's cells by guarantee and kind of fault, as soon as they are complete."""
+    result = CaseResult(case.spec, 1)
+    for seed in range(1, MAX_RUNS + 1):
+        result.add(seed, explore_run(case.spec, seed))
+        table = result.consistency_table()
+        states = {(row.guarantee, cell.faults): cell.state for row in table.rows for cell in row.cells} if table else {}
+        if is_complete(states):
+            return states
+    raise AssertionError(f"incomplete after the seeds 1 to {MAX_RUNS}: {states}")
+
+
+def with_tiers(names, quick):
+    return [pytest.param(name, marks=pytest.mark.slow if name in quick else pytest.mark.long) for name in names]
+
+
+def test_every_protocol_has_a_promise_to_compare():
+    assert FIRST_PROMISES.keys() == set(PROTOCOLS.paths)
+
+
+@pytest.mark.parametrize("protocol", with_tiers(sorted(FIRST_PROMISES), quick=["primary-backup"]))
+def test_a_protocol_holds_what_it_promises_under_each_fault_that_it_tolerates(protocol):
+    case, promise = FIRST_PROMISES[protocol], PROTOCOLS[protocol].consistency
+    expected = {"writes are kept": "held", "replicas recover": "held"}
+    if promise.startswith(("linearizable", "strictly")):
+        expected["reads are current"] = "held"
+    elif promise == "stale reads":
+        expected["reads are current"] = "measured"
+    cells = {(guarantee, kind): state for guarantee, state in expected.items() for kind in planned_kinds(case.spec)}
+
+    states = explore_until(case, lambda states: cells.items() <= states.items())
+
+    assert "violated" not in states.values()
+    assert ("reads are current" in expected) == any(guarantee == "reads are current" for guarantee, _ in states)
+
+
+@pytest.mark.parametrize("title", with_tiers(LIMITS, quick=["read-only-replicas: copies lag"]))
+def test_a_known_limit_stands_in_its_row_and_column(title):
+    (case,) = [case for case in CASES if case.title == title]
+    guarantee, kind, intact = LIMITS[title]
+    cells = {(guarantee, kind): "violated", **{(name, kind): "held" for name in intact}}
+
+    states = explore_until(case, lambda states: cells.items() <= states.items())
+
+    assert not [cell for cell, state in states.items() if state == "violated" and cell[0] in intact]
