@@ -24,6 +24,7 @@ from rashomon.harness.run_result import Damage, GuaranteeTest, RunGuarantees
 from rashomon.harness.text import join_names
 
 CellState = Literal["violated", "missing", "silent", "measured", "held", "unknown", "not tested"]
+_MISSING = "missing"
 _OUTCOMES_BY_WEIGHT = ("unknown", "held", "measured", "silent")
 
 
@@ -78,7 +79,6 @@ class TableBuilder:
     _guarantees: set[str] = field(default_factory=set)
     _best_by_cell: dict[tuple[str, str], tuple[GuaranteeTest, str]] = field(default_factory=dict)
     _run_by_sighting: dict[_Sighting, str] = field(default_factory=dict)
-    _run_by_missing_cell: dict[tuple[str, str], str] = field(default_factory=dict)
 
     def add_run(self, guarantees: RunGuarantees, run: str) -> None:
         """Add a run, and label its damage with the names of its anomalies."""
@@ -96,9 +96,8 @@ class TableBuilder:
             if best is None or _weight(test) > _weight(best[0]):
                 self._best_by_cell[test.guarantee, test.faults] = test, run
         for damage in guarantees.damage:
-            for kind in () if damage.is_confirmed else damage.faults or [NO_FAULT]:
-                self.columns.add(kind)
-                self._run_by_missing_cell.setdefault((damage.guarantee, kind), run)
+            if not damage.is_confirmed:
+                self.add_finding(_MISSING, damage, run)
 
     def add_finding(self, label: str, damage: Damage, run: str) -> None:
         faults = frozenset(damage.faults or [NO_FAULT])
@@ -125,7 +124,8 @@ class TableBuilder:
     def _smallest_sightings(self) -> Iterable[_Sighting]:
         """Leave out a sighting under several kinds of fault if the same finding needs only some of them."""
         for sighting in self._run_by_sighting:
-            same = (other for other in self._run_by_sighting if other[:2] == sighting[:2])
+            related = (other for other in self._run_by_sighting if other.guarantee == sighting.guarantee)
+            same = (other for other in related if sighting.label in (other.label, _MISSING))
             if not any(other.faults < sighting.faults for other in same):
                 yield sighting
 
@@ -134,10 +134,11 @@ class TableBuilder:
         for sighting in sightings:
             if sighting.guarantee == guarantee and kind in sighting.faults:
                 run_by_label.setdefault(sighting.label, self._run_by_sighting[sighting])
+        missing = run_by_label.pop(_MISSING, None)
         if run_by_label:
             return Cell(kind, "violated", tuple(Evidence(label, run) for label, run in run_by_label.items()))
-        if (missing := self._run_by_missing_cell.get((guarantee, kind))) is not None:
-            return Cell(kind, "missing", (Evidence("missing", missing),))
+        if missing is not None:
+            return Cell(kind, "missing", (Evidence(_MISSING, missing),))
         if (best := self._best_by_cell.get((guarantee, kind))) is None:
             return Cell(kind, "not tested", (Evidence("not tested"),))
         test, run = best

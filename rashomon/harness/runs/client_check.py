@@ -50,7 +50,7 @@ from rashomon.harness.runs.results import write_results
 from rashomon.harness.runs.run import run_quietly
 from rashomon.harness.spec.run import Named, RunSpec
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.workloads import WORKLOADS
+from rashomon.harness.workloads import WORKLOADS, stated_options
 from rashomon.harness.yaml_document import read_document
 
 _CAMPAIGN = Path(__file__).with_name("client_check.yaml")
@@ -267,7 +267,7 @@ class ClientCheck:
 
 
 def _stated_workloads(workload: Named) -> list[Any]:
-    return [{workload.name: {name: workload.options[name] for name in workload.stated}}]
+    return [{workload.name: stated_options(workload)}]
 
 
 def _weaker_checks(workload: Named, cases: Sequence[RunSpec]) -> dict[str, Any]:

@@ -79,6 +79,7 @@ class _Activity:
     first_read: float = math.inf
     """The first read after a write."""
     last_read: float = -math.inf
+    last_success_by_replica: dict[str | None, int] = field(default_factory=dict)
     harness_events: list[Event] = field(default_factory=list)
 
 
@@ -98,6 +99,8 @@ def _read_activity(spec: RunSpec, history: Sequence[Event]) -> _Activity:
         operation = operation_of(event)
         time = event["time"]
         has_succeeded = event["type"] == "ok"
+        if has_succeeded:
+            activity.last_success_by_replica[event.get("replica")] = time
         if is_final:
             finally_read.update(keys_of(operation) if has_succeeded else ())
         elif is_read(operation):
@@ -250,12 +253,18 @@ class GuaranteeEvidence:
     # ---- outcomes that are no violations
 
     def _tests_of_silence(self, kinds: Sequence[str], silent: Sequence[str]) -> Iterator[GuaranteeTest]:
-        possible = faults_behind(self._injections, 0, math.inf)
-        hits = [fault for fault in possible if not fault.replicas.isdisjoint(silent)] or possible
-        suspects = kinds_of_injections(hits) or [NO_FAULT]
+        suspects = kinds_of_injections(fault for replica in silent for fault in self._faults_at_silence(replica))
+        suspects = suspects or [NO_FAULT]
         for kind in suspects:
             yield GuaranteeTest(guarantee=REPLICAS_RECOVER, faults=kind, outcome="silent", replicas=list(silent))
         yield from (GuaranteeTest(guarantee=REPLICAS_RECOVER, faults=kind) for kind in kinds if kind not in suspects)
+
+    def _faults_at_silence(self, replica: str) -> list[RecordedInjection]:
+        """Return the first fault after which a replica served nothing, preferably one that hit it."""
+        last_ns = self._activity.last_success_by_replica.get(replica, 0)
+        possible = faults_behind(self._injections, 0, math.inf)
+        later = [fault for fault in possible if (fault.ended or math.inf) >= last_ns] or possible[-1:]
+        return ([fault for fault in later if replica in fault.replicas] or later)[:1]
 
     def _measurements(self, kinds: Sequence[str]) -> Iterator[GuaranteeTest]:
         for kind in kinds:

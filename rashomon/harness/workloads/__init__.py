@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from functools import cache
+from typing import Any
 
-from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.spec.run import Named, RunSpec
 from rashomon.harness.workloads.workload import ClientPlacement, Workload
 from rashomon.node.registry import Registry
 
@@ -71,3 +72,9 @@ def make_workload(spec: RunSpec) -> Workload:
     if replicas := min(spec.pinned_replicas, spec.replicas):
         workload.placement = ClientPlacement(replicas, spec.clients.concurrency - len(spec.clients.readers(replicas)))
     return workload
+
+
+def stated_options(workload: Named) -> dict[str, Any]:
+    """Return the options that a campaign states. A loaded case leaves out some defaults, such as `delete: 0`."""
+    defaults = {name: field.default for name, field in WORKLOADS[workload.name].Options.model_fields.items()}
+    return {name: workload.options.get(name, defaults.get(name)) for name in workload.stated}

@@ -98,7 +98,7 @@ def _print_findings_of_run(
     has_stopped_waiting = any(not damage.is_confirmed for damage in damage_of(trial, outcome))
     for number in state.runs[-1].findings:
         finding = state.findings[number]
-        if [finding.anomalies] != anomalies_before[number : number + 1]:
+        if number >= len(anomalies_before) or finding.anomalies[0] != anomalies_before[number][0]:
             print_cause(out, f"[bold red]finding {number + 1}[/]", finding, "    ")
         elif trial.examines_finding:
             continue

@@ -101,6 +101,7 @@ def add_findings(state: SearchState, trial: Trial, outcome: RunOutcome) -> list[
         if damage.is_confirmed:
             _add_sighting(state.findings[number], trial, outcome, damage)
             _note_recurrence(state, trial, damage, number)
+        state.findings[number].cause = state.findings[number].cause or damage.cause
         if number not in shown:
             shown.append(number)
     for finding in state.findings[first_new:]:

@@ -168,6 +168,8 @@ class RealFinding(BaseModel):
     """Set only by earlier versions: the anomalies that a run with this finding has shown before its first fault."""
     sightings: list[Damage] = []
     """The distinct damage with which runs have shown the finding. Empty for a flow."""
+    cause: str = ""
+    """The kind of the finding's cause, or an empty string if no run has shown it."""
     proof: int = Field(default=0, ge=0)
     """The index of the finding among those of the run in `folder`."""
     was_awaited: bool = False
@@ -184,11 +186,6 @@ class RealFinding(BaseModel):
         """The guarantee whose violation is the worst part of the finding."""
         guarantees = [sighting.guarantee for sighting in self.sightings] or map(guarantee_of, self.anomalies or [""])
         return min(guarantees, key=severity_rank)
-
-    @property
-    def cause(self) -> str:
-        """The kind of the finding's cause, or an empty string if no run has shown it."""
-        return next((sighting.cause for sighting in self.sightings if sighting.cause), "")
 
     @property
     def rate(self) -> tuple[int, int]:

@@ -24,7 +24,7 @@ from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream, RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.text import no_effect
-from rashomon.harness.workloads import WORKLOADS
+from rashomon.harness.workloads import WORKLOADS, stated_options
 from rashomon.harness.workloads.flows import STEP_FAULTS, FlowsWorkload
 from rashomon.harness.yaml_document import DocumentError
 from rashomon.node.registry import UnknownName
@@ -81,7 +81,7 @@ class Subject:
         if "workloads" not in entry:
             self.workloads = {name: [{}] for name in distinct_workloads(self.system)}
         for case in cases if "workloads" in entry else ():
-            self.workloads.setdefault(case.workload.name, []).append(_stated(case.workload))
+            self.workloads.setdefault(case.workload.name, []).append(stated_options(case.workload))
         stated_flows = self.workloads.pop(FlowsWorkload.name, [] if "workloads" in entry else [{}])
         flows = self.system.http.flow_names if self.system.http else []
         self.flow_options: list[dict[str, Any]] = [
@@ -166,7 +166,7 @@ class Subject:
         faults = [_as_item(stream) for stream in case.nemesis.streams]
         return {
             "systems": named(case.system.name, _stated(case.system)),
-            "workloads": named(case.workload.name, _stated(case.workload)),
+            "workloads": named(case.workload.name, stated_options(case.workload)),
             "replicas": self.entry.get("replicas") or case.replicas,
             **self.fixed_keys,
             "duration_seconds": case.duration_seconds,
