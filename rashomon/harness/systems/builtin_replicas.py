@@ -101,7 +101,7 @@ class BuiltinReplicas(System):
         return self.protocol.unsupported_reason(machine, functions)
 
     @property
-    def can_delete(self) -> bool:
+    def can_delete(self) -> bool:  # type: ignore[override]
         return not self.unsupported_reason(KeyValue, [DELETE])
 
     def isolation_level(self, options: Mapping[str, Any]) -> str:

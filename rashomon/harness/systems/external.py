@@ -193,7 +193,7 @@ class ExternalSystem(System):
         return None
 
     @property
-    def can_delete(self) -> bool:
+    def can_delete(self) -> bool:  # type: ignore[override]
         return DELETE in (self.methods or ()) and not self.problem_of_call(DELETE, 1)
 
     def isolation_level(self, options: Mapping[str, Any]) -> str:

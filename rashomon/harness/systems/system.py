@@ -83,6 +83,8 @@ class System(ABC):
     """The roles that replicas may report in their status. Empty if the roles are unknown."""
     consistency: str = "linearizable"
     """What the system promises for single operations: `linearizable` or `eventual`. It selects the default checkers."""
+    can_delete: bool = False
+    """Whether the system is known to support `delete`, so that a search may send it without being asked to."""
     may_promise_less: bool = False
     """Whether the user has a description of the system that does not state its `consistency`."""
     leader_role: str | None = None
@@ -261,11 +263,6 @@ class System(ABC):
         explains why not.
         """
         return None
-
-    @property
-    def can_delete(self) -> bool:
-        """Whether the system is known to support `delete`, so that a search may send it without being asked to."""
-        return False
 
     def problem_of_workload(self, workload: str) -> str | None:
         """Return why the system cannot run the workload with this name, regardless of its client, or None."""
