@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from contextlib import suppress
 from typing import Any
 
 import pymysql
@@ -15,13 +16,7 @@ LOGIN: dict[str, Any] = {}
 """Further arguments of each connection, such as `password`."""
 
 
-class Absent(Exception):
-    """A delete found no key. Nothing was replicated, so a lagging replica could have said the same."""
-
-
 class Galera:
-    not_done = (Absent,)
-
     def connect(self, host: str, timeout: float) -> None:
         limits: dict[str, Any] = {"connect_timeout": timeout, "read_timeout": timeout, "write_timeout": timeout}
         # Without `ssl_disabled`, PyMySQL spends 0.1 s per connection loading the machine's certificates.
@@ -48,8 +43,19 @@ class Galera:
             raise RuntimeError("the server reported that it wrote no row")
 
     def delete(self, key: str) -> None:
-        if self.execute("DELETE FROM main.kv WHERE name = %s", key.encode())[0] == 0:
-            raise Absent
+        statement = "DELETE FROM main.kv WHERE name = %s"
+        if self.execute(statement, key.encode())[0]:
+            return
+        # Nothing was replicated, so a lagging replica could have said the same.
+        self.execute("START TRANSACTION")
+        try:
+            self.write(key, None)
+            self.execute(statement, key.encode())
+            self.execute("COMMIT")
+        except BaseException:
+            with suppress(pymysql.Error):  # the connection may be broken
+                self.execute("ROLLBACK")
+            raise
 
     def cas(self, key: str, old: Any, new: Any) -> bool:
         if old is None:

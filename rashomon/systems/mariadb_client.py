@@ -29,12 +29,8 @@ class Deadlock(Exception):
     """MariaDB has rolled back the whole transaction."""
 
 
-class Absent(Exception):
-    """A delete found no key. Nothing was replicated, so a former source could have said the same."""
-
-
 class MariaDB:
-    not_done = (Deadlock, Absent)
+    not_done = Deadlock
     options: dict[str, Any]
     table = "main.kv"
 
@@ -64,8 +60,8 @@ class MariaDB:
         self.step("w", key, value)
 
     def delete(self, key: str) -> None:
-        if self.execute(f"DELETE FROM {self.table} WHERE name = %s", key.encode())[0] == 0:
-            raise Absent
+        if not self.step("delete", key, None):  # nothing was replicated, so a former source could have said the same
+            self.transaction([["w", key, None], ["delete", key, None]])
 
     def cas(self, key: str, old: Any, new: Any) -> bool:
         if old is None:
@@ -90,12 +86,14 @@ class MariaDB:
             raise
 
     def step(self, f: str, key: str, value: Any) -> Any:
-        """Execute one step of a transaction. Returns the value for a read, the sorted matching keys for `find`, or None
-        for a write or an append.
+        """Execute one step of a transaction. Returns the value for a read, the sorted matching keys for `find`, whether
+        `delete` found its key, or None for a write or an append.
         """
         if f == "r":
             rows = self.execute(f"SELECT value FROM {self.table} WHERE name = %s", key.encode())[1]
             return json.loads(rows[0][0]) if rows else None
+        if f == "delete":
+            return self.execute(f"DELETE FROM {self.table} WHERE name = %s", key.encode())[0] > 0
         if f == "find":
             rows = self.execute(f"SELECT name FROM {self.table} WHERE value = %s", json.dumps(value))[1]
             return sorted(row[0].decode() for row in rows)

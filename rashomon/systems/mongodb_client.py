@@ -24,12 +24,8 @@ class Changed(Exception):
     """A compare-and-set wrote nothing, because the primary had a different value for the key."""
 
 
-class Absent(Exception):
-    """A delete found no key. Nothing was replicated, so a former primary could have said the same."""
-
-
 class MongoDB:
-    not_done = (Changed, Absent)
+    not_done = (Changed,)
     options: dict[str, Any]
 
     def connect(self, host: str, timeout: float) -> None:
@@ -66,8 +62,9 @@ class MongoDB:
         result = self.keys.delete_one({"_id": key})
         if not result.acknowledged:
             raise RuntimeError("the server did not acknowledge the delete")
-        if result.deleted_count == 0:
-            raise Absent
+        if result.deleted_count == 0:  # nothing was replicated, so a former primary could have said the same
+            self.write(key, None)
+            self.keys.delete_one({"_id": key, "value": None})
 
     def cas(self, key: str, old: Any, new: Any) -> bool:
         try:

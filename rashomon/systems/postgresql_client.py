@@ -23,12 +23,8 @@ LOGIN: dict[str, Any] = {}
 """Further arguments of each connection, such as `password`."""
 
 
-class Absent(Exception):
-    """A delete found no key. Nothing was replicated, so a former primary could have said the same."""
-
-
 class PostgreSQL:
-    not_done = (errors.ReadOnlySqlTransaction, errors.SerializationFailure, errors.DeadlockDetected, Absent)
+    not_done = (errors.ReadOnlySqlTransaction, errors.SerializationFailure, errors.DeadlockDetected)
     options: dict[str, Any]
     table = "kv"
     waiting: tuple[psycopg.Connection, float] | None = None
@@ -64,8 +60,9 @@ class PostgreSQL:
 
     def delete(self, key: str) -> None:
         with self.limit(self.primary):
-            if self.primary.execute(f"DELETE FROM {self.table} WHERE key = %s", [key]).rowcount == 0:
-                raise Absent
+            has_deleted = step(self.primary, self.table, "delete", key, None)
+        if not has_deleted:  # nothing was replicated, so a former primary could have said the same
+            self.execute(self.primary, [["w", key, None], ["delete", key, None]])
 
     def cas(self, key: str, old: Any, new: Any) -> bool:
         values: tuple[str, ...]
@@ -149,12 +146,14 @@ class PostgreSQL:
 
 
 def step(server: psycopg.Connection, table: str, f: str, key: str, value: Any) -> Any:
-    """Execute one step of a transaction. Returns the value for a read, the sorted matching keys for `find`, or None for
-    a write or an append.
+    """Execute one step of a transaction. Returns the value for a read, the sorted matching keys for `find`, whether
+    `delete` found its key, or None for a write or an append.
     """
     if f == "r":
         row = server.execute(f"SELECT value FROM {table} WHERE key = %s", [key]).fetchone()
         return row and row[0]
+    if f == "delete":
+        return server.execute(f"DELETE FROM {table} WHERE key = %s", [key]).rowcount > 0
     if f == "find":
         return sorted(
             row[0] for row in server.execute(f"SELECT key FROM {table} WHERE value = %s", [json.dumps(value)])

@@ -3,7 +3,7 @@ stale.
 
 Tarantool makes a write visible before it is in the master's log, so a kill can lose a write that was already read. Each
 read therefore also performs a dummy write. The log is written in order, so when that write is acknowledged, the log
-contains everything that the read saw.
+contains everything that the read saw. So does a delete that finds no key.
 """
 
 from __future__ import annotations
@@ -32,7 +32,9 @@ READ = """
     return found and found[2]
 """
 WRITE = "box.space.kv:replace({...})"
-DELETE = "return box.space.kv:delete(...) ~= nil"
+DELETE = """
+    if not box.space.kv:delete(...) then box.space.reads:replace({1}) end
+"""
 COMPARE_AND_SET = """
     local key, old, new = ...
     local found = box.space.kv:get(key)
@@ -48,12 +50,8 @@ class Changed(Exception):
     """
 
 
-class Absent(Exception):
-    """A delete found no key. Nothing was logged, so an earlier delete of the key may still be lost."""
-
-
 class Tarantool:
-    not_done = (Changed, Absent)
+    not_done = (Changed,)
     options: dict[str, Any]
 
     def connect(self, host: str, timeout: float) -> None:
@@ -72,8 +70,7 @@ class Tarantool:
         self.master.eval(WRITE, key, json.dumps(value))  # the library raises an error unless the response is OK
 
     def delete(self, key: str) -> None:
-        if not self.master.eval(DELETE, key).data[0]:
-            raise Absent
+        self.master.eval(DELETE, key)
 
     def cas(self, key: str, old: Any, new: Any) -> bool:
         expected = None if old is None else json.dumps(old)

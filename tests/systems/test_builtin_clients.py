@@ -220,12 +220,20 @@ def test_nats_swaps_a_deleted_key_at_the_revision_of_its_marker(load: Any) -> No
     assert updates == [(b'"new"', 7)]
 
 
-def test_a_delete_that_postgresql_did_not_replicate_is_not_acknowledged(load: Any) -> None:
+@pytest.mark.parametrize(("rows", "calls"), [(1, ["DELETE"]), (0, ["DELETE", "BEGIN", "INSERT", "DELETE", "COMMIT"])])
+def test_a_delete_on_postgresql_always_replicates_a_change(load: Any, rows: int, calls: list[str]) -> None:
+    log: list[str] = []
+
+    def execute(statement: str, values: Any = None) -> Any:
+        log.append(statement.split()[0])
+        return SimpleNamespace(rowcount=rows if len(log) == 1 else 1)
+
     client = postgresql(load, None)
+    client.options = {"isolation": "serializable"}
     client.limit = nullcontext
-    client.primary = SimpleNamespace(execute=lambda *_: SimpleNamespace(rowcount=0))
-    with pytest.raises(client.not_done):
-        client.delete("k")
+    client.primary = SimpleNamespace(execute=execute)
+    client.delete("k")
+    assert log == calls
 
 
 def test_redis_learns_the_name_of_the_primary_from_a_sentinel_that_responds(load: Any) -> None:
