@@ -47,7 +47,7 @@ class ZooKeeper:
         self.store(key, b"")
 
     def cas(self, key: str, old: Any, new: Any) -> bool:
-        return self.confirm(key, old, new) == old
+        return bool(self.confirm(key, old, new) == old)
 
     def role(self) -> str:
         return "leader" if re.search("Mode: (leader|standalone)", self.zookeeper.command(b"srvr")) else "follower"

@@ -21,7 +21,7 @@ from inline_snapshot import snapshot
 from pydantic import BaseModel
 
 from rashomon.faults.scripts import ScriptResult
-from rashomon.harness.campaign.load import parse_campaign
+from rashomon.harness.campaign.load import campaign_entries, parse_campaign
 from rashomon.harness.campaign.unsent_operations import describe_unsent_operations
 from rashomon.harness.clusters.hosts.compose_services import Services
 from rashomon.harness.engine.assertions import fails_now, run_command
@@ -349,6 +349,11 @@ def test_an_operation_of_no_workload_gets_a_warning(misnamed_cas: str, caplog: p
             "`compare_and_set` is never sent, because no workload has such an operation: rename it if it means `cas`, or remove it"
         ]
     )
+
+
+def test_a_search_of_a_description_gets_that_warning_too(misnamed_cas: str, caplog: pytest.LogCaptureFixture) -> None:
+    campaign_entries(Path(misnamed_cas))
+    assert "`compare_and_set` is never sent" in caplog.text
 
 
 class OwnWorkload(Register):

@@ -58,6 +58,7 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from rashomon.harness.campaign.case_names import with_unique_names
 from rashomon.harness.campaign.cases import MAX_CASES, CampaignEntry, make_cases, split_parts
+from rashomon.harness.campaign.defaults import default_workload
 from rashomon.harness.campaign.ignored_settings import IgnoredSetting
 from rashomon.harness.campaign.locate import (
     BUILTIN_CAMPAIGNS,
@@ -228,7 +229,9 @@ def campaign_entries(path: Path) -> list[dict[str, Any]]:
     if _is_description(_read_campaign_or_system(path)):
         if not is_description_path(path.name):
             raise BadInput(f"{path}: the name of a system description must end with .yaml: rename the file")
-        make_system(str(path.resolve()))  # raises an error with a line number if the description is invalid
+        system = make_system(str(path.resolve()))  # raises an error with a line number if the description is invalid
+        for warning in describe_unknown_operations(system, [default_workload(system, None)]):
+            _log.warning("warning: %s", warning)
         return [{"name": _to_campaign_name(path.stem), "systems": str(path.resolve())}]
     document, cases = _load(read_document(path, max_items=MAX_CASES), None)
     top = {key: value for key, value in document.data.items() if key not in _File.model_fields}
@@ -312,7 +315,10 @@ def _cases_of(document: Document, path: Path, overrides: Overrides | None, is_ge
                 problem, key_path = explain(error, CampaignEntry)
                 raise document.error(problem, place_in_file(key_path)) from error
             warnings += [str(document.error(str(setting), place_in_file(setting.place))) for setting in ignored]
-    warnings += describe_unknown_operations(specs, systems_by_name)
+    for system_name, system in systems_by_name.items():
+        warnings += describe_unknown_operations(
+            system, [spec.workload for spec in specs if spec.system.name == system_name]
+        )
     is_builtin = path.resolve().parent == BUILTIN_CAMPAIGNS.resolve()  # it is written for all kinds of cluster
     for warning in () if is_generated or is_builtin else dict.fromkeys(warnings):
         _log.warning("warning: %s", warning)

@@ -2,34 +2,30 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from rashomon.harness.campaign.defaults import functions_of
-from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.spec.run import Named, RunSpec
 from rashomon.harness.systems.client_interface import NON_OPERATION_METHODS
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem
 from rashomon.harness.systems.system import System
 from rashomon.harness.workloads import WORKLOADS, make_workload
 
 
-def describe_unknown_operations(specs: Sequence[RunSpec], systems_by_name: Mapping[str, System]) -> Iterator[str]:
-    """Yield a warning for each described operation that neither a built-in workload nor the campaign uses."""
-    for name, system in systems_by_name.items():
-        cases = [spec for spec in specs if spec.system.name == name]
-        workloads = {case.workload.name for case in cases}
-        if not isinstance(system, ExternalSystem) or not cases or not workloads <= WORKLOADS.paths.keys():
-            continue  # a custom workload may send any operation
-        described = _described_operations(system)
-        named = {case.workload.options.get("function") for case in cases}
-        unknown = [operation for operation in sorted(described - _operations_of(workloads)) if operation not in named]
-        if not unknown:
-            continue  # without importing every workload
-        supported = [
-            f"`{operation}`" for operation in sorted(_operations_of(workloads) - (system.methods or described))
-        ]
-        advice = f"rename it if it means {' or '.join(supported)}, or remove it" if supported else "remove it"
-        for operation in sorted(set(unknown) - _operations_of(WORKLOADS.paths)):
-            yield f"{system.path}: `{operation}` is never sent, because no workload has such an operation: {advice}"
+def describe_unknown_operations(system: System, workloads: Sequence[Named]) -> Iterator[str]:
+    """Yield a warning for each described operation that neither a built-in workload nor the campaign's `workloads` use."""
+    names = {workload.name for workload in workloads}
+    if not isinstance(system, ExternalSystem) or not names or not names <= WORKLOADS.paths.keys():
+        return  # a custom workload may send any operation
+    described = _described_operations(system)
+    used = _operations_of(names)
+    unused = described - used - {str(workload.options.get("function")) for workload in workloads}
+    if not unused:
+        return  # without importing every workload
+    supported = [f"`{operation}`" for operation in sorted(used - (system.methods or described))]
+    advice = f"rename it if it means {' or '.join(supported)}, or remove it" if supported else "remove it"
+    for operation in sorted(unused - _operations_of(WORKLOADS.paths)):
+        yield f"{system.path}: `{operation}` is never sent, because no workload has such an operation: {advice}"
 
 
 def describe_unsent_operations(spec: RunSpec, system: System, sent: Collection[str]) -> list[str]:
