@@ -211,7 +211,7 @@ class Staleness(SinglePassChecker):
             (
                 operation
                 for operation in history.failed
-                if operation.f not in READS and canonical(written_value(operation)) == value
+                if (written := written_value(operation)) is not NO_VALUE and canonical(written) == value
             ),
             None,
         )

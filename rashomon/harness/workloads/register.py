@@ -61,7 +61,7 @@ compare it.
 _MISSING_KEY_FACTOR = 5
 _PRIVATE_SHARE = 0.5
 _MAX_CLIENTS_WITH_OWN_KEYS = 20
-_SINGLE_WRITE = "single write"
+_GOLDEN_RATIO = (5**0.5 - 1) / 2
 
 
 class RegisterOptions(StoredValueOptions):
@@ -185,9 +185,9 @@ class Register(KeyedWorkload):
         if step := self._deletion_step(client, number):
             value = self.number(process, number) if step.f == "write" else None
             return {"f": step.f, "key": f"{self.key_prefix}{client}.d{step.cycle}", "value": value}
-        key, f = self.key(process, number), self._function(process, number)
-        if f == _SINGLE_WRITE:
+        if self._is_single_write(client, number):
             return {"f": "write", "key": f"{self.key_prefix}{client}.w{number}", "value": self.number(process, number)}
+        key, f = self.key(process, number), self._function(process, number)
         if f == "read":
             return {"f": "read", "key": key, "value": None}
         if f == "cas":
@@ -196,19 +196,28 @@ class Register(KeyedWorkload):
 
     def _deletion_step(self, client: int, number: int) -> DeletionStep | None:
         options = self.options
-        if not options.delete or client >= _MAX_CLIENTS_WITH_OWN_KEYS or self._only_reads(client):
+        if not (options.delete and self._has_own_keys(client)):
             return None
         other_operations = (options.read + options.write + options.cas) / options.delete
         return deletion_step(self.seed, client, number, math.ceil(min(other_operations, sys.maxsize)))
 
+    def _is_single_write(self, client: int, number: int) -> bool:
+        options = self.options
+        weight = options.delete if options.single_write is None else options.single_write
+        if not (weight and self._has_own_keys(client)):
+            return False
+        # Unlike random numbers, multiples of the golden ratio leave no long gaps, so every fault meets such writes.
+        position = (random_share_for(self.seed, "single write", client) + number * _GOLDEN_RATIO) % 1
+        return position < weight / (weight + options.read + options.write + options.cas)
+
+    def _has_own_keys(self, client: int) -> bool:
+        return client < _MAX_CLIENTS_WITH_OWN_KEYS and not self._only_reads(client)
+
     def _function(self, process: int, number: int) -> str:
         options = self.options
-        client = client_of(process, self.clients)
-        if self._only_reads(client):
+        if self._only_reads(client_of(process, self.clients)):
             return "read"
         weights = {"read": options.read, "write": options.write, "cas": options.cas}
-        if client < _MAX_CLIENTS_WITH_OWN_KEYS:
-            weights[_SINGLE_WRITE] = options.delete if options.single_write is None else options.single_write
         return choose_by_weight(self.rng(process, number), weights)
 
     def _only_reads(self, client: int) -> bool:
