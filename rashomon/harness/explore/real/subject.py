@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.faults.fault import RunContext
-from rashomon.harness.campaign.defaults import distinct_workloads, functions_of
+from rashomon.harness.campaign.defaults import distinct_workloads, functions_of, options_for_search
 from rashomon.harness.campaign.load import campaign_entries, parse_campaign
 from rashomon.harness.campaign.requirements import check_upgrades
 from rashomon.harness.campaign.validate import fault_context
@@ -50,6 +50,7 @@ _NOT_KEPT = (
     "replicas",
     "require",
 )
+SINGLE_WRITE = "single_write"
 _DEFAULT_REPLICAS = 3
 _DOWN_SECONDS = 0.2
 _NETWORKS = tuple({"delay_ms": 0, "jitter_ms": mean_ms, "overtaking": 1} for mean_ms in (0.3, 5, 50))
@@ -123,6 +124,16 @@ class Subject:
         except BadInput:  # the campaign's faults need more replicas
             return self.cases[0]
         return self.cases[0].model_copy(update={"replicas": sized.replicas, "parts": sized.parts})
+
+    def added_options(self, workload: str, stated: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the options with which a workload also deletes keys, or at least leaves some writes alone."""
+        try:
+            case = load_entry({**self.entry, "workloads": named(workload, stated)})[0]
+        except BadInput:  # the runs are rejected for the same reason
+            return {}
+        has_option = SINGLE_WRITE in WORKLOADS[workload].Options.model_fields
+        writes_once = {SINGLE_WRITE: 1} if has_option and case.workload.options.get("write") else {}
+        return options_for_search(case) or writes_once
 
     def with_flow(self, options: Mapping[str, Any], seed: int, faults: Sequence[FaultItem] = ()) -> Entry:
         """Return a run of the workload `flows` with these options."""

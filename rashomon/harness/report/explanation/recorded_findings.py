@@ -24,6 +24,8 @@ from rashomon.harness.report.operations import last_time
 _MISSED_WRITES = (
     "stale read",
     "lost write",
+    "missing write",
+    "missing delete",
     "resurrected key",
     "order reversed",
     "cas on a stale value",
