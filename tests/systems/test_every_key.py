@@ -372,7 +372,7 @@ def not_tested(system: str, *sent: str) -> list[str]:
 
 def test_operations_that_a_run_never_sent_are_not_tested(misnamed_cas: str) -> None:
     assert not_tested(misnamed_cas, "read", "write") == snapshot(
-        ["`compare_and_set`", "`delete` (set the workload's option `delete: 1`)"]
+        ["`compare_and_set`", "`delete`; add `delete: 1` to the workload's options"]
     )
 
 

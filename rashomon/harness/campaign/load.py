@@ -49,7 +49,7 @@ from __future__ import annotations
 import logging
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import Any, Literal
 
@@ -219,6 +219,11 @@ def _read_campaign_or_system(path: Path) -> dict[str, Any]:
     return data if isinstance(data, dict) else {}
 
 
+@cache
+def _warn_once(warning: str) -> None:
+    _log.warning("warning: %s", warning)
+
+
 def campaign_entries(path: Path) -> list[dict[str, Any]]:
     """Split a campaign file into single-system campaigns, one for each system of each entry of `cases`.
 
@@ -231,7 +236,7 @@ def campaign_entries(path: Path) -> list[dict[str, Any]]:
             raise BadInput(f"{path}: the name of a system description must end with .yaml: rename the file")
         system = make_system(str(path.resolve()))  # raises an error with a line number if the description is invalid
         for warning in describe_unknown_operations(system, [default_workload(system, None)]):
-            _log.warning("warning: %s", warning)
+            _warn_once(warning)
         return [{"name": _to_campaign_name(path.stem), "systems": str(path.resolve())}]
     document, cases = _load(read_document(path, max_items=MAX_CASES), None)
     top = {key: value for key, value in document.data.items() if key not in _File.model_fields}

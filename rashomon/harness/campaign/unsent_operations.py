@@ -9,6 +9,7 @@ from rashomon.harness.spec.run import Named, RunSpec
 from rashomon.harness.systems.client_interface import NON_OPERATION_METHODS
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem
 from rashomon.harness.systems.system import System
+from rashomon.harness.text import join_names
 from rashomon.harness.workloads import WORKLOADS, make_workload
 
 
@@ -29,7 +30,7 @@ def describe_unknown_operations(system: System, workloads: Sequence[Named]) -> I
 
 
 def describe_unsent_operations(spec: RunSpec, system: System, sent: Collection[str]) -> list[str]:
-    """Return a phrase for each described operation that a run has not sent."""
+    """Return a phrase for each described operation that a run has not sent. The last phrase says how to send them."""
     if not isinstance(system, ExternalSystem) or spec.scenario or not sent:
         return []
     unsent = _described_operations(system).difference(sent)
@@ -38,12 +39,10 @@ def describe_unsent_operations(spec: RunSpec, system: System, sent: Collection[s
     if not unsent:
         return []
     options = make_workload(spec).options
-    return [
-        f"`{operation}` (set the workload's option `{operation}: 1`)"
-        if getattr(options, operation, None) == 0
-        else f"`{operation}`"
-        for operation in sorted(unsent)
-    ]
+    phrases = [f"`{operation}`" for operation in sorted(unsent)]
+    if disabled := [f"`{operation}: 1`" for operation in sorted(unsent) if getattr(options, operation, None) == 0]:
+        phrases[-1] += f"; add {join_names(disabled)} to the workload's options"
+    return phrases
 
 
 def _described_operations(system: ExternalSystem) -> set[str]:
