@@ -65,7 +65,7 @@ SECTIONS = {
         "Executed": "result effect",
     },
     "Systems and clients": {
-        "System": "Options leader_role command client is_ready status stale_seconds",
+        "System": "Options consistency leader_role command client is_ready status stale_seconds",
         "Place": "replica host port folder peers",
         "Client": "open invoke close",
     },

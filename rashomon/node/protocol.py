@@ -450,7 +450,8 @@ class Protocol(ABC):
 
 
 def _join(names: Iterable[str]) -> str:
-    return " and ".join(map(repr, sorted(names)))
+    quoted = [repr(name) for name in sorted(names)]
+    return " and ".join(filter(None, [", ".join(quoted[:-1]), *quoted[-1:]]))
 
 
 @functools.cache

@@ -367,7 +367,9 @@ BAD = [
     (
         "systems: quorum",
         1,
-        snapshot("quorum does not support 'cas' on 'kv', only 'read' and 'write': an operation that depends on the"),
+        snapshot(
+            "quorum does not support 'cas' on 'kv', only 'delete', 'read' and 'write': an operation that depends on the"
+        ),
     ),
     ("systems: multi-paxos\nmachine: kvv", 2, snapshot("unknown machine 'kvv': did you mean 'kv'?")),
     ("systems: raft\nworkloads: pathlib:Path", 2, snapshot("derive the class from rashomon.Workload")),

@@ -552,7 +552,7 @@ def test_a_function_that_no_model_supports_is_reported_with_its_line(tmp_path: P
     completed = rashomon("check", table)
     assert completed.exit_code == 3
     assert snapshot(
-        "operations.csv:3: no built-in model supports the operation flub (register: read, write, cas; "
+        "operations.csv:3: no built-in model supports the operation flub (register: read, write, cas, delete; "
     ) in wording(completed.stderr)
 
 

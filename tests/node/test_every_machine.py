@@ -90,7 +90,7 @@ def test_a_protocol_rejects_an_unsupported_machine_with_a_reason() -> None:
     )
     assert PROTOCOLS["quorum"].unsupported_reason(MACHINES["kv"], ["read", "cas"]) == (
         snapshot(
-            "quorum does not support 'cas' on 'kv', only 'read' and 'write': an operation that depends on the current value, "
+            "quorum does not support 'cas' on 'kv', only 'delete', 'read' and 'write': an operation that depends on the current value, "
             "such as cas, requires consensus"
         )
     )

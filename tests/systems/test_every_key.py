@@ -69,6 +69,7 @@ OPTIONAL: dict[str, Any] = {
     "user": "nobody",
     "python": "/usr/bin/python3",
     "leader_role": "primary",
+    "consistency": "linearizable",
     "converges": False,
     "cache_seconds": 5.0,
     "options": {"isolation": "strong"},
@@ -195,6 +196,7 @@ def observe(system: ExternalSystem) -> list[object]:
     seen: list[object] = [description.description]  # `rashomon list systems` prints it
     seen += [system.replicas, system.parts, system.addresses, system.services(1), getattr(system, "compose_path", None)]
     seen += [system.leader_role, system.record_name, system.survived_faults, system.ready_seconds]
+    seen += [system.consistency, system.may_promise_less]
     seen += [system.stale_seconds(options), system.isolation_level(options), system.client_command]
     if description.compose:
         seen.append(Services(1, SimpleNamespace(record=SimpleNamespace(name="", data=Path())), system).allowed_hosts)

@@ -20,6 +20,7 @@ from rashomon.harness.errors import RunFailed
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import RecordedInjection, find_injections
+from rashomon.harness.history.functions import DELETE
 from rashomon.harness.history.operations import HistoryOperation, pair_events
 from rashomon.harness.history.values import canonical
 from rashomon.harness.report.text import value_text
@@ -138,6 +139,7 @@ def _reads_during_fault(events: Sequence[Event], write: HistoryOperation, fault:
         if read.key == write.key
         and read.type == "ok"
         and read.value is None
+        and read.f != DELETE
         and read.replica not in fault.targets
         and fault.applied_at < read.call_ns
         and _ended(read) < until

@@ -15,6 +15,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any, Literal, NamedTuple, TypeGuard
 
+from rashomon.harness.history.functions import DELETE
 from rashomon.harness.history.values import show
 from rashomon.harness.report.narration.bodies import MAX_ENTRIES, describe_body, describe_json
 from rashomon.harness.systems.maelstrom.errors import describe_error
@@ -159,7 +160,8 @@ class Narrator:
         if self._detailed and is_transaction(value) and is_transaction(result):
             steps = zip(value, result, strict=False)
             return ", ".join(f"{key} = {show(read)}" for (_, _, written), (_, key, read) in steps if written is None)
-        return None if result is None and value is not None else show(result)  # null is the result of a read
+        has_no_result = value is not None or operation.get("f") == DELETE
+        return None if result is None and has_no_result else show(result)  # null is the result of a read
 
     # ---- replicas
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from rashomon.harness.checkers.anomalies import RESURRECTED_KEY
 from rashomon.harness.checkers.linearizable.explain.explainer import Translation
 from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import are_enough
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
@@ -53,7 +52,7 @@ def explain_resurrection(
     evidence.append(returned[0])
     ending = "Every later read returned that value too."
     sentence = format_finding(DELETED_KEY_RETURNED, *map(_describe, evidence), ending)
-    return Explanation(RESURRECTED_KEY, sentence, tuple(evidence))
+    return Explanation("resurrected key", sentence, tuple(evidence))
 
 
 def _describe(operation: HistoryOperation) -> str:
