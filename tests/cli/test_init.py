@@ -16,6 +16,7 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.cli.main import main
+from rashomon.harness.cli.new_system.clients import BUILTIN_CLIENTS
 from rashomon.harness.errors import EXIT_BAD_INPUT, EXIT_INTERRUPTED
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
@@ -178,3 +179,12 @@ def test_end_of_input_leaves_nothing_behind(directory: Path) -> None:
     assert code == EXIT_INTERRUPTED, output
     assert snapshot("interrupted before anything was written") in wording(output)
     assert sorted(path.name for path in directory.iterdir()) == ["docker-compose.yml", "server.py"]
+
+
+@pytest.mark.parametrize("client", ["http", "python", *BUILTIN_CLIENTS])
+def test_the_campaign_sends_deletes_if_the_client_can(client: str) -> None:
+    assert init("--run", "server", "--client", client).exit_code == 0
+    case, system = written("store")
+    can_delete = client not in ("http", "python", "redlock")
+    assert ("delete" in system.methods) == can_delete
+    assert bool(case.workload.options.get("delete")) == can_delete

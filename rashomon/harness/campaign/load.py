@@ -235,7 +235,7 @@ def campaign_entries(path: Path) -> list[dict[str, Any]]:
         if not is_description_path(path.name):
             raise BadInput(f"{path}: the name of a system description must end with .yaml: rename the file")
         system = make_system(str(path.resolve()))  # raises an error with a line number if the description is invalid
-        for warning in describe_unknown_operations(system, [default_workload(system, None)]):
+        for warning in describe_unknown_operations(str(path), system, [default_workload(system, None)]):
             _warn_once(warning)
         return [{"name": _to_campaign_name(path.stem), "systems": str(path.resolve())}]
     document, cases = _load(read_document(path, max_items=MAX_CASES), None)
@@ -321,9 +321,8 @@ def _cases_of(document: Document, path: Path, overrides: Overrides | None, is_ge
                 raise document.error(problem, place_in_file(key_path)) from error
             warnings += [str(document.error(str(setting), place_in_file(setting.place))) for setting in ignored]
     for system_name, system in systems_by_name.items():
-        warnings += describe_unknown_operations(
-            system, [spec.workload for spec in specs if spec.system.name == system_name]
-        )
+        workloads = [spec.workload for spec in specs if spec.system.name == system_name]
+        warnings += describe_unknown_operations(system_name, system, workloads)
     is_builtin = path.resolve().parent == BUILTIN_CAMPAIGNS.resolve()  # it is written for all kinds of cluster
     for warning in () if is_generated or is_builtin else dict.fromkeys(warnings):
         _log.warning("warning: %s", warning)

@@ -3,38 +3,40 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from pathlib import Path
 
 from rashomon.harness.campaign.defaults import functions_of
 from rashomon.harness.spec.run import Named, RunSpec
-from rashomon.harness.systems.client_interface import NON_OPERATION_METHODS
-from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.systems.system import System
 from rashomon.harness.text import join_names
 from rashomon.harness.workloads import WORKLOADS, make_workload
 
 
-def describe_unknown_operations(system: System, workloads: Sequence[Named]) -> Iterator[str]:
+def describe_unknown_operations(name: str, system: System, workloads: Sequence[Named]) -> Iterator[str]:
     """Yield a warning for each described operation that neither a built-in workload nor the campaign's `workloads` use."""
     names = {workload.name for workload in workloads}
-    if not isinstance(system, ExternalSystem) or not names or not names <= WORKLOADS.paths.keys():
+    client = system.client_interface
+    if client is None or not names or not names <= WORKLOADS.paths.keys():
         return  # a custom workload may send any operation
-    described = _described_operations(system)
+    described = client.described_operations
     used = _operations_of(names)
     unused = described - used - {str(workload.options.get("function")) for workload in workloads}
     if not unused:
         return  # without importing every workload
-    supported = [f"`{operation}`" for operation in sorted(used - (system.methods or described))]
+    supported = [f"`{operation}`" for operation in sorted(used - (client.methods or described))]
     advice = f"rename it if it means {' or '.join(supported)}, or remove it" if supported else "remove it"
     for operation in sorted(unused - _operations_of(WORKLOADS.paths)):
-        yield f"{system.path}: `{operation}` is never sent, because no workload has such an operation: {advice}"
+        yield f"{name}: `{operation}` is never sent, because no workload has such an operation: {advice}"
 
 
 def describe_unsent_operations(spec: RunSpec, system: System, sent: Collection[str]) -> list[str]:
     """Return a phrase for each described operation that a run has not sent. The last phrase says how to send them."""
-    if not isinstance(system, ExternalSystem) or spec.scenario or not sent:
+    client = system.client_interface
+    if client is None or spec.scenario or not sent:
         return []
-    unsent = _described_operations(system).difference(sent)
-    if system.path.parent == BUILTIN_SYSTEMS_DIRECTORY.resolve():  # its other methods serve other workloads
+    unsent = client.described_operations.difference(sent)
+    if Path(spec.system.name).parent == BUILTIN_SYSTEMS_DIRECTORY.resolve():  # its other methods serve other workloads
         unsent &= _operations_of([spec.workload.name])
     if not unsent:
         return []
@@ -43,13 +45,6 @@ def describe_unsent_operations(spec: RunSpec, system: System, sent: Collection[s
     if disabled := [f"`{operation}: 1`" for operation in sorted(unsent) if getattr(options, operation, None) == 0]:
         phrases[-1] += f"; add {join_names(disabled)} to the workload's options"
     return phrases
-
-
-def _described_operations(system: ExternalSystem) -> set[str]:
-    """Return the operations under `http`, or the methods of a client class that are no helpers."""
-    if system.client_class is None:
-        return set(system.methods or ()) - NON_OPERATION_METHODS
-    return system.client_class.operations - NON_OPERATION_METHODS
 
 
 def _operations_of(workloads: Iterable[str]) -> set[str]:

@@ -22,6 +22,10 @@ class ClientInterface(Protocol):
         """The names of the client's methods, or None if they are unknown."""
 
     @property
+    def described_operations(self) -> frozenset[str]:
+        """The methods that are meant to be sent by a workload, without helpers and those that manage the cluster."""
+
+    @property
     def problem_of_environment(self) -> str | None:
         """Why the client cannot work with the current environment variables, or None."""
 

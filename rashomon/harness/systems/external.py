@@ -86,6 +86,7 @@ class ExternalSystem(System):
     description: ClassVar[Description]
     methods: ClassVar[frozenset[str] | None]
     """The methods of the client class, or None if they cannot be determined without importing the class."""
+    described_operations: ClassVar[frozenset[str]] = frozenset()
     client_class: ClassVar[ClientClass | None]
     """The result of parsing the client's source file, or None if the description uses `http` instead of a client class."""
 

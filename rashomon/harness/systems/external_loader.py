@@ -17,6 +17,7 @@ from pydantic import (
 
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.client_class import ClientClass, read_class
+from rashomon.harness.systems.client_interface import NON_OPERATION_METHODS
 from rashomon.harness.systems.compose.system import ComposeSystem
 from rashomon.harness.systems.description import (
     Description,
@@ -110,6 +111,7 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
         options = create_model("Options", __base__=SystemOptions, **fields)
     members: dict[str, Any] = {"path": path, "description": description, "methods": methods, "Options": options}
     members["client_class"] = client
+    members["described_operations"] = frozenset(client.operations if client else methods or ()) - NON_OPERATION_METHODS
     members["uses_request_ids"] = client is not None and client.uses_request_id
     if description.http is not None:
         with_id = {
