@@ -1,6 +1,8 @@
 """Computes digests of the runs that seeds generate. After raising `GENERATOR_VERSION`, store the new digests with:
 
 python -m tests.compatibility.generated_specs
+
+If the current version has not been released yet, it need not be raised again: remove `generated_specs.json` first.
 """
 
 from __future__ import annotations
