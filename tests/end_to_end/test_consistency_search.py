@@ -76,6 +76,6 @@ def test_a_loss_is_listed_above_a_stale_read_and_stops_counting_after_its_fix(tm
     (tmp_path / "settings.py").write_text("FLAW = 'none'")
     document, cells, output = explore(tmp_path, 4)
     assert "settings.py has changed" in output
-    assert [earlier["valid"] for earlier in document["earlier_findings"]][0] == 3
+    assert document["earlier_findings"][0]["valid"] == 3
     assert f"Earlier finding {number} (lost write" in output and "no longer counts" in output
     assert cells["writes are kept", "crash"]["text"] == "held"

@@ -29,7 +29,7 @@ _OUTCOMES_BY_WEIGHT = ("unknown", "held", "measured", "silent")
 
 
 @dataclass(frozen=True)
-class Evidence:
+class CellEntry:
     """A statement in a cell, and the name of the run directory that shows it. The name is empty if the run was not saved."""
 
     text: str
@@ -40,7 +40,7 @@ class Evidence:
 class Cell:
     faults: str
     state: CellState
-    evidence: tuple[Evidence, ...]
+    evidence: tuple[CellEntry, ...]
 
     @property
     def text(self) -> str:
@@ -48,7 +48,7 @@ class Cell:
 
 
 @dataclass(frozen=True)
-class Row:
+class GuaranteeRow:
     guarantee: str
     cells: tuple[Cell, ...]
 
@@ -56,7 +56,7 @@ class Row:
 @dataclass(frozen=True)
 class ConsistencyTable:
     system: str
-    rows: tuple[Row, ...]
+    rows: tuple[GuaranteeRow, ...]
 
     @property
     def columns(self) -> list[str]:
@@ -116,7 +116,7 @@ class TableBuilder:
         # These rows say little while they hold, next to the rows about lost data.
         minor = {RESULTS_CORRECT, INVARIANTS_HOLD} - violated if WRITES_KEPT in self._guarantees else set()
         rows = [
-            Row(guarantee, tuple(self._cell(guarantee, kind, sightings) for kind in columns))
+            GuaranteeRow(guarantee, tuple(self._cell(guarantee, kind, sightings) for kind in columns))
             for guarantee in sorted(self._guarantees - minor, key=lambda name: (severity_rank(name), name))
         ]
         return ConsistencyTable(self.system, tuple(rows)) if rows and columns else None
@@ -136,13 +136,13 @@ class TableBuilder:
                 run_by_label.setdefault(sighting.label, self._run_by_sighting[sighting])
         missing = run_by_label.pop(_MISSING, None)
         if run_by_label:
-            return Cell(kind, "violated", tuple(Evidence(label, run) for label, run in run_by_label.items()))
+            return Cell(kind, "violated", tuple(CellEntry(label, run) for label, run in run_by_label.items()))
         if missing is not None:
-            return Cell(kind, "missing", (Evidence(_MISSING, missing),))
+            return Cell(kind, "missing", (CellEntry(_MISSING, missing),))
         if (best := self._best_by_cell.get((guarantee, kind))) is None:
-            return Cell(kind, "not tested", (Evidence("not tested"),))
+            return Cell(kind, "not tested", (CellEntry("not tested"),))
         test, run = best
-        return Cell(kind, test.outcome, (Evidence(_describe(test), run),))
+        return Cell(kind, test.outcome, (CellEntry(_describe(test), run),))
 
 
 def _weight(test: GuaranteeTest) -> tuple[int, float]:

@@ -62,9 +62,9 @@ _SEEN_IN_ORDER = (RESULTS_CORRECT, TRANSACTIONS_ISOLATED, READS_CURRENT)
 
 
 def has_guarantees(spec: RunSpec) -> bool:
-    """Return whether a run has a workload and final reads. Only then can it earn `held`."""
+    """Return whether a run has a workload with a model, and final reads. Only then can it earn `held`."""
     is_planned = spec.scenario is None and not spec.interactive and not spec.probes_client
-    return is_planned and spec.verifies_recovery and not WORKLOADS[spec.workload.name].runs_flows
+    return is_planned and spec.verifies_recovery and bool(WORKLOADS[spec.workload.name].model)
 
 
 @dataclass

@@ -37,11 +37,13 @@ from rashomon.harness.explore.real.playbook import (
     FAULTS_BETWEEN_REPLICAS,
     FIRST_OF_THEIR_KIND,
     OPTIONAL_SHAPES,
-    SERVICE_SHAPES,
     SHAPES,
     FaultPattern,
     Faults,
     Reaction,
+    longest_seconds,
+    scaled,
+    service_patterns,
 )
 from rashomon.harness.explore.real.state import Learned
 from rashomon.harness.explore.real.subject import (
@@ -55,7 +57,7 @@ from rashomon.harness.explore.real.subject import (
 )
 from rashomon.harness.explore.real.values import SHARES_FOR_LEARNING, shares_of
 from rashomon.harness.fault_catalog import FAULTS, fault_traits
-from rashomon.harness.history.request_steps import Exchange, name_of
+from rashomon.harness.history.request_steps import Exchange
 from rashomon.harness.report.fault_kinds import USUAL_KINDS, in_order, kind_of_fault
 from rashomon.harness.workloads import WORKLOADS
 
@@ -125,7 +127,7 @@ class Plan:
             if not self.has_independent_replicas or FAULTS_BETWEEN_REPLICAS.isdisjoint(pattern.faults)
             if subject.system.leader_role or pattern.is_heavy or not pattern.needs_followers
         }
-        self._patterns = _service_patterns(self.used_services) | self._patterns
+        self._patterns = service_patterns(self.used_services) | self._patterns
         self._add_survived_faults()
         for shape in self._patterns:
             reason = None
@@ -221,7 +223,7 @@ class Plan:
 
     def _shapes_for_other_kinds(self) -> list[str]:
         """Return a short pattern for each kind of fault that neither the first pattern nor those of the services have."""
-        first = [*self.shapes[:1], *_service_patterns(self.used_services)]
+        first = [*self.shapes[:1], *service_patterns(self.used_services)]
         covered = {kind for shape in first if shape in self.shapes for kind in self._kinds_of(shape)}
         chosen = []
         for shape in (*(shape for shape in FIRST_OF_THEIR_KIND if shape in self.shapes), *self.shapes):
@@ -389,18 +391,18 @@ class Plan:
         """Return the faults of a run with their times, and the duration of the run."""
         quiet = self.quiet_seconds
         seconds = float(pattern.once_for_seconds or _fault_seconds(pattern, variant, rng))
-        length = max(seconds, seconds / 2 + _longest_seconds(pattern.faults))
+        length = max(seconds, seconds / 2 + longest_seconds(pattern.faults))
         times = _INJECTIONS_BY_VARIANT.get(variant, 1)
         starts = [quiet + number * (length + quiet) for number in range(times)]
         duration = starts[-1] + length + quiet
         later_starts = []
         for stage in stages:
             later_starts.append(duration)
-            duration += int(_longest_seconds(stage)) + quiet  # a brief restart fits into the quiet time
+            duration += int(longest_seconds(stage)) + quiet  # a brief restart fits into the quiet time
         scale = min(1.0, self.subject.fixed_keys.get("duration_seconds", duration) / duration)
         items = list(self._items(pattern.faults, [start * scale for start in starts], seconds * scale, rng))
         for stage, start in zip(stages, later_starts, strict=True):
-            items += self._items(_scaled(stage, scale), [start * scale], 0, rng)
+            items += self._items(scaled(stage, scale), [start * scale], 0, rng)
         return items, duration * scale
 
     def _allowed_items(self, faults: Faults) -> list[FaultItem]:
@@ -478,16 +480,6 @@ class Plan:
         return {**clients, "concurrency": min(clients["concurrency"], limit)} if limit else dict(clients)
 
 
-def _service_patterns(services: Sequence[str]) -> dict[str, FaultPattern]:
-    return {
-        name.format(name_of(service)): FaultPattern(
-            {fault: {**options, "target": service} for fault, options in faults.items()}
-        )
-        for name, faults in SERVICE_SHAPES.items()
-        for service in services
-    }
-
-
 def _fault_seconds(pattern: FaultPattern, variant: _Variant, rng: random.Random) -> int:
     """Choose how long the faults of a pattern last. In the first pass, only an outage waits for the system's timeouts."""
     shortest, longest = _LONG_SECONDS if variant in ("opening", "heavy") else _SHORT_SECONDS
@@ -496,16 +488,6 @@ def _fault_seconds(pattern: FaultPattern, variant: _Variant, rng: random.Random)
     lasting = [fault_traits(fault) for fault, options in pattern.faults.items() if "for_seconds" not in options]
     is_outage = any(traits.outage_phrase or traits.is_gradual or traits.category == "client" for traits in lasting)
     return longest if is_outage or len(pattern.faults) > 1 else _SHORT_SECONDS[0]
-
-
-def _longest_seconds(faults: Faults) -> float:
-    return float(max(options.get("for_seconds", 0) for options in faults.values()))
-
-
-def _scaled(stage: Faults, scale: float) -> Faults:
-    return {
-        fault: {**options, "for_seconds": round(options["for_seconds"] * scale, 2)} for fault, options in stage.items()
-    }
 
 
 def estimate_seconds(steps: Sequence[FaultItem]) -> int:

@@ -8,6 +8,8 @@ from typing import Any, NamedTuple
 
 import yaml
 
+from rashomon.harness.history.request_steps import name_of
+
 _PLAYBOOK = yaml.safe_load(Path(__file__).with_name("playbook.yaml").read_text("utf-8"))
 
 Faults = Mapping[str, Mapping[str, Any]]
@@ -61,3 +63,24 @@ DEFAULT_FAULTS = frozenset(
 """The faults that a search tries even if neither the campaign nor the description names them."""
 REACTIONS = {kind: [Reaction(**fields) for fields in listed] for kind, listed in _PLAYBOOK["reactions"].items()}
 """The faults to try for each kind of trigger event (`file` or `log`), in order."""
+
+
+def service_patterns(services: Sequence[str]) -> dict[str, FaultPattern]:
+    """Return the patterns that hit each of these services."""
+    return {
+        name.format(name_of(service)): FaultPattern(
+            {fault: {**options, "target": service} for fault, options in faults.items()}
+        )
+        for name, faults in SERVICE_SHAPES.items()
+        for service in services
+    }
+
+
+def longest_seconds(faults: Faults) -> float:
+    return float(max(options.get("for_seconds", 0) for options in faults.values()))
+
+
+def scaled(stage: Faults, scale: float) -> Faults:
+    return {
+        fault: {**options, "for_seconds": round(options["for_seconds"] * scale, 2)} for fault, options in stage.items()
+    }

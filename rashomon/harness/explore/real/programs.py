@@ -17,10 +17,11 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.explore.saved_searches import Digests, digest_file, digest_settings
 from rashomon.harness.report.run_directory import is_run_directory
-from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.sources import source_of
 from rashomon.harness.systems.compose.format import ComposeService, Project, as_list, as_mapping
 from rashomon.harness.systems.compose.system import ComposeSystem
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem
+from rashomon.harness.systems.external_loader import load_external_system
 
 _CODE_SUFFIX = re.compile(
     r"\.(beam|c|cc|[cm]?js|class|clj|cpp|cs|dll|erl|exs?|go|h|hpp|hs|jar|java|kt|lua|ml|php|pl|py|rb|rs|scala|sh|so|ts|zig)"
@@ -36,11 +37,11 @@ def digest_programs(subjects: Sequence[Subject], results: Path) -> Digests:
     """Return the digest of each program, directory of code and image, by its name. Those that are missing are left out."""
     digests: Digests = {}
     for spec in (subject.cases[0].system for subject in subjects):
-        system = make_system(spec.name, spec.options)
-        if isinstance(system, ComposeSystem):
-            digests |= _of_project(system, results)
-        elif isinstance(system, ExternalSystem) and not system.is_attached:
-            digests |= _of_scripts(system, results)
+        if (description := source_of(spec.name).copied_file) is None:
+            continue
+        system_class = load_external_system(str(description))
+        system = system_class(system_class.Options.model_validate(spec.options))
+        digests |= _of_project(system, results) if isinstance(system, ComposeSystem) else _of_scripts(system, results)
     return digests
 
 
