@@ -15,7 +15,6 @@ pytestmark = pytest.mark.lint
 
 # The number of lines of generic code that test for a specific part, by kind of part and file.
 SPECIAL_CASES = {
-    ("fault", "harness/campaign/validate.py"): 1,  # `join` and `leave` as methods of a client
     ("fault", "harness/explore/selftest/attribution.py"): 1,  # the liveness check kills replicas
     ("fault", "harness/explore/shrink/to_scenario.py"): 1,  # `kill` as a step of a trace
     ("fault", "harness/runs/earlier_formats.py"): 2,  # `script` as the earlier name of `scenario`

@@ -7,6 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 from itertools import count, cycle
 
+from rashomon.harness.history.functions import DELETE
 from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, OperationKind, Task, Wait
 from rashomon.harness.workloads.final_readers import first_new_process, used_keys
 from rashomon.harness.workloads.workload import keys_of
@@ -50,7 +51,9 @@ class ProbeClient(ClientProcess):
         finals = [] if workload.is_eventual else workload.final_operations(keys, context.present_replicas)
         self._old_reads = cycle([final.operation for final in reversed(finals) if workload.is_read(final.operation)])
         self._needs_effect = bool(required)
-        self._untested = set(required) or {kind for client in clients for kind in client.successful_kinds}
+        successful = (kind for client in clients for kind in client.successful_kinds)
+        # The probe would delete keys that do not exist, which many stores answer with an error.
+        self._untested = set(required) or {kind for kind in successful if kind.f != DELETE}
         self._until = context.now() + timeout_seconds
         self.errors: dict[OperationKind, str] = {}
         """The latest error of each kind of operation that was tried and has not succeeded again."""
