@@ -110,6 +110,10 @@ def test_administration_is_left_out(arguments):
         ("-X DELETE 'localhost/kv/a?children=true'", []),
         ("-X DELETE localhost/kv/a -H 'Cascade: true'", []),
         ('-X DELETE localhost/kv -d \'{"keys": ["a", "theirs"]}\'', []),
+        ('localhost/kv/delete -d \'{"keys": ["a", "name"]}\'', []),
+        ("-X DELETE 'localhost/kv/name?id=42'", []),
+        ("-X DELETE 'localhost/kv?id=42'", []),
+        ('localhost/txn -d \'{"key": "a", "value": "b", "then": [{"del": "users"}]}\'', []),
     ],
 )
 def test_a_deletion_is_tried_only_with_another_key_and_without_unknown_words(arguments, requests):

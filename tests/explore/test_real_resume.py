@@ -100,6 +100,15 @@ def test_a_finding_counts_until_enough_repeats_with_effective_faults_are_valid(e
     assert "fixed" not in output
 
 
+def test_a_search_of_some_cases_does_not_clear_the_findings_of_the_others(explore):
+    Path("plan.yaml").write_text("systems: mine.yaml\nworkloads: register\nfaults: [partition, pause]\n")
+    explore(LOST)
+    Path("serve.sh").write_text("sleep 600")
+    assert explore(VALID, "--only", "pause")[1]["exit_code"] == 0
+    _, document, output = explore(VALID)
+    assert document["exit_code"] == 1 and "still counts" in output
+
+
 def test_a_finding_that_survives_a_change_is_a_finding_of_the_new_search(explore):
     explore(LOST)
     Path("serve.sh").write_text("sleep 600")
@@ -118,6 +127,10 @@ def test_a_finding_that_survives_a_change_is_a_finding_of_the_new_search(explore
         ("exec my-server --name $ME", "bin/my-server", "my-server"),
         ("mkdir data && LEVEL=debug my-server", "bin/my-server", "my-server"),
         ("exec DIRECTORY/bin/my-server", "bin/my-server", "my-server"),
+        ("exec env LEVEL=debug nice my-server", "bin/my-server", "my-server"),
+        ("exec ~/bin/my-server", "bin/my-server", "my-server"),
+        ("cd DIRECTORY/bin && exec ./my-server", "bin/my-server", "bin"),
+        ("exec python3 DIRECTORY/store/main.py", "store/log.py", "log.py"),
         ("cd $HERE; exec python3 -m store", "search.log", None),
         ("cd $HERE; exec python3 -m store", "results/plan/copy.py", None),
         ("exec $HERE/bin/my-server", "store/log.py", None),
@@ -129,6 +142,7 @@ def test_a_changed_program_is_noticed_and_another_file_is_not(explore, monkeypat
         path.write_text("first")
     Path("bin/my-server").chmod(0o755)
     monkeypatch.setenv("PATH", str(Path("bin").resolve()), prepend=os.pathsep)
+    monkeypatch.setenv("HOME", str(Path.cwd()))
     run = json.dumps(script.replace("DIRECTORY", str(Path.cwd())))
     Path("mine.yaml").write_text(Path("mine.yaml").read_text().replace("exec sh $HERE/serve.sh", run))
     explore(VALID)

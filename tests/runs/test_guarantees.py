@@ -190,3 +190,41 @@ def test_missing_data_is_no_violation_where_reads_may_be_stale():
     run.finish({"a": None}, *WAIT, observation(STOPPED_WAITING, ""), caught_up=lost)
     assert [check_set_aside(check) for check in run.checks if check.verdict != "valid"] == ["missing"]
     assert run.row(WRITES)["crash"] == "missing"
+
+
+def test_a_wrong_value_does_not_hide_a_loss_that_only_the_recovery_shows():
+    run = written_before("kill", "staleness")
+    run.read("a", 7)
+    run.finish({"a": None}, *WAIT, caught_up=Finding("conditions", "lost write", "An acknowledged write was lost."))
+    assert anomalies_of(run.checks) == ["value from nowhere", "lost write"]
+
+
+@pytest.mark.parametrize(("reader", "faults"), [("n2", "crash"), ("n1", "no fault")])
+def test_a_loss_is_not_dated_by_a_read_that_may_only_have_been_stale(reader, faults):
+    run = Run()
+    run.send("write", "a", 1)
+    run.read("a", None, reader)
+    run.inject("kill")
+    run.heal()
+    run.finish({"a": None}, *WAIT)
+    assert [kind for kind, text in run.row(WRITES).items() if text == "lost write"] == [faults]
+
+
+@pytest.mark.parametrize(("seen", "cell"), [(2, "held"), (None, "not tested")])
+def test_with_stale_reads_a_delete_counts_only_if_its_replica_had_served_the_value(seen, cell):
+    run = written_before("pause", "staleness")
+    run.send("write", "b", 2)
+    run.read("b", seen)
+    run.send("delete", "b")
+    run.inject("kill")
+    run.heal()
+    run.finish({"a": 1, "b": None})
+    assert run.row(DELETES)["crash"] == cell
+
+
+def test_replicas_that_need_not_converge_are_not_tested_for_losses():
+    run = written_before("kill", "staleness")
+    quorum = {"name": "quorum", "options": {"read_quorum": 1, "write_quorum": 1}}
+    run.spec = run.spec.model_copy(update={"system": type(run.spec.system).model_validate(quorum)})
+    run.finish({"a": None})
+    assert set(run.row(WRITES).values()) == {"not tested"}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import replace
 
 from rashomon.harness.checkers import CHECKERS
@@ -15,14 +15,14 @@ from rashomon.harness.checkers.checker import (
     Limits,
     run_checker,
 )
-from rashomon.harness.checkers.guarantees import DATA_GUARANTEES, guarantee_of
+from rashomon.harness.checkers.guarantees import DATA_GUARANTEES, REPLICAS_RECOVER, WRITES_KEPT, guarantee_of
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.run.assertions import Assertions
 from rashomon.harness.checkers.run.client_errors import OVERLOAD, ClientErrors
 from rashomon.harness.checkers.run.conditions import UNREADABLE_KEY, Conditions, blocked_result
 from rashomon.harness.checkers.run.fault_evidence import FaultsChecker
-from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
+from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS, ReportedViolations
 from rashomon.harness.checkers.run.liveness import NO_PROGRESS, Liveness
 from rashomon.harness.checkers.run.loss_effects import mark_effects_of_losses
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
@@ -142,9 +142,10 @@ def run_checkers(checkers: Iterable[Checker], history: Sequence[Event], options:
 
     results = list(map(confirmed, results, checkers))
     if any(result.verdict == "violation" for result in results):
-        if _may_hide_damage(results) and options.verifies_recovery:
-            recovery = confirmed(run_checker(Conditions(), history, options), Conditions())
-            results += [recovery] if recovery.verdict == "violation" else []
+        if options.verifies_recovery:
+            results += _hidden_damage(
+                results, lambda: confirmed(run_checker(Conditions(), history, options), Conditions())
+            )
     else:
         names = {checker.name for checker in checkers}
         required = [checker() for checker in (FaultsChecker, Conditions) if checker.name not in names]
@@ -153,13 +154,19 @@ def run_checkers(checkers: Iterable[Checker], history: Sequence[Event], options:
     return without_unconfirmed_losses(results, history)
 
 
-def _may_hide_damage(results: Sequence[CheckResult]) -> bool:
-    """Return whether all findings are milder than lost or wrong data. Such data would also explain a lagging replica."""
+def _hidden_damage(results: Sequence[CheckResult], check_recovery: Callable[[], CheckResult]) -> list[CheckResult]:
+    """Return the result of `Conditions` with the findings that no other finding explains, if it has any."""
     violations = [result for result in results if result.verdict == "violation"]
-    if any(result.gone or not result.findings for result in violations):
-        return False
     findings = (finding for result in violations for finding in result.findings)
-    return all(guarantee_of(finding.anomaly) not in DATA_GUARANTEES for finding in findings)
+    violated = {guarantee_of(finding.anomaly) for finding in findings}
+    explains_all = any(result.gone or result.checker == ReportedViolations.name for result in violations)
+    if explains_all or WRITES_KEPT in violated or (recovery := check_recovery()).verdict != "violation":
+        return []
+    explained = violated - {REPLICAS_RECOVER}
+    if not violated.isdisjoint(DATA_GUARANTEES):  # a replica with wrong data also lacks the right data
+        explained.add(REPLICAS_RECOVER)
+    hidden = [finding for finding in recovery.findings if guarantee_of(finding.anomaly) not in explained]
+    return [replace(recovery, sentence=first_line(hidden[0].sentence), findings=hidden)] if hidden else []
 
 
 def _without_client_errors(result: CheckResult, checker: Checker, client: CheckResult) -> CheckResult:

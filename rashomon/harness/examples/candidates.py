@@ -137,9 +137,28 @@ def delete_candidates(deletions: Sequence[CurlExample], known: Sequence[Candidat
     for example in deletions:
         for key in _key_words(example, known):
             candidate = _candidate(example, key=key)
-            if candidate and all(map(is_harmless, _terms(candidate))):
+            if candidate and all(map(is_harmless, _terms(candidate))) and not _may_name_other_key(candidate, known):
                 scored.append((_key_score(key), candidate))
     return _best(scored, _MAX_CHANGES)
+
+
+def _may_name_other_key(deletion: Candidate, known: Sequence[Candidate]) -> bool:
+    """Return whether a request lists a fixed word next to its key, or has none where the `known` requests have their key."""
+    lists = re.findall(r"\[([^][{}]*\{key\}[^][]*)\]", json.dumps(deletion.operation.get("body")))
+    if any("," in items for items in lists):
+        return True
+    method, route = _method_and_route(deletion)
+    for parent, has_key, _ in (_method_and_route(request)[1].partition("/{key}") for request in known):
+        if has_key and "{key}" not in route and f"{route}/".startswith(f"{parent}/"):
+            rest = route.removeprefix(parent).strip("/")
+            if not DELETING.fullmatch(rest) and (rest or method == "DELETE"):
+                return True
+    return False
+
+
+def _method_and_route(candidate: Candidate) -> tuple[str, str]:
+    method, _, path = candidate.operation["request"].partition(" ")
+    return method, path.partition("?")[0]
 
 
 def mentions_cas(example: CurlExample) -> bool:

@@ -238,7 +238,8 @@ def _command_words(example: CurlExample) -> list[str]:
 
 
 def _is_deletion(example: CurlExample) -> bool:
-    return example.method == "DELETE" or any(map(DELETING.fullmatch, _command_words(example)))
+    fields = re.findall(r'"(\w+)"\s*:\s*["{[]', (example.body or "").lower())
+    return example.method == "DELETE" or any(map(DELETING.fullmatch, [*_command_words(example), *fields]))
 
 
 def _may_name_several_keys(example: CurlExample) -> bool:

@@ -62,6 +62,7 @@ def find_damage(
     classified = list(_classify(spec, checks))
     proves_loss = any(item.anomaly in (*LOSSES, MISSING_WRITE) and not item.is_on_lost_key for item in classified)
     conditions = [finding for check in checks if check.checker == Conditions.name for finding in check.findings]
+    has_stale_reads = any(item.guarantee == READS_CURRENT and not item.finding.caused_by for item in classified)
     constant_kinds = [NETWORK] if spec.simulation.is_unreliable else []
     damage_by_key: dict[tuple[object, ...], Damage] = {}
     for item in classified:
@@ -69,14 +70,20 @@ def find_damage(
         if is_effect:
             continue
         guarantee = WRITES_KEPT if item.is_on_lost_key else item.guarantee
-        faults = faults_behind(injections, *_period_of_proof(item))
+        first_ns, last_ns = _period_of_proof(item)
+        faults = faults_behind(injections, first_ns, last_ns)
+        cause = _cause_kind(item)
+        if item.is_on_lost_key or (_may_be_stale_at_first(item) and (has_stale_reads or not faults)):
+            possible = faults_behind(injections, first_ns, math.inf)
+            cause = cause if possible == faults and not item.is_on_lost_key else ""
+            faults = possible
         needs_wait = guarantee in (WRITES_KEPT, DELETES_KEPT) or item.finding in conditions
         damage = Damage(
             guarantee=guarantee,
             anomaly=item.anomaly,
             faults=in_order([*kinds_of_injections(faults), *constant_kinds]),
             were_all_down=any(_stops_all(fault, spec) for fault in faults),
-            cause=_cause_kind(item),
+            cause=cause,
             finding=item.number,
             is_confirmed=not (has_stopped_waiting and needs_wait),
         )
@@ -110,7 +117,19 @@ def _period_of_proof(item: _ClassifiedFinding) -> tuple[float, float]:
     if not calls:
         return end if item.anomaly == CRASHED else 0, end
     returns = [operation.get("return") or 0 for operation in finding.operations]
-    return min(calls), math.inf if item.is_on_lost_key else max(*calls, *returns)
+    return min(calls), max(*calls, *returns)
+
+
+def _may_be_stale_at_first(item: _ClassifiedFinding) -> bool:
+    """Return whether the proof of a loss ends with a read that may only have been stale. A later fault can be the cause."""
+    if not _is_lasting(item) or not item.finding.operations:
+        return False
+    *earlier, last = sorted(item.finding.operations, key=lambda operation: operation.get("call") or 0)
+    return all(operation.get("replica") != last.get("replica") for operation in earlier)
+
+
+def _is_lasting(item: _ClassifiedFinding) -> bool:
+    return item.anomaly in (*LOSSES, MISSING_WRITE) or item.guarantee == DELETES_KEPT
 
 
 def _stops_all(fault: RecordedInjection, spec: RunSpec) -> bool:
@@ -120,7 +139,7 @@ def _stops_all(fault: RecordedInjection, spec: RunSpec) -> bool:
 
 def _cause_kind(item: _ClassifiedFinding) -> str:
     explanation = item.finding.explanation
-    if explanation is None or item.is_on_lost_key:
+    if explanation is None:
         return ""
     kind = explanation.cause_kind
     # For a stale read, it does not matter why the write had not reached the replica. For a loss, only that matters.

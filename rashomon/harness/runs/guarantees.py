@@ -12,7 +12,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 
 from rashomon.harness.campaign.checks import check_options, checker_names
@@ -47,6 +47,7 @@ from rashomon.harness.report.fault_kinds import NETWORK, NO_FAULT, PAUSE, faults
 from rashomon.harness.run_result import GuaranteeTest, RunGuarantees
 from rashomon.harness.runs.damage import find_damage, violated_guarantees
 from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.workload import keys_of, operation_of, written_keys
 from rashomon.node.machine import Operation
@@ -83,11 +84,13 @@ class _Activity:
     harness_events: list[Event] = field(default_factory=list)
 
 
-def _read_activity(spec: RunSpec, history: Sequence[Event]) -> _Activity:
+def _read_activity(spec: RunSpec, history: Sequence[Event], may_be_stale: bool) -> _Activity:
+    """With `may_be_stale`, a delete counts only if its replica had served the value, because it may lose otherwise."""
     is_read = WORKLOADS[spec.workload.name].is_read
     activity = _Activity()
     written_at_by_key: dict[str, int] = {}
     deleted_at_by_key: dict[str, int] = {}
+    served: set[tuple[str, str | None]] = set()
     finally_read: set[str] = set()
     is_final = False
     for event in history:
@@ -104,11 +107,14 @@ def _read_activity(spec: RunSpec, history: Sequence[Event]) -> _Activity:
         if is_final:
             finally_read.update(keys_of(operation) if has_succeeded else ())
         elif is_read(operation):
+            if may_be_stale and event.get("result") is not None:
+                served.add((operation["key"], event.get("replica")))
             if has_succeeded and activity.first_write < time:
                 activity.first_read = min(activity.first_read, time)
                 activity.last_read = time
         elif operation["f"] == DELETE:
-            if written_at_by_key.pop(operation["key"], None) is not None and has_succeeded:
+            is_binding = not may_be_stale or (operation["key"], event.get("replica")) in served
+            if written_at_by_key.pop(operation["key"], None) is not None and has_succeeded and is_binding:
                 deleted_at_by_key[operation["key"]] = time
         elif event.get("result") is not False:
             for key in _overwritten_keys(operation):
@@ -145,10 +151,10 @@ class GuaranteeEvidence:
         self._missed_stale_reads = missed_stale_reads
         self._workload = WORKLOADS[spec.workload.name]
         self._model = check_options(spec).model
-        self._activity = _read_activity(spec, history)
+        self._promises_current_reads = looks_for_stale_reads(spec)
+        self._activity = _read_activity(spec, history, may_be_stale=not self._promises_current_reads)
         self._conditions = recorded_conditions(self._activity.harness_events)
         self._has_stopped_waiting = any(event.get("f") == STOPPED_WAITING for event in self._activity.harness_events)
-        self._promises_current_reads = looks_for_stale_reads(spec)
 
     def summarize(self, checks: Sequence[CheckResult], is_sound: bool) -> RunGuarantees:
         """Return what the run has shown. `is_sound` is false if it was interrupted, or its client failed its check."""
@@ -164,7 +170,7 @@ class GuaranteeEvidence:
             if name == REPLICAS_RECOVER and silent:
                 tests += self._tests_of_silence(kinds, silent)
             elif name == READS_CURRENT and not self._promises_current_reads and name not in violated:
-                tests += self._measurements(kinds)
+                tests += self._measurements(kinds, is_decided)
             elif is_decided and self._has_held(name, violated):
                 tests += [GuaranteeTest(guarantee=name, faults=kind, outcome="held") for kind in kinds]
             else:
@@ -201,6 +207,8 @@ class GuaranteeEvidence:
             for fault in self._injections
             if fault.proof == "verified" and exposed_since < (fault.healing_at or math.inf)
         ]
+        if guarantee in _SEEN_BY_FINAL_READS and not self._looks_for_losses:
+            return []
         if guarantee == READS_CURRENT:
             exposed_since = activity.first_read
             faults = [fault for fault in faults if fault.began < activity.last_read]
@@ -209,6 +217,13 @@ class GuaranteeEvidence:
             kinds = [kind for kind in kinds if kind not in (NETWORK, PAUSE)]
         first_fault = min((fault.begun_at for fault in self._injections), default=math.inf)
         return [NO_FAULT, *kinds] if exposed_since < first_fault else kinds
+
+    @cached_property
+    def _looks_for_losses(self) -> bool:
+        """False if a replica may lack a write forever, and no checker requires reads to see it."""
+        spec = self._spec
+        system = make_system(spec.system.name, spec.system.options, spec.machine)
+        return self._promises_current_reads or system.stale_seconds(spec.system.options) < math.inf
 
     # ---- whether it saw none
 
@@ -266,10 +281,11 @@ class GuaranteeEvidence:
         later = [fault for fault in possible if (fault.ended or math.inf) >= last_ns] or possible[-1:]
         return ([fault for fault in later if replica in fault.replicas] or later)[:1]
 
-    def _measurements(self, kinds: Sequence[str]) -> Iterator[GuaranteeTest]:
+    def _measurements(self, kinds: Sequence[str], is_decided: bool) -> Iterator[GuaranteeTest]:
         for kind in kinds:
+            test = GuaranteeTest(guarantee=READS_CURRENT, faults=kind)
             stale_ms = self._stale_ms_by_kind.get(kind, 0.0)
-            yield GuaranteeTest(guarantee=READS_CURRENT, faults=kind, outcome="measured", stale_ms=round(stale_ms, 1))
+            yield replace(test, outcome="measured", stale_ms=round(stale_ms, 3)) if stale_ms or is_decided else test
 
     @cached_property
     def _stale_ms_by_kind(self) -> dict[str, float]:

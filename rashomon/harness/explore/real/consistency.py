@@ -20,4 +20,8 @@ def table_of_search(state: SearchState, subject: int, system: str) -> Consistenc
     for number, finding in enumerate(state.findings):
         for sighting in finding.sightings if finding.subject == subject else ():
             builder.add_finding(f"finding {number + 1}", sighting, PurePath(finding.folder).name)
+    for earlier in state.earlier_findings:
+        finding = earlier.finding
+        for sighting in finding.sightings if earlier.is_pending and finding.subject == subject else ():
+            builder.add_finding(f"earlier finding {earlier.number + 1}", sighting, PurePath(finding.folder).name)
     return builder.build()

@@ -101,7 +101,8 @@ def add_findings(state: SearchState, trial: Trial, outcome: RunOutcome) -> list[
         if damage.is_confirmed:
             _add_sighting(state.findings[number], trial, outcome, damage)
             _note_recurrence(state, trial, damage, number)
-        state.findings[number].cause = state.findings[number].cause or damage.cause
+        if (finding := state.findings[number]).guarantee == damage.guarantee:
+            finding.cause = finding.cause or damage.cause
         if number not in shown:
             shown.append(number)
     for finding in state.findings[first_new:]:
@@ -169,7 +170,8 @@ def _find_companion(state: SearchState, trial: Trial, damage: Damage, first_new:
         finding = state.findings[number]
         is_lost_delete = damage.guarantee == DELETES_KEPT and finding.guarantee == WRITES_KEPT
         is_related = number >= first_new and _class_of(finding.guarantee) == _class_of(damage.guarantee)
-        if (is_lost_delete or is_related) and not _has_other_cause(finding, damage):
+        has_own_cause = damage.cause not in ("", finding.cause)
+        if (is_lost_delete or is_related) and not has_own_cause:
             return number
     return None
 

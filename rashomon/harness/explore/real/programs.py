@@ -26,11 +26,13 @@ from rashomon.harness.systems.external_loader import load_external_system
 _CODE_SUFFIX = re.compile(
     r"\.(beam|c|cc|[cm]?js|class|clj|cpp|cs|dll|erl|exs?|go|h|hpp|hs|jar|java|kt|lua|ml|php|pl|py|rb|rs|scala|sh|so|ts|zig)"
 )
-"""Other files count only if they are executable, because logs and data change without any change to the program."""
+"""In a directory, only such files and executables without a suffix count, because logs and data change all the time."""
 _CACHE_MARKERS = ("CACHEDIR.TAG", "pyvenv.cfg")
 _MAX_FILES = 20_000
-_ABSOLUTE_PATH = re.compile(r"(?<![\w./}*-])/[\w./+@-]+")
-_COMMAND = re.compile(r"""(?:^|\bexec|&&|;)[ \t]*(?:\w+=\S*[ \t]+)*(?!exec\b)["']?([\w.+-]+)""", re.MULTILINE)
+_ARCHIVES = (".jar", ".so", ".dll")
+_HERE = "/HERE"
+_ABSOLUTE_PATH = re.compile(r"(\bcd +[\"']?)?(?<![\w./}*-])(/[\w./+@-]+)")
+_BARE_WORD = re.compile(r"(?<![\w./$={-])[\w+][\w.+-]*(?![\w./=+-])")
 
 
 def digest_programs(subjects: Sequence[Subject], results: Path) -> Digests:
@@ -46,33 +48,55 @@ def digest_programs(subjects: Sequence[Subject], results: Path) -> Digests:
 
 
 def _of_scripts(system: ExternalSystem, results: Path) -> Digests:
-    here = system.path.parent
     description = system.description
-    scripts = [description.run, *(kind.run for kind in description.kinds.values())]
-    text = "\n".join(line for run in scripts for line in ([run] if isinstance(run, str) else run.values()))
-    # `$HERE` may contain any character, so it is expanded only after the paths have been found.
-    text = Template(text.replace("\\\n", " ")).safe_substitute(system.option_variables, HERE="/HERE")
-    programs = [shutil.which(word) for word in _COMMAND.findall(text)]
+    runs = [description.run, *(kind.run for kind in description.kinds.values())]
+    scripts = [script for run in runs for script in ([run] if isinstance(run, str) else run.values())]
+    # The description's directory may contain any character, so it is filled in only after the paths have been found.
+    variables = {**os.environ, **system.option_variables, "HERE": _HERE}
+    scripts = [re.sub(r"(?<!\S)~/", "$HOME/", script.replace("\\\n", " ")) for script in scripts]
+    scripts = [Template(script).safe_substitute(variables) for script in scripts]
+    programs = [shutil.which(word) for script in scripts for word in _BARE_WORD.findall(_main_command(script))]
     for software in system.required_software():
         for place in software.locations if software.installer != "pip" else ():
             programs += glob.glob(place) if "/" in place else [shutil.which(place)]  # noqa: PTH207
     digests = {Path(program).name: digest_file(Path(program)) for program in programs if program}
-    for word in _ABSOLUTE_PATH.findall(text):
-        is_own = word.split("/")[1] == "HERE"
-        path = here / word.removeprefix("/HERE").lstrip("/") if is_own else Path(word)
-        if is_own and here != BUILTIN_SYSTEMS_DIRECTORY.resolve():
-            digests |= _of_own_path(path, here, results)
-        elif not is_own and _is_code(path):
-            digests[path.name] = digest_file(path)
+    here = system.path.parent
+    for is_entered, word in _ABSOLUTE_PATH.findall("\n".join(scripts)):
+        if not Path(word).is_relative_to(_HERE):
+            digests |= _of_other_path(Path(word), bool(is_entered), results)
+        elif here != BUILTIN_SYSTEMS_DIRECTORY.resolve():
+            digests |= _of_own_path(here / Path(word).relative_to(_HERE), here, results)
     return digests
+
+
+def _main_command(script: str) -> str:
+    """Return the lines that start the server, perhaps through a wrapper: those with `exec`, or else the last line."""
+    lines = [line for line in script.splitlines() if line.strip() and not line.lstrip().startswith("#")]
+    return "\n".join([line for line in lines if re.search(r"\bexec\b", line)] or lines[-1:])
 
 
 def _of_own_path(path: Path, here: Path, results: Path) -> Digests:
     """Return the digests of a directory's code, or of the files that a script may import: those next to it in its language."""
     if path.is_dir():
         return _by_top_entry(list(_code_files(path, results)), here)
-    files = _code_files(path.parent, results) if _CODE_SUFFIX.fullmatch(path.suffix) else ()
+    files = _code_files(path.parent, results) if _is_script(path) else ()
     return _by_top_entry([file for file in files if file.suffix == path.suffix], here)
+
+
+def _of_other_path(path: Path, is_entered: bool, results: Path) -> Digests:
+    """Return the digests for a path outside the description's directory, which may be next to any number of unrelated files."""
+    with suppress(OSError):
+        if path.is_dir():
+            return _by_top_entry(list(_code_files(path, results)), path.parent) if is_entered else {}
+        if _is_script(path):
+            return _by_top_entry(sorted(filter(_is_code, path.parent.glob(f"*{path.suffix}"))), path.parent)
+        if path.is_file() and (path.suffix in _ARCHIVES or os.access(path, os.X_OK)):
+            return {path.name: digest_file(path)}
+    return {}
+
+
+def _is_script(path: Path) -> bool:
+    return _CODE_SUFFIX.fullmatch(path.suffix) is not None and path.suffix not in _ARCHIVES
 
 
 def _of_project(system: ComposeSystem, results: Path) -> Digests:

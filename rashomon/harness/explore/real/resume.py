@@ -174,8 +174,9 @@ def find_resumption(subjects: Sequence[Subject], results: Path, *, is_selection:
         directory, saved = (matching or searches)[0]
         if not matching:
             reason = _describe_mismatch(saved, fresh)
-            if not is_selection or saved.digests.get(SETTINGS) == fresh.digests[SETTINGS]:
-                fresh.earlier_findings = _carry_over(saved, fresh, subjects, directory)
+            same_cases = [search for search in searches if search[1].digests.get(SETTINGS) == fresh.digests[SETTINGS]]
+            for place, previous in (same_cases or ([] if is_selection else searches))[:1]:
+                fresh.earlier_findings = _carry_over(previous, fresh, subjects, place)
         elif is_locked(directory):
             reason = "another exploration is using it"
         elif (state := _rebuild_state(saved, subjects, directory)) is None:

@@ -85,6 +85,8 @@ class Search:
         for finding in (*state.findings, *(earlier.finding for earlier in state.earlier_findings)):
             if not (finding.sightings or finding.is_final):  # an earlier version has saved it
                 finding.sightings = planned_damage(finding.best.entry, finding.anomalies)
+                if finding.guarantee == READS_CURRENT:  # it ended its pattern, which may still reveal a loss
+                    state.shapes_with_findings.clear()
         self.races = RaceSearch(subjects, state)
         self._targeted: list[TargetedSearch] = [Rechecks(state), self.races, StepSearch(self.plans, state)]
 

@@ -125,7 +125,7 @@ class _DeletePath:
                 if outage := self._outage(message.source):
                     line = f"{message.source} {outage} during the delete. {line}"
                 shown = [self.value.for_results(message, self.run.excerpts)]
-                return PathCause(f"{message.source} sent the deleted value back to {node}", line, shown)
+                return PathCause(f"{message.source} sent the deleted value back to {node}", line, shown, "sent back")
         return None
 
     def _restarted(self) -> PathCause | None:

@@ -267,11 +267,16 @@ class _Path:
         holders = {node: since for node, since in self._holders(takeover.noticed_ns).items() if node in self._peers}
         restarted = [node for node in holders if self.run.states.restart(node, holders[node], takeover.noticed_ns)]
         phrase = f"{takeover.replica} took over without the write"
+        kind = ""
         if restarted:
-            return PathCause(f"{phrase}, after {_names(restarted)} had received it and restarted", kind=_RESTART)
-        if 2 * len(holders) > len(self._peers):
-            return PathCause(f"{phrase}, although a majority had received it", kind=ELECTION)
-        return PathCause(phrase)
+            phrase += f", after {_names(restarted)} had received it and restarted"
+            kind = _RESTART
+        elif 2 * len(holders) > len(self._peers):
+            phrase += ", although a majority had received it"
+            kind = ELECTION
+        # If the majority got the write only after its acknowledgment, the early acknowledgment may be the whole cause.
+        was_replicated = 2 * sum(since <= self._proved_ns for since in holders.values()) > len(self._peers)
+        return PathCause(phrase, kind=kind if was_replicated else "")
 
     def _lost_by_all(self) -> PathCause | None:
         """Every node with the write has restarted, and none has passed it on to the source, which it could reach."""
