@@ -21,16 +21,17 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.fault_catalog import FAULTS
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.workloads import WORKLOADS
-from rashomon.harness.workloads.workload import Memory, Workload
+from rashomon.harness.workloads.workload import Memory, Workload, WorkloadTraits
 from rashomon.node.machines import MACHINES
 from rashomon.node.protocols import PROTOCOLS
+from rashomon.node.registry import declared_traits
 from tests.support.brute import operation as history_operation
 from tests.support.snapshots import message_matches
 
 WITH_CLIENTS = [name for name in WORKLOADS if not WORKLOADS[name].runs_flows]
 KEYED = [name for name in WORKLOADS if WORKLOADS[name].machine and not WORKLOADS[name].has_transactions()]
 """The workloads whose operations have one key each."""
-LEFT_ALONE = {"causal": {"cas"}}
+LEFT_ALONE = {"causal": {"cas", "delete"}, "lin-kv": {"delete"}}
 """Functions that the workload leaves out on purpose."""
 
 
@@ -87,7 +88,8 @@ def test_a_plan_follows_from_seed_process_and_number_alone(name: str) -> None:
 @pytest.mark.parametrize("name", [name for name in WORKLOADS if WORKLOADS[name].machine])
 def test_machine_and_model_know_every_operation_and_agree_on_a_life(name: str) -> None:
     """Six processes take turns on one state machine without faults."""
-    workload, rng = make(name), random.Random(name)
+    kind, rng = WORKLOADS[name], random.Random(name)
+    workload = kind(kind.Options(**declared_traits(kind, WorkloadTraits).delete_options), 6, 1)
     machine, model = MACHINES[workload.machine](), MODELS[workload.model]()
     states = {}
     memories: dict[int, Memory] = {}

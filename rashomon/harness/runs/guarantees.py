@@ -182,7 +182,8 @@ class GuaranteeEvidence:
         checkers = checker_names(self._spec)
         traits = traits_of(self._model) if self._model is not None else None
         is_durable = self._spec.checks.options.get("isolation", {}).get("durability", True)
-        if traits and is_durable and (traits.missing_updates_rule or traits.lost_operations_rule):
+        has_rule = traits is not None and bool(traits.missing_updates_rule or traits.lost_operations_rule)
+        if is_durable and (has_rule or self._workload.is_eventual):
             yield WRITES_KEPT
             if DELETE in self._workload.Options.model_fields:
                 yield DELETES_KEPT

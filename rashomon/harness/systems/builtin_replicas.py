@@ -102,7 +102,9 @@ class BuiltinReplicas(System):
 
     @property
     def can_delete(self) -> bool:  # type: ignore[override]
-        return not self.unsupported_reason(KeyValue, [DELETE])
+        """A user's protocol has to list `delete` in `machines`, because it may handle each function by its name."""
+        is_known = self.name in PROTOCOLS.paths or self.protocol.machines is not None
+        return is_known and not self.unsupported_reason(KeyValue, [DELETE])
 
     def isolation_level(self, options: Mapping[str, Any]) -> str:
         level = ConsistencyLevel.parse(self.protocol.consistency)
