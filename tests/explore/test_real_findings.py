@@ -81,6 +81,16 @@ def record(search, *runs):
         pytest.param([[damage("lost write")], [LOST], [FORGOTTEN]], [["lost write"]], id="no fault is needed"),
         pytest.param([[damage("lost write")], [FEW_COPIES]], [["lost write"]] * 2, id="no fault, and then a cause"),
         pytest.param([[LOST, RETURNED]], [["lost write", "resurrected key"]], id="a loss takes deletes with it"),
+        pytest.param(
+            [[LOST], [LOST, replace(RETURNED, cause="sent back")]],
+            [["lost write"], ["resurrected key"]],
+            id="a key returns for another reason",
+        ),
+        pytest.param(
+            [[LOST, damage("value from nowhere")]],
+            [["lost write"], ["value from nowhere"]],
+            id="a wrong value that needs no fault",
+        ),
         pytest.param([[LOST], [RETURNED]], [["lost write"], ["resurrected key"]], id="a key returns by itself"),
         pytest.param(
             [[damage("cas on a stale value", "network")], [LOST]],

@@ -228,3 +228,13 @@ def test_replicas_that_need_not_converge_are_not_tested_for_losses():
     run.spec = run.spec.model_copy(update={"system": type(run.spec.system).model_validate(quorum)})
     run.finish({"a": None})
     assert set(run.row(WRITES).values()) == {"not tested"}
+
+
+def test_a_store_that_forgets_everything_has_not_kept_its_deletes():
+    run = written_before("pause")
+    run.send("write", "b", 2)
+    run.send("delete", "b")
+    run.inject("kill")
+    run.heal()
+    run.finish({"a": None, "b": None}, *WAIT)
+    assert run.row(DELETES)["crash"] == "unknown"

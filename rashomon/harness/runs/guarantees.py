@@ -242,8 +242,8 @@ class GuaranteeEvidence:
         has_wrong_data = RESULTS_CORRECT in violated or TRANSACTIONS_ISOLATED in violated
         if has_wrong_data or not self._is_met(DATA_SEEN_AGAIN):
             return False
-        if guarantee == DELETES_KEPT:
-            return self._has_no_gap(lambda gap: gap.write.f == DELETE)
+        if guarantee == DELETES_KEPT:  # a store that has lost the write too looks as if it had kept the delete
+            return WRITES_KEPT not in violated and self._has_no_gap(lambda gap: gap.write.f == DELETE)
         return self._has_no_gap(self._is_lost_write)
 
     def _is_lost_write(self, gap: ReplicaGap) -> bool:

@@ -7,7 +7,8 @@ Damage belongs to a known finding under these rules:
   failover, but only a stop of all replicas tests what they have stored.
 - A finding with steps has its own cause, so it needs the same anomaly, and a run with all of its faults.
 
-The remaining damage of a run becomes one new finding for each cause, and separate ones for milder damage.
+Other damage joins a finding of the same run if both are lost or wrong data, or both are failures to recover, and if it has the
+same faults and no cause of its own. The rest becomes new findings.
 """
 
 from __future__ import annotations
@@ -165,13 +166,17 @@ def _effects(damage: Damage) -> frozenset[str]:
 
 
 def _find_companion(state: SearchState, trial: Trial, damage: Damage, first_new: int) -> int | None:
-    """Return another finding of the same run that the damage is a part of. A store that loses writes loses deletes too."""
+    """Return another finding of the same run that the damage is a part of.
+
+    A failover that loses writes also loses deletes, and can acknowledge a `cas` that never matched.
+    """
     for number in () if has_steps(trial.entry) else state.runs[-1].findings:
         finding = state.findings[number]
-        is_lost_delete = damage.guarantee == DELETES_KEPT and finding.guarantee == WRITES_KEPT
-        is_related = number >= first_new and _class_of(finding.guarantee) == _class_of(damage.guarantee)
-        has_own_cause = damage.cause not in ("", finding.cause)
-        if (is_lost_delete or is_related) and not has_own_cause:
+        if _class_of(finding.guarantee) != _class_of(damage.guarantee) or damage.cause not in ("", finding.cause):
+            continue
+        is_repeat = number >= first_new and _may_be_same(finding, damage)
+        seen = [_effects(sighting) for sighting in finding.sightings]
+        if is_repeat or any(effects == _effects(damage) or effects & _effects(damage) for effects in seen):
             return number
     return None
 
