@@ -38,6 +38,7 @@ _ANOMALIES_BY_GUARANTEE = {
         *LOSSES,
         MISSING_WRITE,
         "unreadable key",
+        "resurrected element",  # a lost `remove`
         # An update that is based on an old value discards the newer write.
         "cas on a stale value",
         "append to a stale value",
@@ -45,7 +46,7 @@ _ANOMALIES_BY_GUARANTEE = {
         "two appends behind one value",
         "log position taken twice",
     ),
-    DELETES_KEPT: (RESURRECTED_KEY, "resurrected element", MISSING_DELETE),
+    DELETES_KEPT: (RESURRECTED_KEY, MISSING_DELETE),
     INVARIANTS_HOLD: ("broken invariant",),
     ASSERTIONS_HOLD: ("failed assertion",),
     REPLICAS_RECOVER: (

@@ -55,7 +55,7 @@ def _as_missing(result: CheckResult) -> CheckResult:
 
 
 def _renamed(finding: Finding, result: CheckResult) -> Finding:
-    if finding.anomaly in LOSSES or is_lost_in_the_end(finding, result):
+    if finding.anomaly in (*LOSSES, "resurrected element") or is_lost_in_the_end(finding, result):
         anomaly = MISSING_WRITE
     elif guarantee_of(finding.anomaly) == DELETES_KEPT:
         anomaly = MISSING_DELETE

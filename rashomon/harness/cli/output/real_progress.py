@@ -8,7 +8,7 @@ from pathlib import Path
 from rich.console import Console
 from rich.markup import escape
 
-from rashomon.harness.checkers.guarantees import LOSSES, READS_CURRENT
+from rashomon.harness.checkers.guarantees import LOSSES, READS_CURRENT, WRITES_KEPT
 from rashomon.harness.checkers.result import CheckResult, MessageExplanation
 from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.checkers.text.finding_text import first_line
@@ -22,6 +22,7 @@ from rashomon.harness.explore.real.state import RealFinding, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.real.values import describe_kinds, describe_left_out
 from rashomon.harness.history.request_steps import describe_request, name_of
+from rashomon.harness.report.explanation.value_path import NOT_RECEIVED
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.text import counted, join_names
@@ -115,6 +116,8 @@ def describe_finding(finding: RealFinding, result: RunResult) -> str:
     if not cause and finding.proof == 0:  # the headline is about the run's first finding
         begins_with_replica = result.headline[:1].islower()  # otherwise the headline begins with the anomaly
         cause = result.headline if begins_with_replica else result.headline.partition(": ")[2]
+    if explanation and explanation.cause_kind == NOT_RECEIVED and finding.guarantee == WRITES_KEPT:
+        cause = ""  # it explains only the first read that missed the write
     anomalies = ", ".join(finding.anomalies)
     return f"{anomalies}: {cause}" if cause and finding.isolation is None else anomalies
 

@@ -218,7 +218,10 @@ class _Path:
             self._backlog,
             self._at_source,
         )
-        return next(filter(None, (test() for test in tests)), None)
+        cause = next(filter(None, (test() for test in tests)), None)
+        # An acknowledgment while replicas are being killed may be a wrong reaction to that, whatever they had stored.
+        is_during_fault = any(fault.begun_at <= self._proved_ns <= fault.began for fault in self.value.traffic.faults)
+        return cause._replace(kind="") if cause and cause.kind == _RESTART and is_during_fault else cause
 
     def _repeated_older(self) -> PathCause | None:
         if self._older is None or self._source not in self._holders(self._read_end_ns):
