@@ -24,7 +24,7 @@ from rashomon.harness.checkers.run.liveness import CRASHED
 from rashomon.harness.checkers.run.loss_effects import is_lost_in_the_end
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.report.explanation.value_path import ELECTION, NOT_RECEIVED, TOO_FEW_COPIES
+from rashomon.harness.report.explanation.path_cause import ELECTION, NOT_RECEIVED, TOO_FEW_COPIES
 from rashomon.harness.report.fault_kinds import NETWORK, faults_behind, in_order, kinds_of_injections
 from rashomon.harness.run_result import Damage
 from rashomon.harness.spec.run import RunSpec

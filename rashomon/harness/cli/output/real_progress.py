@@ -22,7 +22,7 @@ from rashomon.harness.explore.real.state import RealFinding, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.real.values import describe_kinds, describe_left_out
 from rashomon.harness.history.request_steps import describe_request, name_of
-from rashomon.harness.report.explanation.value_path import NOT_RECEIVED
+from rashomon.harness.report.explanation.path_cause import NOT_RECEIVED
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.text import counted, join_names

@@ -18,9 +18,9 @@ from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.report.explanation.missing_update import MissingUpdate
 from rashomon.harness.report.explanation.packets.carriers import SightedValue
 from rashomon.harness.report.explanation.packets.recorded_run import RecordedRun
+from rashomon.harness.report.explanation.path_cause import PathCause
 from rashomon.harness.report.explanation.proof_messages import end_ns
 from rashomon.harness.report.explanation.traffic import seconds
-from rashomon.harness.report.explanation.value_path import PathCause
 from rashomon.harness.report.explanation.written_values import tracers_in
 
 

@@ -14,9 +14,10 @@ from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operations import pair_events
 from rashomon.harness.report.explanation.deleted_value import MissedDelete, explain_missed_delete, find_missed_delete
 from rashomon.harness.report.explanation.packets.recorded_run import RecordedRun
+from rashomon.harness.report.explanation.repeated_writes import explain_repeated_write
 from rashomon.harness.report.explanation.replica_states import ReplicaStates
 from rashomon.harness.report.explanation.traffic import seconds
-from rashomon.harness.report.explanation.value_path import explain_missed_write, explain_repeated_write
+from rashomon.harness.report.explanation.value_path import explain_missed_write
 from rashomon.harness.report.explanation.written_values import MissedWrite, WrittenValues
 from rashomon.harness.report.fault_timeline import read_roles
 from rashomon.harness.report.operations import last_time

@@ -10,21 +10,28 @@ the traffic shows it.
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import zip_longest
-from typing import NamedTuple
 
-from rashomon.harness.checkers.result import MessageExplanation, TracedMessage
+from rashomon.harness.checkers.result import MessageExplanation
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import show
 from rashomon.harness.report.explanation.missing_update import MissingUpdate
 from rashomon.harness.report.explanation.packets.carriers import SightedValue
 from rashomon.harness.report.explanation.packets.recorded_run import RecordedRun
+from rashomon.harness.report.explanation.path_cause import (
+    ELECTION,
+    NOT_RECEIVED,
+    RESTART,
+    TOO_FEW_COPIES,
+    WRONG_ORDER,
+    PathCause,
+)
 from rashomon.harness.report.explanation.proof_messages import end_ns
+from rashomon.harness.report.explanation.repeated_writes import forwarded_twice
 from rashomon.harness.report.explanation.replica_states import Takeover
 from rashomon.harness.report.explanation.traffic import SentMessage, Stop, seconds
 from rashomon.harness.report.explanation.written_values import MissedWrite
@@ -34,23 +41,6 @@ from rashomon.harness.text import join_names, list_names
 _JUST_RESUMED_NS = 100_000_000
 _BACKLOG_NS = 500_000_000
 _MAX_LISTED = 3
-_SHAPE_WORDS = 8
-TOO_FEW_COPIES = "too few copies"
-NOT_RECEIVED = "not received"
-ELECTION = "election"
-_RESTART = "restart"
-_REPEATED_REQUEST = "repeated request"
-_WRONG_ORDER = "wrong order"
-
-
-class PathCause(NamedTuple):
-    """The end of a headline. It can replace the line about stops and leaders, and add messages."""
-
-    phrase: str
-    line: str | None = None
-    messages: Sequence[TracedMessage] = ()
-    kind: str = ""
-    """See `MessageExplanation.cause_kind`. A search keeps findings with different kinds apart."""
 
 
 def explain_missed_write(
@@ -67,51 +57,6 @@ def explain_missed_write(
     shown = [*(value.for_results(message, run.excerpts) for message in messages), *cause.messages]
     shown.sort(key=lambda message: message.time)
     return MessageExplanation("", shown, [], cause.phrase, list(filter(None, facts)), cause_kind=cause.kind)
-
-
-def explain_repeated_write(run: RecordedRun, tracer: str) -> MessageExplanation | None:
-    """Explain a value that took effect twice, if its request was forwarded twice or resent."""
-    value = run.follow(tracer)
-    cause = _forwarded_twice(run, value, value.write.call_ns, float("inf")) if value else None
-    if run.values.was_resent(tracer):
-        cause = _resent(run, tracer)
-    if cause is None:
-        return None
-    return MessageExplanation("", list(cause.messages), [], cause.phrase, [cause.line or ""], cause_kind=cause.kind)
-
-
-def _resent(run: RecordedRun, tracer: str) -> PathCause | None:
-    """Say that a client has resent a write, if another operation shows that an attempt has taken effect."""
-    if not run.values.reads_of(tracer, float("inf")):
-        return None
-    write = run.values.write_by_tracer[tracer]
-    line = f"p{write.process} sent the {write.f} of {tracer} more than once."
-    return PathCause("a client resent one request", line, kind=_REPEATED_REQUEST)
-
-
-def _forwarded_twice(run: RecordedRun, value: SightedValue, first_ns: float, last_ns: float) -> PathCause | None:
-    """Find a second copy of a forwarded request that arrived between two times. A leader's repetitions are no such copies."""
-    sent = [message for message in value.messages if message.source == value.entry and message.arrival_ns <= last_ns]
-    if len(sent) < 2 or run.values.was_resent(value.tracer) or not run.forwards(value.entry, sent[0].time_ns):
-        return None
-    first = value.for_results(sent[0], run.excerpts)
-    for message in sent[1:]:
-        if message.arrival_ns < first_ns or not run.forwards(value.entry, message.time_ns):
-            continue
-        second = value.for_results(message, run.excerpts)
-        if _shape(first) == _shape(second) and first.arrival is not None:
-            line = (
-                f"{value.entry} got the {value.write.f} of {value.tracer} once, and forwarded it twice: it reached "
-                f"{first.target} at {seconds(first.arrival)}, and {second.target} at {seconds(message.arrival_ns)}."
-            )
-            return PathCause(f"{value.entry} forwarded one request twice", line, [first, second], _REPEATED_REQUEST)
-    return None
-
-
-def _shape(message: TracedMessage) -> list[str]:
-    """Return the first words of a message. Numbers can differ between two attempts."""
-    text = f"{message.body.get('request')} {message.body.get('text')}"
-    return re.findall("[A-Za-z]+", text)[:_SHAPE_WORDS]
 
 
 @dataclass
@@ -221,12 +166,12 @@ class _Path:
         cause = next(filter(None, (test() for test in tests)), None)
         # An acknowledgment while replicas are being killed may be a wrong reaction to that, whatever they had stored.
         is_during_fault = any(fault.begun_at <= self._proved_ns <= fault.began for fault in self.value.traffic.faults)
-        return cause._replace(kind="") if cause and cause.kind == _RESTART and is_during_fault else cause
+        return cause._replace(kind="") if cause and cause.kind == RESTART and is_during_fault else cause
 
     def _repeated_older(self) -> PathCause | None:
         if self._older is None or self._source not in self._holders(self._read_end_ns):
             return None
-        return _forwarded_twice(self.run, self._older, self.missed.write.call_ns, self._read_end_ns)
+        return forwarded_twice(self.run, self._older, self.missed.write.call_ns, self._read_end_ns)
 
     @cached_property
     def _older(self) -> SightedValue | None:
@@ -273,7 +218,7 @@ class _Path:
         kind = ""
         if restarted:
             phrase += f", after {_names(restarted)} had received it and restarted"
-            kind = _RESTART
+            kind = RESTART
         elif 2 * len(holders) > len(self._peers):
             phrase += ", although a majority had received it"
             kind = ELECTION
@@ -291,7 +236,7 @@ class _Path:
         if not self._lacks(self._source, self._read_end_ns):
             return None
         phrase = f"{_names(holders)} had received the write and restarted, and it never reached {self._source}"
-        return PathCause(phrase, kind=_RESTART)
+        return PathCause(phrase, kind=RESTART)
 
     def _backlog(self) -> PathCause | None:
         """The source got the write and the value that it returned in one message, long after both were written."""
@@ -302,7 +247,7 @@ class _Path:
         if self.value.sighting(newer[0]).segment is not self._older.sighting(older[0]).segment:
             return None
         line = f"The same message brought the older value {self._older.tracer} to {self._source}."
-        return PathCause(f"{self._source} kept an older value when it caught up", line, kind=_WRONG_ORDER)
+        return PathCause(f"{self._source} kept an older value when it caught up", line, kind=WRONG_ORDER)
 
     def _at_source(self) -> PathCause | None:
         source = self._source
@@ -362,7 +307,7 @@ class _Path:
         if states.restart(source, last_ns, self._read_end_ns):
             others = {node: since for node, since in holders.items() if node != source}
             phrase = f"{source} had received the write, restarted, and then lacked it"
-            return PathCause(phrase, self._describe_stops(others), kind=_RESTART)
+            return PathCause(phrase, self._describe_stops(others), kind=RESTART)
         pause = states.pause(source, holders[source], holders[source])
         if pause and source != self._origin and read_ns <= (pause.ended or read_ns) + _JUST_RESUMED_NS:
             line = (
@@ -409,7 +354,7 @@ class _Path:
             f"an older value reached {source} after the newer one",
             line,
             [older.for_results(message, self.run.excerpts)],
-            _WRONG_ORDER,
+            WRONG_ORDER,
         )
 
     # ---- the lines

@@ -1,0 +1,25 @@
+"""The cause that the path of a value shows, and the kinds of cause that a search keeps apart."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from rashomon.harness.checkers.result import TracedMessage
+
+TOO_FEW_COPIES = "too few copies"
+NOT_RECEIVED = "not received"
+ELECTION = "election"
+RESTART = "restart"
+REPEATED_REQUEST = "repeated request"
+WRONG_ORDER = "wrong order"
+
+
+class PathCause(NamedTuple):
+    """The end of a headline. It can replace the line about stops and leaders, and add messages."""
+
+    phrase: str
+    line: str | None = None
+    messages: Sequence[TracedMessage] = ()
+    kind: str = ""
+    """See `MessageExplanation.cause_kind`. A search keeps findings with different kinds apart."""
