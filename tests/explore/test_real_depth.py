@@ -48,6 +48,13 @@ def test_a_long_outage_under_load_follows_the_opening(tmp_path, failover_seconds
     assert (restart.fault, restart.options["target"]) == ("kill", "all")
 
 
+@pytest.mark.parametrize(("methods", "workload"), [("read write add remove", "set"), ("read write", "register")])
+def test_a_damaged_file_is_tried_with_a_set_if_there_is_one(tmp_path, methods, workload):
+    search = search_of(describe(tmp_path, methods, "survives: [corrupt]\n"))
+    (case,) = named(first_pass(search), "a file has flipped bits")
+    assert case.workload.name == workload
+
+
 def test_the_first_pass_uses_every_ordinary_fault_between_replicas_and_on_followers(tmp_path):
     choices = [choice for case in first_pass(search_of(describe(tmp_path))) for _, choice in faults_of(case)]
     between = {choice.fault for choice in choices if choice.options.get("links") == "replicas"}

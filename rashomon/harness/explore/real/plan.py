@@ -196,6 +196,9 @@ class Plan:
             pattern = self._patterns.get(shape, FaultPattern({}))
             is_opening = shape == first_long or (shape in early and not pattern.varies_values)
             turn = 0 if is_opening else number % len(workloads)
+            if pattern.best_workload in workloads:
+                turn = workloads.index(pattern.best_workload)
+                is_opening = is_opening and turn == 0
             if self.subject.require and len(runs) % _LIMITS_EVERY == 0:
                 run = self._with_limits(workloads[turn], len(runs) // _LIMITS_EVERY, rng)
                 runs.append(run._replace(is_opening=is_opening))

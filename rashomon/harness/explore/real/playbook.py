@@ -28,6 +28,8 @@ class FaultPattern(NamedTuple):
     """Whether the run has the heavy load, and its faults last their whole time. Needs `once_for_seconds`."""
     varies_values: bool = False
     """Whether the clients write every kind of value that the system accepts."""
+    best_workload: str | None = None
+    """The workload of the pattern's first run, if the system has it."""
 
     @property
     def needs_followers(self) -> bool:

@@ -103,6 +103,7 @@ optional_shapes:
     faults: {corrupt: {damage: flip}}
     once_for_seconds: 3  # a second injection could damage a majority
     afterwards: [*failover, *failover, *restart-all]  # the damage may show only once that replica leads
+    best_workload: set  # most damaged records of a register have been overwritten
   the leader is restarted cleanly:
     faults: {restart: {target: leader, rolling: false}}
   a rolling restart:
