@@ -70,10 +70,11 @@ def known_damage(state: SearchState, trial: Trial) -> KnownDamage:
     """Return what a run need not spend its time on. It waits in full under faults that no confirmed loss explains."""
     findings = [finding for finding in state.findings if finding.subject == trial.subject]
     (planned,) = planned_damage(trial.entry, [""])
+    needs_verdict = trial.purpose in ("confirmation", "control", "isolation")  # these establish a finding or its cause
     awaited = {
         sighting.anomaly
         for finding in findings
-        if finding.was_awaited and trial.purpose != "confirmation"
+        if finding.was_awaited and not needs_verdict
         for sighting in finding.sightings
         if _is_examined(state, trial, finding)
         or _acts_alike(finding, trial, replace(planned, anomaly=sighting.anomaly))
