@@ -56,7 +56,9 @@ def test_verdicts_and_proofs_agree_with_brute_force(count):
         for finding in result.findings:
             if finding.anomaly == "resurrected key":
                 indexes = {shown["index"] for shown in finding.operations}
-                assert not linearizable([one for one in operations if one.index in indexes], model), seed
+                assert not linearizable([operation for operation in operations if operation.index in indexes], model), (
+                    seed
+                )
 
 
 def test_a_key_that_returns_for_good_is_resurrected_and_no_write_is_lost():

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rashomon.harness.campaign.checks import is_about_the_run
+from rashomon.harness.campaign.checks import checkers_of_values
 from rashomon.harness.campaign.defaults import called_functions, functions_of
 from rashomon.harness.campaign.ignored_settings import IgnoredSetting
 from rashomon.harness.checkers import CHECKERS
@@ -26,7 +26,7 @@ def check_checker_fit(case: RunSpec) -> list[IgnoredSetting]:
     name = case.workload.name
     if case.scenario is not None or name not in WORKLOADS.paths or case.expect == "unknown":
         return []
-    checkers = [checker for checker in case.checks.checkers if not is_about_the_run(CHECKERS[checker])]
+    checkers = checkers_of_values(case.checks.checkers)
     unsuitable = [checker for checker in checkers if not _can_read(checker, case)]
     if unsuitable and unsuitable == checkers:
         sentence = f"the checker {unsuitable[0]!r} cannot read the workload {name!r}: {_describe_alternatives(case)}"
@@ -52,7 +52,7 @@ def _can_read(checker_name: str, case: RunSpec) -> bool:
 
 def _describe_alternatives(case: RunSpec) -> str:
     workload = WORKLOADS[case.workload.name]
-    defaults = [name for name in workload.checkers_for(case.workload.options) if not is_about_the_run(CHECKERS[name])]
+    defaults = checkers_of_values(workload.checkers_for(case.workload.options))
     advice = f"use {join_names([repr(name) for name in defaults])}"
     if workload.eventual_checker:
         return f"{advice}, or {workload.eventual_checker!r} for eventual consistency"

@@ -65,10 +65,15 @@ def can_check_deletes(spec: RunSpec) -> bool:
     """Return whether a checker of the run verifies deleted keys, and no other checker would skip or misread them."""
     checkers = [CHECKERS.trusted(name) for name in checker_names(spec)]
     others = [checker for checker in checkers if not declared_traits(checker, CheckerTraits).checks_deletes]
-    return len(others) < len(checkers) and all(map(is_about_the_run, others))
+    return len(others) < len(checkers) and all(map(_is_about_the_run, others))
 
 
-def is_about_the_run(checker: type[Checker]) -> bool:
+def checkers_of_values(names: Iterable[str]) -> list[str]:
+    """Return the names of the checkers that examine the values that clients saw."""
+    return [name for name in names if not _is_about_the_run(CHECKERS[name])]
+
+
+def _is_about_the_run(checker: type[Checker]) -> bool:
     """Return whether a checker examines faults, errors or times, and not the values that clients saw."""
     return checker.__module__.startswith(f"{run_checkers_package.__name__}.")
 

@@ -108,8 +108,9 @@ class TableBuilder:
 
     def build(self, run_by_label: Mapping[str, str] | None = None) -> ConsistencyTable | None:
         """Return the table, or None if it is empty. `run_by_label` names the runs that were saved after they were added."""
-        for sighting in self._run_by_sighting if run_by_label else ():
-            self._run_by_sighting[sighting] = (run_by_label or {}).get(sighting.label, "")
+        if run_by_label:
+            for sighting in self._run_by_sighting:
+                self._run_by_sighting[sighting] = run_by_label.get(sighting.label, "")
         columns = in_order(self.columns)
         sightings = list(self._smallest_sightings())
         violated = {sighting.guarantee for sighting in sightings}

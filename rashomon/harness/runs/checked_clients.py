@@ -6,8 +6,7 @@ import json
 from collections.abc import Sequence
 from pathlib import Path
 
-from rashomon.harness.campaign.checks import is_about_the_run
-from rashomon.harness.checkers import CHECKERS
+from rashomon.harness.campaign.checks import checkers_of_values
 from rashomon.harness.clusters.records import state_directory
 from rashomon.harness.files import write_atomically
 from rashomon.harness.sources import is_description_path, source_of
@@ -75,7 +74,7 @@ def known_failure(
 
 def _workload_key(workload: Named, checkers: Sequence[str]) -> str:
     options = {name: workload.options.get(name) for name in sorted(workload.stated)}
-    return json.dumps([workload.name, options, *(name for name in checkers if not is_about_the_run(CHECKERS[name]))])
+    return json.dumps([workload.name, options, *checkers_of_values(checkers)])
 
 
 def has_passed(system: str, in_virtual_time: bool = False) -> bool:

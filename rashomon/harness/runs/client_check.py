@@ -19,9 +19,8 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Literal
 
-from rashomon.harness.campaign.checks import is_about_the_run
+from rashomon.harness.campaign.checks import checkers_of_values
 from rashomon.harness.campaign.load import Overrides, parse_campaign
-from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.run.conditions import STAYED_INSIDE
 from rashomon.harness.checkers.run.liveness import Liveness
@@ -278,7 +277,7 @@ def _weaker_checks(workload: Named, cases: Sequence[RunSpec]) -> dict[str, Any]:
         checks = case.checks
         is_weaker = checks.checkers and Linearizable.name not in checks.checkers
         if is_weaker and case.workload.name == workload.name and case.expect != "unknown":
-            checkers = [name for name in checks.checkers if not is_about_the_run(CHECKERS[name])]
+            checkers = checkers_of_values(checks.checkers)
             return {"checkers": checkers or [Liveness.name], "staleness_limit_ms": checks.staleness_limit_ms}
     return {}
 

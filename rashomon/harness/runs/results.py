@@ -222,9 +222,8 @@ class RunRecord:
         tried = set()
         if spec.simulation.is_unreliable or spec.scenario:
             tried.add(NETWORK)
-        if (
-            spec.cluster_kind.simulates_protocol and spec.simulation.liveness_seconds
-        ):  # the liveness test kills replicas
+        # The liveness test kills replicas.
+        if spec.cluster_kind.simulates_protocol and spec.simulation.liveness_seconds:
             tried |= {CRASH, LEADER}
         system = make_system(spec.system.name, spec.system.options, spec.machine)
         unsent = describe_unsent_operations(spec, system, self.operations.by_function)

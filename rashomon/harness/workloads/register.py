@@ -23,7 +23,7 @@ write.
 **Mixed keys.** On a shared key, another client's write soon hides a lost write. With the option `mixed_keys`, half of the
 operations on busy keys therefore go to keys that only one client writes. The others go to the group's shared key.
 
-**Deletes and single writes.** With the option `delete`, clients also write, read and delete keys of their own,
+**Deletes and single writes.** With the option `delete`, clients also write, read and delete private keys,
 `k<client>.d<number>` (see `deleted_keys.py`). With `single_write`, they write keys that are never changed again,
 `k<client>.w<number>`. The final reads have to read all these keys on every replica, so only the first 20 clients use them.
 """
@@ -80,7 +80,7 @@ class RegisterOptions(StoredValueOptions):
     )
     delete: Weight = Field(
         default=0.0,
-        description="The weight of deletes, relative to `read`, `write` and `cas`. Each delete has a key of its own, which its "
+        description="The weight of deletes, relative to `read`, `write` and `cas`. Each delete has a separate key, which its "
         "client writes and reads first, and which then stays deleted. This finds the anomaly `resurrected key`. Only the "
         "first 20 clients delete keys. `rashomon explore` sets this option if the client and the checkers support deletes.",
     )

@@ -8,7 +8,7 @@ Damage belongs to a known finding under these rules:
 - A finding with steps has its own cause, so it needs the same anomaly, and a run with all of its faults.
 
 Other damage joins a finding of the same run if both are lost or wrong data, or both are failures to recover, and if it has the
-same faults and no cause of its own. The rest becomes new findings.
+same faults and no separate cause. The rest becomes new findings.
 """
 
 from __future__ import annotations
