@@ -47,6 +47,7 @@ nav:
       - how-to/use-in-ci.md
       - how-to/use-with-pytest.md
       - how-to/test-a-service.md
+      - how-to/explore-a-real-system.md
       - how-to/write-a-client.md
       - how-to/test-a-database.md
       - how-to/test-a-lock.md

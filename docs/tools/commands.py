@@ -18,7 +18,7 @@ _USUAL_EXIT_CODES = tuple(f"Exit codes: 0 {meaning}" for meaning in ("as expecte
 
 # The commands that another page explains. Their sections link to it instead of repeating the help text.
 _GUIDES = {
-    "explore": "how-to/explore.md",
+    "explore": "how-to/explore-a-real-system.md",
     "shrink": "how-to/shrink-and-replay.md",
     "replay": "how-to/shrink-and-replay.md#replay-a-run",
     "check-client": "how-to/write-a-client.md#check-the-client",
