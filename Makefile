@@ -10,6 +10,8 @@ UNIT := not (slow or long or docker or lint)
 QUICK := (smoke and not long) or $(UNIT)
 FULL := not (long or lint)
 FAST_TIER := -q -n auto --maxprocesses 4 --dist worksteal -m "$(UNIT)" --skip-slow-files
+# The scripts of `make bench`. Each compares its measurements with a baseline from the same run.
+QUICK_BENCHMARKS := checker kafka simulated clients proxy pytest_plugin
 # Tests start thousands of processes. Without stored bytecode, each of them would compile its modules again.
 unexport PYTHONDONTWRITEBYTECODE
 
@@ -91,8 +93,8 @@ docs: $(VENV)/.dev  ## build the manual as a searchable site in site/; a broken 
 reference: $(VENV)/.dev  ## regenerate the pages in docs/reference/ from the code
 	@$(BIN)/python -m docs.tools.reference
 
-bench: $(VENV)/.dev  ## run the benchmarks, each compared with a peer or baseline
-	@for file in bench/*.py; do echo "== $$file"; $(BIN)/python $$file || exit 1; done
+bench: $(VENV)/.dev  ## the quick benchmarks, which start no cluster; docs/benchmarks.md has the others
+	@for file in $(QUICK_BENCHMARKS:%=bench/%.py); do echo "== $$file"; $(BIN)/python $$file || exit 1; done
 
 images:  ## build the container images; works without access to a registry
 	@scripts/build-images

@@ -4,7 +4,7 @@
     python bench/peers.py --porcupine ../porcupine --models queue,stack --full
 
 Pass the paths of your checkouts of the other checkers; the script downloads nothing. Each checker is built in a
-temporary directory. Porcupine needs Go, and the others need g++. `make bench` measures only Rashomon's checker.
+temporary directory. Porcupine needs Go, and the others need g++. Without paths, only Rashomon's checker is measured.
 
 Each history has a single key, and every client always has an operation pending. The history is checked twice: as
 generated (linearizable), and with one wrong result near its end. The table shows the CPU seconds of the check. The
