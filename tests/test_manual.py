@@ -114,6 +114,8 @@ def test_commands_and_their_options_exist(page: Path) -> None:
 
 def test_the_files_exist_that_the_developer_documentation_names() -> None:
     text = (ROOT / "CONTRIBUTING.md").read_text("utf-8") + (ROOT / "ARCHITECTURE.md").read_text("utf-8")
+    for package in (source for source in SOURCES if source.name == "__init__.py"):
+        text += package.read_text("utf-8").partition("\nDesign decisions:\n")[2].partition('"""')[0]
     paths = re.findall(r"`(\w+/[\w/.]*)`", text)
     assert len(paths) > 50
     assert [path for path in paths if not (ROOT / path).exists() and not (ROOT / "harness" / path).exists()] == []

@@ -15,4 +15,16 @@ killed with them. In a Compose project, each intercepted service has its own ser
 | process       | replaces the clock functions of one process, with the vDSO code of `virtual_time/` |
 | notifications | receives and completes system calls |
 | machine_code  | the functions that replace those of the vDSO |
+
+Design decisions:
+
+**Clock jumps of real replicas use seccomp notifications, not ptrace.** A process can have only one tracer, and power
+loss needs strace. A program's vDSO is patched at its start, when no thread can be executing that code, and a jump
+changes only an offset. Absolute deadlines are shifted too: otherwise every timed wait would last longer by the offset,
+and a correct system would stall.
+
+**Disk errors use the same notifications.** strace can inject errors, but cannot start and stop doing so while a program
+runs. A process can have only one seccomp listener, so `call_server/` serves both clocks and disks. Its filter outranks
+that of strace, so with `sync-fails` strace stops at every system call. It then sees the injected errors, and
+`clusters/tracing/` knows which writes to drop. `clusters/disks/` keeps the state of each replica's disk.
 """

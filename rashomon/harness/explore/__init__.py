@@ -17,4 +17,21 @@ The modules:
     real/               searches for bugs in external systems, which cannot be simulated
     shrink/             reduces a run that has a finding to a minimal example
     selftest/           `rashomon selftest`: enables seeded bugs, and counts how many are found
+
+Design decisions:
+
+**The search follows a program's elections.** A program gets hundreds of runs instead of thousands, and has no
+invariants, so randomly timed faults miss its deeper bugs. A failover plan (`spec/failover.py`) instead ties each
+request and fault to a role and an event, which are inferred from the pattern of messages. Unlike a scenario, a plan
+keeps its meaning when an edit changes the winner of an election, so it is shrunk first.
+
+**A search of servers in virtual time uses the plans of the real search, but keeps no state.** A run follows from its
+seed, so workers, resumption and saving are those of any simulated search (`explore/generate/servers.py`). An attempt to
+shrink takes seconds, so the first attempts keep little more than the operations of a proof
+(`explore/shrink/servers.py`).
+
+**A saved search is data, and is recognized by content.** CI restores results into a fresh checkout, so paths and
+modification times mean nothing (`explore/saved_searches.py`). Failed seeds are collected from all earlier searches,
+whatever the files were then, because they are most useful right after the code has changed. A saved real run is rebuilt
+from the user's own campaign (`explore/real/stored_entries.py`), so a state file cannot name code.
 """

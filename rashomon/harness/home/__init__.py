@@ -12,4 +12,11 @@
     app.py            the routes
 
 The server renders all HTML from templates. The script `home.js` only fetches the list again and swaps it in.
+
+Design decisions:
+
+**The results directory is the only database.** The home page is derived from the run directories, so results can be
+copied, merged and deleted with ordinary tools, and its cache is optional. A run locks its directory while it is in
+progress. The operating system releases the lock if the process dies, so a killed run is never shown as running for
+long.
 """

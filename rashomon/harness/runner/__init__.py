@@ -17,4 +17,13 @@
 | codec      | converts values to JSON and back, without executing code that the data names |
 
 `clusters/placement.py` decides whether the runner is needed, and `in_runner.py` has what differs inside it.
+
+Design decisions:
+
+**Where a Compose project cannot run directly, the whole command moves into a container.** The harness passes
+descriptors to containers and creates namespaces, which needs the engine's kernel. Moving only some parts would need a
+second implementation of each. Commands share one lasting runner, because clean-up recognizes a live run by its process.
+In the runner, a command has the user's IDs and ambient capabilities, so it needs no user namespace, and its files
+belong to the user even after a kill. The runner replies with JSON, from which the host builds only the classes in the
+called function's return type (`runner/codec.py`).
 """

@@ -36,4 +36,10 @@ A message can be lost in these places:
     the receiver is down, or its mailbox    `SimulatedReplica.receive_message`
       is full
     a replica is killed                     `SimulatedReplica.kill` discards its mailbox and the output that waits for a sync
+
+Design decisions:
+
+**A run measures which events are rare while it executes.** Triggers and delays prefer messages and records that their
+replica has seldom seen lately (`simulator/rare_events.py`). A separate trial run would double the cost, and would not
+show the recovery that the first fault starts. The counts belong to one run, so a run remains a function of its seed.
 """

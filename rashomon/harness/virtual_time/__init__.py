@@ -49,4 +49,14 @@ These features behave differently than in Linux, and the tracer does not detect 
 - `chroot`, `name_to_handle_at`: do not find absolute paths below `/rashomon-node`
 - `preadv` on `/dev/urandom`, `openat2` on files such as `/proc/meminfo`: return the real machine's data
 - profiling timers: never send `SIGPROF`
+
+Design decisions:
+
+**Virtual time uses ptrace and seccomp.** A preloaded library would be faster, but it needs a compiler and cannot reach
+statically linked programs, which includes most Go programs. The tracer also knows when every thread is waiting, so it
+never has to guess that a node is idle. If a program does something that the tracer cannot emulate, the run starts again
+in real time instead of reporting a violation. docs/concepts/simulation.md#programs-in-virtual-time lists these cases.
+
+**A server changes only copies of the machine's files.** The tracer translates every path anyway, so it also implements
+the overlay (`virtual_time/overlay.py`). A mount would need user namespaces, which many machines forbid.
 """

@@ -1,4 +1,16 @@
-"""The built-in workloads. The docstring of each workload class says what the clients do and which bugs that can find."""
+"""The built-in workloads. The docstring of each workload class says what the clients do and which bugs that can find.
+
+Design decisions:
+
+**A lease counts from the request, on the harness's clock.** The system cannot have started it earlier, so a delay never
+produces a second holder. A holder checks its lease and writes in one atomic step, which only the fault `pause-client`
+splits (`workloads/lease_clients.py`). Otherwise a busy machine would act as a fault that nobody injected.
+
+**A deleted key has one write, one delete and one client.** A delete is checked as a write of the initial value, and a
+repeated value needs a search instead of the near-linear algorithm. On a shared key with many unknown outcomes, that
+search could reach its limit (`workloads/deleted_keys.py`). `history/functions.py` says which functions read, change or
+take a value.
+"""
 
 from __future__ import annotations
 

@@ -16,4 +16,15 @@ details         the stored details of a finding, which reports and searches read
 tables          the table of a finding, with `changed_rows`
 explain         the wording of findings and summaries
 notes           the wording of everything that is printed but is no finding
+
+Design decisions:
+
+**A flow learns from its serial trials what to compare.** A field gets the strictest rule on which these trials agree
+(`checkers/flows/noise.py`), and every weaker rule is reported. Ignoring fields by name or size would hide a lost update
+of `tokens_used`, or of a quota near two billion. For the same reason, secrets are replaced by keyed hashes instead of
+being removed.
+
+Behavior decides whether a difference is harmless (`checkers/flows/harmless.py`, `flows/recordings/activity.py`). Names
+only order findings (`checkers/flows/harm.py`), and link short IDs to the columns that refer to them
+(`checkers/flows/equalities.py`).
 """

@@ -14,6 +14,12 @@ because a history is linearizable if and only if the history of each key is (Her
     abstraction      lets a model merge equivalent states during the search
     linearization    finds and verifies a linearization of a valid history
     explain/         finds the first violations, reduces each to a minimal proof, and describes it
+
+Design decisions:
+
+**Fast algorithms come first, and a search is the fallback.** Most models can be checked in O(n log n) if every value is
+written once, and the workloads are designed to do so. The search handles any model, within time and memory limits. Both
+are tested against brute force. docs/concepts/checker-limits.md says which histories are hard.
 """
 
 from __future__ import annotations

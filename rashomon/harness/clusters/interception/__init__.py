@@ -12,4 +12,11 @@ damages files are those of local processes.
     attaching.py     lets strace take over processes that are already running
     volumes.py       the interceptor's access to the service's volumes
     launcher.py      the service's new entrypoint, which waits for the interceptor
+
+Design decisions:
+
+**Containers get the same call server and strace as local processes.** Both run in the holder of a service's network,
+whose PID namespace the service shares, so no container is privileged and their state survives a kill. A static launcher
+replaces the entrypoint and installs the seccomp filter, because runc cannot pass `write` to a listener. strace attaches
+only when the workload begins, because many images initialize their data at their first start.
 """

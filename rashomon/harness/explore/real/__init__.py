@@ -22,4 +22,18 @@ The modules:
     estimate         how many fault patterns fit into the budget
     resume           saves a search, and decides which one is resumed and which earlier findings are tried first
     stored_entries   rebuilds the runs of a saved search for the current checkout
+
+Design decisions:
+
+**The real search is measured by its speed and its depth together.** Every run can see a stale read, because a reader on
+each replica follows the latest write, and the history confirms that (`runs/stale_read_chance.py`). The fault schedule
+jumps ahead once the system has reacted (`engine/idle_time.py`). Related faults follow each other on one cluster, which
+saves its start and gives the store a past. The reduction of a finding then shows, on fresh clusters, which of them it
+needs. One cluster runs at a time by default, because a description may use files outside its replicas' directories.
+
+**A fault at a step of a request needs no timing.** The packet forwarder counts the turns on each TCP connection, and
+holds the chosen message back until the fault is in effect (`engine/request_steps.py`). It recognizes the message by its
+statement if it can, so that background traffic does not shift the count, and no other content leaves the forwarder. One
+run tries many steps, because a start takes much longer than a step. Timing only suggests the step behind a finding. It
+is named after a run without faults and a run with that step alone have confirmed it (`explore/real/step_search.py`).
 """

@@ -8,4 +8,10 @@
 - `servers.py` selects the events of servers in virtual time, with their log lines.
 - `overview.py` selects the few events that `rashomon compare` and `rashomon demo` show.
 - `details.py` selects the events that `rashomon shrink` prints and saves for the report.
+
+Design decisions:
+
+**A scenario's point is checked, and never changes the verdict.** The verdict is about the system, whereas the point is
+about whether a run reached the situation that it was written for. A point becomes the headline only of a valid run, so
+it cannot hide a violation.
 """

@@ -19,4 +19,11 @@ Each module imports only modules that are listed below it.
     node_log      a node's standard error
     messages      parses and writes the lines of the protocol
     mistakes      the sentences for a program that breaks the protocol or a limit
+
+Design decisions:
+
+**The determinism of a program is checked, never assumed.** A program can read files and CPU state that the tracer does
+not control. Its trace is therefore recorded during the run, and a run with a finding is executed again and compared
+(`runs/programs.py`). A finding that does not repeat is kept, because its history really happened, but is not called
+replayable.
 """

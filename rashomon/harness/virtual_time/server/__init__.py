@@ -29,4 +29,12 @@ These features behave differently than in Linux, in addition to those that `virt
 - directories outside the run that existed before it: cannot be renamed (`EXDEV`), and ignore changes of mode and time
 - files outside the run: a descriptor that was opened before the first change keeps the old content
 - resource limits, priorities, capabilities, memory locks and changes of owner: are accepted, but have no effect
+
+Design decisions:
+
+**A server's network socket is one end of a Unix socket pair.** The simulator holds the other end, and moves the bytes
+as TCP segments over its own network. The kernel still provides buffers, `poll`, `epoll`, `dup` and `fork`, so no
+descriptor has to be emulated. Loopback TCP would not do, because its timers and its deferred delivery follow real time.
+The client class runs under the same tracer. One test program runs on the real kernel and under the tracer, and must
+observe the same.
 """

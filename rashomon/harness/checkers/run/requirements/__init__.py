@@ -6,4 +6,11 @@ waits.py       `failover_seconds` and `outage_seconds`
 rates.py       `p95_ms` and `success_rate`
 efficiency.py  `msgs_per_op` and the limits on the stable latency
 recovery.py    `all_replicas_recover`
+
+Design decisions:
+
+**A limit is broken only by time in which clients waited.** A failover or an outage has a measured length, which is an
+upper bound, and a proved length, which leaves out the time in which clients sent nothing. A limit between the two is
+`unknown`, and so is an excess that the harness's own scheduling delays can explain. Otherwise a low request rate or a
+busy CI machine would fail builds.
 """

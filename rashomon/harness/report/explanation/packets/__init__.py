@@ -7,4 +7,12 @@
 - `clients.py` finds the request and the response of an operation.
 - `carriers.py` turns the segments with one value into the `Traffic` that `MissingUpdate` explains.
 - `recorded_run.py` combines these parts.
+
+Design decisions:
+
+**A written value is a tracer.** Each value is written once, so searching the recorded packets for it shows where a
+write went, in any protocol. Seeing a value is evidence by itself. Not seeing it is evidence only after the run's own
+writes without faults have shown that values are visible, because TLS, compression and snapshots hide them. The
+recording contains passwords, so it stays in memory unless `--keep-data` is given, and is explained before the run ends.
+An explanation never changes a verdict.
 """
