@@ -14,8 +14,9 @@ strongest claim wins::
 
 The claims on one target combine as follows:
 
-- Links get the strongest mode. Within one mode, they get the longest latency and the lowest rate.
-- Packets get the largest fractions of lost, duplicated and late messages.
+- Each direction of a link gets the strongest mode. The data that this mode lets pass gets the weaker modes, with the
+  longest latency and the lowest rate.
+- Packets get the largest fractions of lost, duplicated and late messages in each direction.
 - Disks get all claimed faults together.
 - Replicas are down if any claim says so, or else paused, or else up. A replica that has exited stays down while it is
   claimed as `MAY_CRASH`.
@@ -35,8 +36,11 @@ from dataclasses import dataclass, replace
 from typing import Generic, TypeVar
 
 from rashomon.faults.cluster import (
+    BLOCKING_MODES,
     CLEAR,
+    HEALTHY_DISK,
     NO_PACKET_FAULTS,
+    STREAMS,
     ClusterError,
     Condition,
     DiskState,
@@ -47,7 +51,6 @@ from rashomon.faults.cluster import (
 
 Target = TypeVar("Target", bound=Hashable)
 State = TypeVar("State")
-PacketsOrDisk = TypeVar("PacketsOrDisk", PacketFaults, DiskState)
 
 
 @dataclass(frozen=True)
@@ -194,8 +197,36 @@ class Skew:
 _STRENGTH = {mode: strength for strength, mode in enumerate(Mode)}
 
 
+def strength_of(condition: Condition) -> tuple[float, ...]:
+    """Return a key that sorts conditions from weakest to strongest."""
+    rate = condition.rate_bytes_per_second
+    return _STRENGTH[condition.mode], condition.share, condition.latency_ms, -rate, condition.resets_any_data
+
+
 def combine_conditions(conditions: Iterable[Condition]) -> Condition:
-    """Combine overlapping link conditions by choosing the condition with the strongest mode.
+    """Return the strongest of a link's conditions, with the other conditions as its `weaker` conditions."""
+    streams_by_effect: dict[Condition, list[Streams]] = {}
+    for condition in conditions:
+        for part in (condition, *condition.weaker):
+            if part.mode is not Mode.CLEAR:
+                streams_by_effect.setdefault(replace(part, streams="both", weaker=()), []).append(part.streams)
+    visible: list[Condition] = []
+    for effect in sorted(streams_by_effect, key=strength_of, reverse=True):
+        part = replace(effect, streams=_combine_streams(streams_by_effect[effect]))
+        if not any(_hides(stronger, part) for stronger in visible):
+            visible.append(part)
+    return replace(visible[0], weaker=tuple(visible[1:])) if visible else CLEAR
+
+
+def _hides(stronger: Condition, weaker: Condition) -> bool:
+    """Return whether a condition leaves a weaker condition without any effect."""
+    is_alike = stronger.mode is weaker.mode and stronger.resets_any_data == weaker.resets_any_data
+    covers_streams = stronger.affected_streams in ("both", weaker.affected_streams)
+    return covers_streams and (is_alike or stronger.mode in BLOCKING_MODES)
+
+
+def strongest_condition(conditions: Iterable[Condition]) -> Condition:
+    """Combine link conditions as older runs did: the strongest mode replaces all other modes, in both directions.
 
     Conditions with the same mode are merged, using the longest latency and the lowest rate. If they affect different
     streams, the result affects both streams.
@@ -216,17 +247,34 @@ def combine_conditions(conditions: Iterable[Condition]) -> Condition:
     return result
 
 
-def combine_by_maximum(states: Iterable[PacketsOrDisk], normal: PacketsOrDisk) -> PacketsOrDisk:
+def combine_disk_states(states: Iterable[DiskState]) -> DiskState:
     """Combine states by taking the maximum of each field. For example, a disk is full if any claim says that it is full."""
-    all_states = [normal, *states]
-    return type(normal)(**{field: max(vars(state)[field] for state in all_states) for field in vars(normal)})
+    all_states = [HEALTHY_DISK, *states]
+    return DiskState(**{field: max(vars(state)[field] for state in all_states) for field in vars(HEALTHY_DISK)})
 
 
 def combine_packet_faults(claims: Iterable[PacketFaults]) -> PacketFaults:
-    """Combine packet faults by taking the largest fractions, in every stream that one of the claims affects."""
+    """Combine packet faults by taking the largest fractions in each direction."""
     all_claims = list(claims)
-    streams = _combine_streams(claim.streams for claim in all_claims)
-    return replace(combine_by_maximum(all_claims, NO_PACKET_FAULTS), streams=streams)
+    if len({claim.streams for claim in all_claims}) < 2:
+        return largest_packet_faults(all_claims)
+    requests, responses = (
+        largest_packet_faults(replace(claim.in_stream(stream), streams="both") for claim in all_claims)
+        for stream in STREAMS
+    )
+    return requests if requests == responses else replace(requests, streams="requests", opposite=responses)
+
+
+def largest_packet_faults(claims: Iterable[PacketFaults]) -> PacketFaults:
+    """Combine packet faults by taking the largest fractions, in every stream that one of the claims affects."""
+    all_claims = list(claims) or [NO_PACKET_FAULTS]
+    return PacketFaults(
+        lost=max(claim.lost for claim in all_claims),
+        duplicated=max(claim.duplicated for claim in all_claims),
+        late=max(claim.late for claim in all_claims),
+        late_ms=max(claim.late_ms for claim in all_claims),
+        streams=_combine_streams(claim.streams for claim in all_claims),
+    )
 
 
 def _combine_streams(streams: Iterable[Streams]) -> Streams:

@@ -13,7 +13,7 @@ from __future__ import annotations
 import enum
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from typing import Any, Literal, NamedTuple, Protocol
 
 CLIENT = "client"
@@ -43,6 +43,8 @@ class Link(NamedTuple):
 
 Streams = Literal["requests", "responses", "both"]
 """The directions of a link: `requests` flow from its source to its target, and `responses` flow back."""
+Stream = Literal["requests", "responses"]
+STREAMS: tuple[Stream, ...] = ("requests", "responses")
 
 
 def all_links(replicas: tuple[str, ...]) -> tuple[Link, ...]:
@@ -53,7 +55,7 @@ def all_links(replicas: tuple[str, ...]) -> tuple[Link, ...]:
 
 class Mode(enum.Enum):
     """The behavior of a link in a `Condition`. The modes are ordered from weakest to strongest. Where faults overlap,
-    the strongest mode wins.
+    a stronger mode wins for the data that it drops or resets.
     """
 
     CLEAR = "clear"
@@ -72,6 +74,10 @@ class Mode(enum.Enum):
     """All data is silently dropped."""
     REFUSE = "refuse"
     """Connections are refused."""
+
+
+BLOCKING_MODES = (Mode.DROP, Mode.REFUSE)
+_RESPONSE_MODES = (Mode.DROP_RESPONSE, Mode.RESET_RESPONSE)
 
 
 @dataclass(frozen=True)
@@ -95,12 +101,44 @@ class Condition:
     """The fraction of requests that are reset or lose their response, on networks that can affect individual requests."""
     resets_any_data: bool = False
     """In the mode `reset`, whether any data in `streams` resets its connection, even if no request precedes it."""
+    weaker: tuple[Condition, ...] = field(default=(), kw_only=True)
+    """The conditions of overlapping faults, strongest first. They apply to the data that this condition lets pass."""
 
     @property
     def affected_streams(self) -> Streams:
         """The directions that the mode affects. Refused and reset connections usually have no direction."""
         has_direction = self.resets_any_data or self.mode not in (Mode.RESET, Mode.REFUSE)
         return self.streams if has_direction else "both"
+
+    def in_stream(self, stream: Stream) -> Condition:
+        """Return the effect of this condition and the weaker conditions on one direction, except for `response_losses`.
+
+        The result has the strongest mode. Its latency and its rate, unless 0, apply to all data that the mode lets pass.
+        """
+        parts = [part for part in (self, *self.weaker) if part.affected_streams in ("both", stream)]
+        parts = [part for part in parts if part.mode is not Mode.CLEAR and part.mode not in _RESPONSE_MODES]
+        if not parts:
+            return CLEAR
+        strongest = parts[0]
+        if strongest.mode in BLOCKING_MODES:
+            return replace(strongest, weaker=())
+        if stream == "responses":  # only a request triggers the other resets
+            strongest = next((part for part in parts if part.resets_any_data), strongest)
+        latency_ms = max((part.latency_ms for part in parts if part.mode is Mode.LATENCY), default=0)
+        rate = min((part.rate_bytes_per_second for part in parts if part.mode is Mode.SLOW), default=0)
+        return replace(strongest, latency_ms=latency_ms, rate_bytes_per_second=rate, weaker=())
+
+    @property
+    def response_losses(self) -> list[Condition]:
+        """The strongest condition of each mode that loses responses, unless a stronger mode stops every response."""
+        loss_by_mode: dict[Mode, Condition] = {}
+        for part in (self, *self.weaker):
+            stops_all = part.mode in BLOCKING_MODES or (part.resets_any_data and part.share == 1)
+            if stops_all and part.affected_streams != "requests":
+                break
+            if part.mode in _RESPONSE_MODES:
+                loss_by_mode.setdefault(part.mode, part)
+        return list(loss_by_mode.values())
 
     def __str__(self) -> str:
         if self.mode is Mode.LATENCY:
@@ -129,6 +167,17 @@ class PacketFaults:
     late: float = 0.0
     late_ms: int = 0
     streams: Streams = "both"
+    opposite: PacketFaults | None = None
+    """The faults of the direction that `streams` leaves out, if overlapping faults affect the directions differently."""
+
+    def in_stream(self, stream: Stream) -> PacketFaults:
+        """Return the faults of one direction."""
+        return self if self.streams in ("both", stream) else self.opposite or NO_PACKET_FAULTS
+
+    @property
+    def probed_stream(self) -> Stream:
+        """The direction in which `Cluster.probe_delivery` sends its test messages."""
+        return "responses" if self.streams == "responses" else "requests"
 
     def __str__(self) -> str:
         shares = {"lost": self.lost, "twice": self.duplicated, f"up to {self.late_ms} ms late": self.late}

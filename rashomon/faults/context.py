@@ -11,11 +11,13 @@ from rashomon.faults.claims import (
     Claims,
     ReplicaClaim,
     Skew,
-    combine_by_maximum,
     combine_conditions,
+    combine_disk_states,
     combine_packet_faults,
     combine_replica_claims,
     combine_skews,
+    largest_packet_faults,
+    strongest_condition,
 )
 from rashomon.faults.cluster import (
     CLEAR,
@@ -47,7 +49,7 @@ class FaultContext:
     A fault measures the cluster through the attribute `cluster`. To change the cluster, it makes a claim, which is a
     request that a link or a replica stay in some state until the claim is released. For example,
     `context.links.claim(number, {link: Condition(Mode.DROP)})` cuts a link, and `context.links.release(number)` undoes
-    that. Where faults overlap, the strongest claim on each target wins, so faults cannot hide or heal each other.
+    that. Where faults overlap, the claims on each target are combined, so faults cannot hide or heal each other.
     """
 
     cluster: Cluster
@@ -76,6 +78,8 @@ class FaultContext:
     """The states of the replicas that a random choice of targets passes over. Pass them to `choose_targets`."""
     follows_data: bool = False
     """Whether faults between replicas also affect the data in responses. See `rashomon.faults.directions`."""
+    combines_link_faults: bool = field(default=True, kw_only=True)
+    """Whether overlapping faults on a link all act. In older runs, only the strongest fault does."""
 
     @classmethod
     def for_cluster(
@@ -84,6 +88,8 @@ class FaultContext:
         lock_holders: LockHolders | None = None,
         avoided_states: tuple[str, ...] = STOPPED_STATES,
         follows_data: bool = False,
+        *,
+        combines_link_faults: bool = True,
     ) -> Self:
         """Create a context for the cluster, in which no fault is active yet."""
         clock_setter = ClockSetter(cluster)
@@ -97,13 +103,13 @@ class FaultContext:
             for replica, disk in disks.items():
                 cluster.set_disk(replica, disk)
 
+        combine_links = combine_conditions if combines_link_faults else strongest_condition
+        combine_packets = combine_packet_faults if combines_link_faults else largest_packet_faults
         return cls(
             cluster,
-            links=Claims(combine_conditions, ChangeFilter(cluster.network.apply, CLEAR).apply),
-            packets=Claims(combine_packet_faults, ChangeFilter(cluster.set_packet_faults, NO_PACKET_FAULTS).apply),
-            disks=Claims(
-                lambda disks: combine_by_maximum(disks, HEALTHY_DISK), ChangeFilter(set_disks, HEALTHY_DISK).apply
-            ),
+            links=Claims(combine_links, ChangeFilter(cluster.network.apply, CLEAR).apply),
+            packets=Claims(combine_packets, ChangeFilter(cluster.set_packet_faults, NO_PACKET_FAULTS).apply),
+            disks=Claims(combine_disk_states, ChangeFilter(set_disks, HEALTHY_DISK).apply),
             replicas=Claims(combine_replica_claims, ReplicaController(cluster, on_start=skew_again).apply),
             clocks=clocks,
             clock_setter=clock_setter,
@@ -111,6 +117,7 @@ class FaultContext:
             lock_holders=lock_holders,
             avoided_states=avoided_states,
             follows_data=follows_data,
+            combines_link_faults=combines_link_faults,
         )
 
     def close(self) -> list[str]:

@@ -18,7 +18,7 @@ from typing import Any, ClassVar, Literal
 from pydantic import Field
 
 from rashomon.faults import timing
-from rashomon.faults.claims import ReplicaClaim, combine_by_maximum
+from rashomon.faults.claims import ReplicaClaim, combine_disk_states
 from rashomon.faults.cluster import DiskProbe, DiskState
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
@@ -123,7 +123,7 @@ class DiskFault(Fault):
         def measure(replica: str) -> tuple[dict[str, Any], bool]:
             if disks := real_disks_of(context.cluster):
                 state = disks.calls(replica).state
-                return dict(vars(state)), (combine_by_maximum([self._disk()], state) == state) == faulty
+                return dict(vars(state)), (combine_disk_states([self._disk(), state]) == state) == faulty
             probe = context.cluster.probe_disk(replica)
             measurement = {"outcome": probe.outcome, "milliseconds": round(probe.seconds * 1000, 3)}
             return measurement, self._shows_fault(probe, injection.details["before_seconds"][replica]) == faulty

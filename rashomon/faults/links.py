@@ -21,13 +21,13 @@ from rashomon.faults.context import FaultContext
 from rashomon.faults.directions import affected_streams, data_streams, stream_details
 from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
 from rashomon.faults.link_ends import ONLY_CLIENT_LINKS, LinkEnds, ends_problem, links_between_ends
+from rashomon.faults.ping_prediction import ping_bytes
 from rashomon.faults.probing import (
     PING_TIMEOUT_SECONDS,
     ExpectedPing,
     expect_failure,
     expect_ok,
     measure_links,
-    ping_bytes,
 )
 from rashomon.faults.services import NO_SERVICES, ServiceMap, every_link, services_of
 from rashomon.faults.targets import (
@@ -282,6 +282,9 @@ class ResetOptions(LinkFaultOptions):
 
 class Reset(LinkFault):
     """Resets the connections on the affected links, so that requests fail with a TCP reset (RST).
+
+    A reset is no partition. With network namespaces, and for servers in virtual time, half of the requests still arrive
+    although their connection is reset, so the sender cannot know whether a request took effect.
 
     The fault is verified by checking that the connection of a ping is reset.
     """

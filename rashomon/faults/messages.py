@@ -16,7 +16,7 @@ from typing import Literal
 
 from pydantic import Field
 
-from rashomon.faults.cluster import DeliveryStats, PacketFaults
+from rashomon.faults.cluster import NO_PACKET_FAULTS, DeliveryStats, Link, PacketFaults
 from rashomon.faults.context import FaultContext
 from rashomon.faults.directions import data_streams
 from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
@@ -130,9 +130,8 @@ class MessageFault(Fault):
         rng = random.Random(injection.number)
         for link in sorted(rng.sample(injection.links, min(MAX_MEASURED_LINKS, len(injection.links)))):
             before = context.packets.activity(link)
-            claims = context.packets.claims_on(link)
-            if any(getattr(faults, self.kind) for number, faults in claims.items() if number != injection.number):
-                measurements.skipped.append(f"another fault also causes {self.noun} to be {self.effect} on {link}")
+            if reason := self._obstacle(context, injection, link):
+                measurements.skipped.append(reason)
                 continue
             stats = context.cluster.probe_delivery(link, messages)
             if before.changing or context.packets.activity(link) != before:
@@ -142,9 +141,28 @@ class MessageFault(Fault):
             if share is None:
                 measurements.skipped.append(f"no test message arrived over {link}")
                 continue
+            is_shared = context.combines_link_faults and before.claimants > {injection.number}
+            if is_shared and self.kind != "lost" and not as_expected(share, limit):
+                measurements.skipped.append(f"another fault may have affected the test messages on {link} first")
+                continue
             measurement = {"link": str(link), "messages": messages, self.kind: round(share, 3)}
             measurements.add({**measurement, "limit": round(limit, 3)}, as_expected(share, limit))
         return measurements
+
+    def _obstacle(self, context: FaultContext, injection: Injection, link: Link) -> str | None:
+        """Return the reason why the test messages on a link would measure another fault, or None."""
+        claims = context.packets.claims_on(link)
+        own_share = 0.0
+        if context.combines_link_faults:
+            stream = context.packets.state(link).probed_stream
+            claims = {number: faults.in_stream(stream) for number, faults in claims.items()}
+            own_share = getattr(claims.get(injection.number, NO_PACKET_FAULTS), self.kind)
+            if injection.number in claims and not own_share:
+                return f"another fault affects the opposite direction of {link}"
+        claims.pop(injection.number, None)
+        if any(getattr(faults, self.kind) > own_share for faults in claims.values()):
+            return f"another fault also causes {self.noun} to be {self.effect} on {link}"
+        return None
 
     def _share(self, stats: DeliveryStats) -> float | None:
         """Return the fraction of affected messages. Loss is relative to all sent messages, and other effects to the

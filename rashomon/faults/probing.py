@@ -6,6 +6,7 @@ all of these conditions hold:
 - The replicas at both ends of the link are up, and no fault keeps them down or paused.
 - When verifying a fault, the fault is in effect on the link, and a ping would have a different result without it. For
   example, a cut link can be verified while it is also delayed, but a delay cannot be verified while the link is cut.
+  Of several faults that give a ping the same result, the strongest faults are verified.
 - When verifying that a link works, other faults on the link are too weak to change the result.
 - None of this changes during the measurement.
 """
@@ -15,13 +16,14 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any, Literal
+from typing import Any
 
-from rashomon.faults.claims import FaultActivity
-from rashomon.faults.cluster import CLIENT, Condition, Link, Mode, Ping, Streams
+from rashomon.faults.claims import FaultActivity, combine_conditions
+from rashomon.faults.cluster import CLEAR, CLIENT, Condition, Link, Ping
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence
 from rashomon.faults.parallel import in_parallel
+from rashomon.faults.ping_prediction import FAILURE_BY_MODE, dominates, ping_delay, possible_pings
 from rashomon.faults.real_disks import is_left_out
 from rashomon.faults.services import services_of
 
@@ -34,14 +36,12 @@ PING_TIMEOUT_SECONDS = 1.0
 BLOCKED_SECONDS = 0.5
 """How long to wait for a ping on a link that should let nothing through."""
 
-PING_BYTES = 120
-"""The minimum combined size of a ping's request and response, in bytes."""
+_MAX_EXTRA_SECONDS = 3.5
+"""The longest delay of other faults that a ping waits for."""
 
-MAX_PING_BYTES = 500
-"""The maximum combined size of a ping's request and response, in bytes."""
-
-BUSY_SECONDS = 0.1
-"""The extra time that a ping may take on a busy machine, beyond the delay of its link's condition."""
+_RETRY_SECONDS = 1.5
+_MIN_RETRIES = 10
+"""The limits for repeating pings whose outcome overlapping faults leave to chance."""
 
 
 @dataclass
@@ -96,6 +96,19 @@ class ExpectedPing:
     """A function that says whether a busy machine could explain a ping that missed the expectation. If it returns true,
     the link is skipped.
     """
+    chance_outcomes: frozenset[str] = frozenset()
+    """The outcomes with which a ping may miss the expectation by chance, because faults overlap."""
+
+    def after(self, seconds: float) -> ExpectedPing:
+        """Return the expectation for a ping that other faults delay by `seconds`."""
+        return replace(
+            self,
+            meets=lambda ping: self.meets(replace(ping, seconds=ping.seconds - seconds)),
+            timeout_seconds=self.timeout_seconds + seconds,
+        )
+
+    def is_missed_by_chance(self, ping: Ping) -> bool:
+        return ping.outcome in self.chance_outcomes and not self.meets(ping)
 
 
 def expect_ok(attempts: int = 3) -> ExpectedPing:
@@ -125,33 +138,6 @@ def expect_lost_response(outcome: str) -> ExpectedPing:
     )
 
 
-def ping_bytes(streams: Streams) -> int:
-    """Return the minimum number of a ping's bytes that flow in the given streams."""
-    return PING_BYTES if streams == "both" else PING_BYTES // 2
-
-
-def predict_ping(link: Link, condition: Condition, timeout_seconds: float, busy: bool) -> Ping:
-    """Predict the result of a ping on a link in this condition: the fastest result, or the slowest if `busy` is true.
-
-    The prediction for a clear link ignores the delays of a busy machine. Repeated pings deal with those delays.
-    """
-    outcomes: dict[Mode, Literal["timeout", "refused", "closed"]] = {
-        Mode.RESET_RESPONSE: "closed",
-        Mode.DROP_RESPONSE: "timeout",
-        Mode.RESET: "closed",
-        Mode.DROP: "timeout",
-        Mode.REFUSE: "refused",
-    }
-    if condition.mode in outcomes:
-        return Ping(link, outcomes[condition.mode], 0.0, request_arrived=condition.affected_streams == "responses")
-    seconds = condition.latency_ms / 1000 * (2 if condition.streams == "both" else 1)
-    if condition.mode is Mode.SLOW:
-        seconds = (MAX_PING_BYTES if busy else ping_bytes(condition.streams)) / condition.rate_bytes_per_second
-    if busy and seconds:
-        seconds += BUSY_SECONDS
-    return Ping(link, "ok" if seconds < timeout_seconds else "timeout", seconds)
-
-
 def measure_links(
     context: FaultContext,
     links: Iterable[Link],
@@ -165,7 +151,7 @@ def measure_links(
     `faulty` says whether the links should show this injection's fault or should work. The injection's number seeds the
     sample.
     """
-    expected = {link: expect(link) for link in sorted(links)}
+    expected = {link: _allow_for_other_faults(context, link, injection, expect(link)) for link in sorted(links)}
     obstacles = _LinkObstacles(context, injection, faulty, expected)
     measurements = Measurements()
     measurable = []
@@ -176,6 +162,8 @@ def measure_links(
             measurements.skipped.append(reason)
     sample = sorted(random.Random(injection).sample(measurable, min(MAX_PINGED_LINKS, len(measurable))))
     activity_before = {link: _activity(context, link) for link in sample}
+    # Another fault may have begun while the replicas' states were read.
+    expected |= {link: _allow_for_other_faults(context, link, injection, expect(link)) for link in sample}
     pings = in_parallel(lambda link: _ping(context, link, expected[link]), sample)
     reasons = obstacles.find(sample)
     for ping in pings:
@@ -185,6 +173,8 @@ def measure_links(
             reason = f"another fault changed {link} during the measurement"
         if reason is None and ping.outcome == "unprobed":
             reason = f"{link} could not be pinged: {ping.detail}"
+        if reason is None and expectation.is_missed_by_chance(ping):
+            reason = f"another fault affects {link} too"
         if reason is None and expectation.undecided(ping) and not expectation.meets(ping):
             reason = f"a ping over {link} took {ping.seconds * 1000:.0f} ms, which a busy machine could explain"
         if reason is None:
@@ -192,6 +182,27 @@ def measure_links(
         else:
             measurements.skipped.append(reason)
     return measurements
+
+
+def _allow_for_other_faults(context: FaultContext, link: Link, injection: int, expected: ExpectedPing) -> ExpectedPing:
+    """Return an expectation that waits for the delays of other faults, and knows the outcomes that they cause at random."""
+    if not context.combines_link_faults:
+        return expected
+    claims = context.links.claims_on(link)
+    outcomes: set[str] = set()
+    if injection in claims and len(claims) > 1:
+        combined = combine_conditions(claims.values())
+        if claims[injection].mode in FAILURE_BY_MODE:
+            delay = ping_delay(context.links.state(link, without=injection), busy=True)
+        else:
+            delay = ping_delay(combined, busy=False) - ping_delay(claims[injection], busy=False)
+        if 0 < delay <= _MAX_EXTRA_SECONDS:
+            expected = expected.after(delay)
+        pings = possible_pings(link, combined, expected.timeout_seconds, busy=False)
+        outcomes = {ping.outcome for ping in pings if not expected.meets(ping)}
+    if any(faults.lost or faults.late for faults in context.packets.claims_on(link).values()):
+        outcomes.add("timeout")
+    return replace(expected, chance_outcomes=frozenset(outcomes))
 
 
 class _LinkObstacles:
@@ -227,15 +238,24 @@ class _LinkObstacles:
         if self._faulty and self._injection not in activity.claimants:
             return f"the fault on {link} has already been healed"
         if self._faulty:
-            in_effect = self._meets(link, links.state(link), busy=False)
-            distinct = in_effect and not self._meets(link, links.state(link, without=self._injection), busy=True)
+            in_effect = any(self._predict(link, links.state(link), busy=False))
+            distinct = in_effect and not any(self._predict(link, self._competing_condition(link), busy=True))
         else:
-            distinct = self._meets(link, links.state(link), busy=True)
+            distinct = all(self._predict(link, links.state(link), busy=True))
         return None if distinct else f"another fault affects {link} too"
 
-    def _meets(self, link: Link, condition: Condition, busy: bool) -> bool:
+    def _competing_condition(self, link: Link) -> Condition:
+        """Return the condition that results from the other faults, except for the faults that this fault dominates."""
+        if not self._context.combines_link_faults:
+            return self._context.links.state(link, without=self._injection)
+        claims = self._context.links.claims_on(link)
+        own = claims.pop(self._injection, CLEAR)
+        return combine_conditions(other for other in claims.values() if not dominates(own, other))
+
+    def _predict(self, link: Link, condition: Condition, busy: bool) -> list[bool]:
+        """Return whether each possible result of a ping meets the expectation."""
         expected = self._expected[link]
-        return expected.meets(predict_ping(link, condition, expected.timeout_seconds, busy))
+        return [expected.meets(ping) for ping in possible_pings(link, condition, expected.timeout_seconds, busy)]
 
 
 def other_fault(context: FaultContext, replica: str) -> str | None:
@@ -278,12 +298,19 @@ def measure_replicas(
 
 def _ping(context: FaultContext, link: Link, expected: ExpectedPing) -> Ping:
     """Ping the link until it is clear whether it meets the expectation, and return the last ping."""
-    ping = context.cluster.ping(link, expected.timeout_seconds)
-    for _ in range(expected.attempts - 1):
-        if expected.meets(ping) is not expected.every:
-            break
+    activity = _activity(context, link)
+    attempts = 0
+    seconds = 0.0
+    while True:
         ping = context.cluster.ping(link, expected.timeout_seconds)
-    return ping
+        attempts += 1
+        seconds += ping.seconds
+        if expected.is_missed_by_chance(ping):
+            is_last = attempts >= max(expected.attempts, _MIN_RETRIES) or seconds > _RETRY_SECONDS
+        else:
+            is_last = attempts >= expected.attempts or expected.meets(ping) is not expected.every
+        if is_last or _activity(context, link) != activity:
+            return ping
 
 
 def _ends(link: Link) -> tuple[str, ...]:
@@ -293,7 +320,8 @@ def _ends(link: Link) -> tuple[str, ...]:
 
 def _activity(context: FaultContext, link: Link) -> tuple[FaultActivity, ...]:
     """Return snapshots of the faults that affect the link and the replicas at its ends."""
-    return (context.links.activity(link), *(context.replicas.activity(replica) for replica in _ends(link)))
+    replicas = [context.replicas.activity(replica) for replica in _ends(link)]
+    return (context.links.activity(link), context.packets.activity(link), *replicas)
 
 
 def _measurement(ping: Ping, expected: ExpectedPing) -> dict[str, Any]:

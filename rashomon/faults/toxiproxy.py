@@ -2,8 +2,8 @@
 
 The real server and its Python client have bugs that could cause a wrong verdict. These rules avoid them:
 
-- Each stream of a proxy has at most one toxic (`timeout`, `bandwidth`, `latency` or `reset_peer`), always with toxicity
-  1. Other combinations can crash the real server, or block its API forever.
+- Each stream of a proxy has either `timeout`, or `reset_peer`, or the delays `bandwidth` and `latency`, always with
+  toxicity 1. Other combinations can crash the real server, or block its API forever.
 - Toxics are removed individually, and never with the server's `/reset`.
 - Every call has a timeout, and a 5xx response is an error, although the client library ignores it. Every change is
   verified with `GET /proxies`.
@@ -29,7 +29,7 @@ import toxiproxy
 import toxiproxy.api
 from toxiproxy.exceptions import InvalidToxic, NotFound, ProxyExists
 
-from rashomon.faults.cluster import CLEAR, Condition, Link, Mode, NetworkError
+from rashomon.faults.cluster import CLEAR, Condition, Link, Mode, NetworkError, Stream
 
 CALL_SECONDS: Final = 5.0
 """The timeout for a call to the proxy server's API."""
@@ -403,13 +403,10 @@ class _Toxic(NamedTuple):
 
 
 class _ProxyState(NamedTuple):
-    """The state of a proxy. Its toxics are sorted by stream."""
+    """The state of a proxy. Its toxics are sorted by stream, with `bandwidth` after `latency`."""
 
     enabled: bool
     toxics: tuple[_Toxic, ...]
-
-
-_STREAMS = {"requests": ("upstream",), "responses": ("downstream",), "both": ("downstream", "upstream")}
 
 
 def populate_body(proxies: Mapping[Link, ProxyAddress]) -> list[dict[str, Any]]:
@@ -428,27 +425,31 @@ def _proxy_name(link: Link) -> str:
 def _proxy_state(condition: Condition) -> _ProxyState:
     if condition.mode is Mode.REFUSE:
         return _ProxyState(enabled=False, toxics=())
-    toxics: tuple[_Toxic, ...] = ()
-    streams = _STREAMS[condition.affected_streams]
-    if condition.mode is Mode.DROP:
-        toxics = tuple(_Toxic("timeout", stream, {"timeout": 0}) for stream in streams)
-    elif condition.mode is Mode.LATENCY:
-        attributes = {"latency": condition.latency_ms, "jitter": 0}
-        toxics = tuple(_Toxic("latency", stream, attributes) for stream in streams)
-    elif condition.mode is Mode.SLOW:
-        rate = max(1, round(condition.rate_bytes_per_second / 1000))
-        toxics = tuple(_Toxic("bandwidth", stream, {"rate": rate}) for stream in streams)
-    elif condition.mode is Mode.RESET:
-        toxics = tuple(_Toxic("reset_peer", stream, {"timeout": 0}) for stream in streams)
-    elif condition.mode in (Mode.RESET_RESPONSE, Mode.DROP_RESPONSE):
-        kind = "reset_peer" if condition.mode is Mode.RESET_RESPONSE else "timeout"
-        toxics = (_Toxic(kind, "downstream", {"timeout": 0}),)
-    return _ProxyState(enabled=True, toxics=toxics)
+    return _ProxyState(enabled=True, toxics=(*_toxics(condition, "responses"), *_toxics(condition, "requests")))
+
+
+def _toxics(condition: Condition, stream: Stream) -> Iterator[_Toxic]:
+    """Yield the toxics of one direction. A proxy cannot affect only a share of the data."""
+    name = "upstream" if stream == "requests" else "downstream"
+    effect = condition.in_stream(stream)
+    if stream == "responses" and condition.response_losses and effect.mode is not Mode.RESET:
+        effect = condition.response_losses[0]
+    if effect.mode in (Mode.DROP, Mode.DROP_RESPONSE):
+        yield _Toxic("timeout", name, {"timeout": 0})
+    elif effect.mode in (Mode.RESET, Mode.RESET_RESPONSE):
+        yield _Toxic("reset_peer", name, {"timeout": 0})
+    else:
+        if effect.latency_ms:
+            yield _Toxic("latency", name, {"latency": effect.latency_ms, "jitter": 0})
+        if effect.mode is Mode.SLOW:
+            yield _Toxic("bandwidth", name, {"rate": max(1, round(effect.rate_bytes_per_second / 1000))})
 
 
 def _shown_state(shown: Mapping[str, Any]) -> _ProxyState:
     toxics = [_Toxic(toxic["type"], toxic["stream"], toxic["attributes"]) for toxic in shown["toxics"]]
-    return _ProxyState(shown["enabled"], tuple(sorted(toxics, key=lambda toxic: toxic.stream)))
+    return _ProxyState(
+        shown["enabled"], tuple(sorted(toxics, key=lambda toxic: (toxic.stream, toxic.type == "bandwidth")))
+    )
 
 
 def _change_proxy(shown: Mapping[str, Any], wanted: _ProxyState) -> None:

@@ -27,7 +27,7 @@ class ScriptedPackets:
         """Return whether the packet is withheld."""
         header = b"\x45" + bytes(19) + struct.pack("!4xI4xBB6x", self._sequences[connection, part], 0x50, 0x10)
         self._sequences[connection, part] += len(data)
-        return self.tracker.withholds(connection, link, part, header + data, None, is_measurement=False)
+        return self.tracker.withholds(connection, link, part, header + data, {}, is_measurement=False)
 
     def exchange(self, data, connection=b"first"):
         self.send(data, connection)

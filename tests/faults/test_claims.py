@@ -11,8 +11,10 @@ from inline_snapshot import snapshot
 
 from rashomon.faults.claims import Claims, ReplicaClaim, Skew, combine_conditions, combine_replica_claims
 from rashomon.faults.cluster import (
+    BLOCKING_MODES,
     CLEAR,
     NO_PACKET_FAULTS,
+    STREAMS,
     ClusterError,
     Condition,
     DiskState,
@@ -95,8 +97,12 @@ def test_the_strongest_condition_does_not_depend_on_the_order_and_is_no_weaker_t
     rivals = [condition for condition in conditions if condition.mode is result.mode]
     assert result.latency_ms == max(condition.latency_ms for condition in rivals)
     assert result.rate_bytes_per_second == min(condition.rate_bytes_per_second for condition in rivals)
-    streams = {condition.streams for condition in rivals}
-    assert result.streams == (streams.pop() if len(streams) == 1 else "both")
+    for stream in STREAMS:
+        alone = [condition.in_stream(stream) for condition in conditions]
+        together = result.in_stream(stream)
+        assert together.mode is max((effect.mode for effect in alone), key=order.index)
+        if together.mode not in BLOCKING_MODES:
+            assert together.latency_ms == max(effect.latency_ms for effect in alone)
 
 
 def test_dropped_requests_and_dropped_responses_are_both_dropped() -> None:

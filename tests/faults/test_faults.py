@@ -205,10 +205,11 @@ def test_links_that_another_fault_affects_are_skipped() -> None:
     ("name", "options", "other", "effective", "healed"),
     [
         ("partition", {}, Condition(Mode.LATENCY, latency_ms=100), True, True),
-        ("partition", {}, Condition(Mode.LATENCY, latency_ms=450), None, None),
+        ("partition", {}, Condition(Mode.LATENCY, latency_ms=450), True, None),
+        ("partition", {}, Condition(Mode.LATENCY, latency_ms=5000), None, None),
         ("partition", {}, Condition(Mode.SLOW, rate_bytes_per_second=4_000), True, True),
         ("partition", {}, Condition(Mode.RESET), True, None),
-        ("partition", {}, Condition(Mode.DROP), None, None),
+        ("partition", {}, Condition(Mode.DROP), True, None),
         ("partition", {"block": "refuse"}, Condition(Mode.DROP), True, None),
         ("reset", {}, Condition(Mode.LATENCY, latency_ms=100), True, True),
         ("reset", {}, Condition(Mode.REFUSE), None, None),
@@ -222,13 +223,13 @@ def test_links_that_another_fault_affects_are_skipped() -> None:
         (
             "latency",
             {"latency_ms": 500, "jitter_ms": 0},
-            Condition(Mode.LATENCY, "requests", latency_ms=400),
+            Condition(Mode.LATENCY, "requests", latency_ms=600),
             None,
             None,
         ),
         ("latency", {}, Condition(Mode.DROP), None, None),
         ("latency", {}, Condition(Mode.SLOW, rate_bytes_per_second=1_000), None, None),
-        ("slow", {}, Condition(Mode.LATENCY, latency_ms=100), None, None),
+        ("slow", {}, Condition(Mode.LATENCY, latency_ms=100), True, None),
         ("slow", {}, Condition(Mode.RESET), None, None),
     ],
     ids=str,
@@ -647,12 +648,12 @@ def test_a_fault_rate_close_to_the_baseline_is_not_measured() -> None:
     assert trial.verify() == Evidence(None, "not measured: 30.7% is too close to the usual 30% to measure")
 
 
-def test_only_packet_faults_of_the_same_kind_prevent_a_measurement() -> None:
+def test_only_stronger_packet_faults_of_the_same_kind_prevent_a_measurement() -> None:
     trial = Trial("message-loss", target="n2")
     injection = trial.inject()
     trial.context.packets.claim(2, dict.fromkeys(injection.links, PacketFaults(late=0.5, late_ms=100)))
     assert trial.verify().effective is True
-    trial.context.packets.claim(3, dict.fromkeys(injection.links, PacketFaults(lost=0.05)))
+    trial.context.packets.claim(3, dict.fromkeys(injection.links, PacketFaults(lost=0.5)))
     assert snapshot("another fault also causes messages to be lost on") in wording(trial.verify().detail)
     trial.heal()
     assert trial.verify_healed().effective is None

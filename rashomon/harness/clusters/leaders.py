@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
-from rashomon.faults.cluster import Condition, Link, Mode, term_sort_key
+from rashomon.faults.cluster import BLOCKING_MODES, Condition, Link, term_sort_key
 
 
 def isolated_replicas(members: Sequence[str], conditions: Mapping[Link, Condition]) -> list[str]:
     """Return the members that cannot exchange messages with a majority of the members, because links are cut."""
-    cut = {link for link, condition in conditions.items() if condition.mode in (Mode.DROP, Mode.REFUSE)}
+    cut = {link for link, condition in conditions.items() if condition.mode in BLOCKING_MODES}
 
     def reachable(replica: str) -> int:
         return sum(Link(replica, other) not in cut and Link(other, replica) not in cut for other in members)

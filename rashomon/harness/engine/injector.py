@@ -86,12 +86,17 @@ class Injector:
         lock_holders: LockHolders | None = None,
         avoids_stopped_replicas: bool = True,
         follows_data: bool = False,
+        combines_link_faults: bool = True,
     ) -> None:
         self._cluster = cluster
         self._history = history
         self._listener = listener or InjectionListener()
         self._faults = FaultContext.for_cluster(
-            cluster, lock_holders, STOPPED_STATES if avoids_stopped_replicas else (), follows_data
+            cluster,
+            lock_holders,
+            STOPPED_STATES if avoids_stopped_replicas else (),
+            follows_data,
+            combines_link_faults=combines_link_faults,
         )
         self._supervisor: Supervisor | None = getattr(cluster, "supervisor", None)
         self._healed: set[int] = set()
@@ -192,7 +197,11 @@ class Injector:
         problems = self.close()
         closed = self._faults
         self._faults = FaultContext.for_cluster(
-            self._cluster, closed.lock_holders, closed.avoided_states, closed.follows_data
+            self._cluster,
+            closed.lock_holders,
+            closed.avoided_states,
+            closed.follows_data,
+            combines_link_faults=closed.combines_link_faults,
         )
         return problems
 

@@ -173,6 +173,7 @@ class Phases:
             self.clients.lock_holders,
             spec.avoids_stopped_replicas,
             spec.faults_follow_data,
+            spec.combines_link_faults,
         )
         if problems := self.nemesis.check():
             raise BadInput("; ".join(problems))

@@ -14,13 +14,13 @@ class LostResponses:
     """The links of a simulated network that lose responses. The choice of responses uses no other random stream."""
 
     def __init__(self, seed: int) -> None:
-        self.conditions: dict[Link, Condition] = {}
+        self.conditions: dict[Link, list[Condition]] = {}
         self._seed = seed
         self._unanswered: set[Link] = set()
 
     def apply(self, link: Link, condition: Condition) -> None:
-        if condition.mode in (Mode.RESET_RESPONSE, Mode.DROP_RESPONSE):
-            self.conditions[link] = condition
+        if losses := condition.response_losses:
+            self.conditions[link] = losses
         else:
             self.conditions.pop(link, None)
             self._unanswered.discard(link)
@@ -40,6 +40,9 @@ class LostResponses:
 
     def choose(self, link: Link, name: str) -> Mode | None:
         """Return how the link loses the response `name`, or None if the response arrives."""
-        condition = self.conditions.get(link)
-        is_lost = condition is not None and random_share_for(self._seed, "lost response", name) < condition.share
-        return condition.mode if condition and is_lost else None
+        lost = 0.0
+        for condition in self.conditions.get(link, ()):
+            lost += (1 - lost) * condition.share
+            if random_share_for(self._seed, "lost response", name) < lost:
+                return condition.mode
+        return None

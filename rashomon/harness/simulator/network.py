@@ -89,7 +89,6 @@ _OLD_COPIES_AT_ONCE = (0, 1, 1, 2, 5)
 _OLD_COPY_DELAYS_MS = (0.001, 30.0)  # the range of delays with which an old message is delivered again
 _RARE_AFTER_NS = SECOND // 2  # a message type is rare if the link has not carried it for this long
 _SAME_REQUEST_NS = SECOND // 2  # an ID that is sent again within this time belongs to the same request
-_CUTTING = (Mode.RESET, Mode.DROP, Mode.REFUSE)
 
 Deliver = Callable[..., object]
 
@@ -151,7 +150,7 @@ class LinkDirection:
         self.source, self.target = ends
         self.name = f"{self.source}->{self.target}"
         self.condition = CLEAR
-        """The condition of the link if it affects this direction, else CLEAR."""
+        """The effect of the link's condition on this direction. See `Condition.in_stream`."""
         self.packet_faults = NO_PACKET_FAULTS
         """The packet faults that active faults have added to the link. The attributes `self.lost`, `self.duplicated` and
         `self.late` combine them with the run's baseline.
@@ -204,6 +203,8 @@ class VirtualNetwork:
         self._loses_responses = False
         self.carries_packets = False
         """Whether the messages are packets, whose senders have to ask `response_loss` for each response."""
+        self.cutting_modes: tuple[Mode, ...] = (Mode.RESET, Mode.DROP, Mode.REFUSE)
+        """The modes in which a link loses every message."""
         self._conditions = dict.fromkeys(all_links(replicas), CLEAR)
         self.requests = {link: LinkDirection(link, "requests", settings) for link in self._conditions}
         self.responses = {link: LinkDirection(link, "responses", settings) for link in self._conditions}
@@ -245,10 +246,8 @@ class VirtualNetwork:
             self._conditions[link] = condition
             self._lost_responses.apply(link, condition)
             self._loses_responses = bool(self._lost_responses.conditions) and not self.carries_packets
-            is_clear = link in self._lost_responses.conditions
             for direction in (self.requests[link], self.responses[link]):
-                is_affected = not is_clear and condition.affected_streams in ("both", direction.stream)
-                direction.condition = condition if is_affected else CLEAR
+                direction.condition = condition.in_stream(direction.stream)
 
     def conditions(self) -> dict[Link, Condition]:
         return dict(self._conditions)
@@ -320,7 +319,7 @@ class VirtualNetwork:
         baseline = self.baseline_packet_faults
         for direction in (self.requests[link], self.responses[link]):
             direction.packet_faults = link_faults
-            packet_faults = link_faults if link_faults.streams in ("both", direction.stream) else NO_PACKET_FAULTS
+            packet_faults = link_faults.in_stream(direction.stream)
             direction.lost = _probability_of_either(baseline.lost, packet_faults.lost)
             direction.duplicated = _probability_of_either(baseline.duplicated, packet_faults.duplicated)
             direction.late = _probability_of_either(baseline.late, packet_faults.late)
@@ -331,7 +330,7 @@ class VirtualNetwork:
     def probe_delivery(self, link: Link, messages: int) -> DeliveryStats:
         """See `rashomon.faults.cluster.Cluster.probe_delivery`."""
         direction = self.requests[link]
-        if direction.packet_faults.streams == "responses":
+        if direction.packet_faults.probed_stream == "responses":
             direction = self.responses[link]
         next_random = (
             direction.message_types.get(_TEST_MESSAGE) or self._add_type(direction, _TEST_MESSAGE)
@@ -359,7 +358,8 @@ class VirtualNetwork:
                 return Ping(link, "timeout", timeout_seconds, request_arrived=arrived)
             if target == "down":
                 return Ping(link, "closed", elapsed_ns / SECOND, f"{link.target} is down")
-            elapsed_ns += _condition_delay(direction.condition, _PING_BYTES[direction.stream])
+            elapsed_ns += direction.condition.latency_ms * MILLISECOND
+            elapsed_ns += _transmission_ns(direction.condition, _PING_BYTES[direction.stream])
         if target == "paused" or elapsed_ns / SECOND > timeout_seconds:
             return Ping(link, "timeout", timeout_seconds)
         if (loss := self._lost_responses.choose(link, f"{link} {_PING} {pings.sent}")) is Mode.RESET_RESPONSE:
@@ -550,24 +550,25 @@ class VirtualNetwork:
     def _queued_delay(self, direction: LinkDirection, size: int) -> int | None:
         """Return the delay in nanoseconds that the link's condition adds to a message, or None if the message is lost."""
         condition, now = direction.condition, self._loop.now
-        if condition.mode in _CUTTING:
+        if condition.mode in self.cutting_modes:
             return None
-        if condition.mode is not Mode.SLOW:
-            return _condition_delay(condition, size)
-        free_at = max(now, direction.free_at) + _condition_delay(condition, size)
+        latency_ns = condition.latency_ms * MILLISECOND
+        if not condition.rate_bytes_per_second:
+            return latency_ns
+        free_at = max(now, direction.free_at) + _transmission_ns(condition, size)
         if free_at - now > _MAX_QUEUE_NS:
             return None
         direction.free_at = free_at
-        return free_at - now
+        return free_at - now + latency_ns
 
     def _arrive(self, direction: LinkDirection, deliver: Deliver, arguments: tuple[Any, ...], text: bytes) -> None:
-        if direction.condition is CLEAR or direction.condition.mode not in _CUTTING:
+        if direction.condition is CLEAR or direction.condition.mode not in self.cutting_modes:
             deliver(*arguments, text)
 
     def _arrive_named(
         self, direction: LinkDirection, name: str, text: bytes, deliver: Deliver, arguments: tuple[Any, ...]
     ) -> None:
-        if direction.condition is not CLEAR and direction.condition.mode in _CUTTING:
+        if direction.condition is not CLEAR and direction.condition.mode in self.cutting_modes:
             self._trace_loss(direction, name, f"the link was cut meanwhile ({direction.condition})")
             return
         if self._trace is not None:
@@ -667,8 +668,6 @@ def _probability_of_either(first: float, second: float) -> float:
     return first + second - first * second
 
 
-def _condition_delay(condition: Condition, size: int) -> int:
-    """Return the delay in nanoseconds that the condition adds to a message of `size` bytes on an idle link."""
-    if condition.mode is Mode.SLOW:
-        return size * SECOND // condition.rate_bytes_per_second
-    return condition.latency_ms * MILLISECOND
+def _transmission_ns(condition: Condition, size: int) -> int:
+    """Return the time that the condition's bandwidth limit, if any, adds to a message of `size` bytes on an idle link."""
+    return size * SECOND // condition.rate_bytes_per_second if condition.rate_bytes_per_second else 0

@@ -151,6 +151,7 @@ class RunSpec(ExtensibleSpec):
         "verifies_recovery",
         "avoids_stopped_replicas",
         "faults_follow_data",
+        "combines_link_faults",
         "pinned_replicas",
         "probe_resends",
         "server_emulation",
@@ -249,6 +250,10 @@ class RunSpec(ExtensibleSpec):
         default=False,
         description="Whether faults between replicas affect data whichever side opened the connection. It is true except in "
         "older runs, and for systems that send every message as a request.",
+    )
+    combines_link_faults: bool = Field(
+        default=False,
+        description="Whether overlapping faults on a link all act. In older runs, only the strongest fault does.",
     )
     pinned_replicas: int = Field(
         default=0,

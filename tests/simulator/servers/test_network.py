@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import random
+
 import pytest
 
 from rashomon.faults.cluster import CLEAR, Condition, Link, Mode, PacketFaults
+from rashomon.harness.fault_catalog import make_fault
 from tests.faults.test_directions import N1_TO_N2, OPENERS, cluster_on, inject
 from tests.simulator.servers.support import Machines
 
@@ -165,4 +168,22 @@ def test_a_fault_affects_data_whichever_side_connected(machines, name, options, 
         machines.python(machine, EXCHANGE.format(opener=opener))
     assert machines.run(0.5) == []
     inject(cluster_on(machines.world.network), name, options)
+    assert sorted(machines.run(5)) == arrivals
+
+
+@OPENERS
+@pytest.mark.parametrize(
+    ("name", "options", "arrivals"),
+    [
+        ("partition", {"from": "n2", "to": "n1"}, ["1.3 s: n2 1000"]),
+        ("reset", {"target": "n1", "share": 0.01}, ["1.0 s: n1 1000", "1.3 s: n2 1000"]),
+        ("slow", {**N1_TO_N2, "rate_bytes_per_second": 10_000}, ["1.0 s: n1 1000", "1.4 s: n2 1000"]),
+    ],
+)
+def test_latency_delays_the_data_that_another_fault_lets_pass(machines, name, options, arrivals, opener):
+    for machine in ("n1", "n2") if opener == "n2" else ("n2", "n1"):
+        machines.python(machine, EXCHANGE.format(opener=opener))
+    assert machines.run(0.5) == []
+    _, context, _ = inject(cluster_on(machines.world.network), name, options)
+    make_fault("latency", {**N1_TO_N2, "latency_ms": 300, "jitter_ms": 0}).inject(context, 2, random.Random(1))
     assert sorted(machines.run(5)) == arrivals

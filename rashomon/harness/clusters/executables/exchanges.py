@@ -156,9 +156,12 @@ class ExchangeTracker:
         self.keep_only(lambda connection: recorder is not None and not connection.hangs)
 
     def withholds(
-        self, key: bytes, link: str, part: Part, packet: bytes, loss: dict[str, Any] | None, *, is_measurement: bool
+        self, key: bytes, link: str, part: Part, packet: bytes, losses: dict[str, float], *, is_measurement: bool
     ) -> bool:
-        """Return whether a TCP packet belongs to a message that is held back, or to a response that the rule `loss` loses."""
+        """Return whether a TCP packet belongs to a message that is held back, or to a lost response.
+
+        `losses` has the share of lost responses for each mode, strongest first.
+        """
         connection, data = self.follow(key, link, part, packet)
         begins = bool(data) and connection.turn != part and connection.withheld_part is None
         is_watched = not is_measurement and not link.startswith(_FROM_HARNESS)
@@ -166,11 +169,11 @@ class ExchangeTracker:
             connection.turn = part
         if data and is_watched and self._should_hold(connection, part, data, begins):
             self.withhold(connection, part, packet)
-        elif begins and part == "response" and loss and random.random() < loss["share"]:
+        elif begins and part == "response" and (loss := _choose_loss(losses)):
             if not is_measurement:
                 self.counts[f"{link} responses lost"] += 1
             self.withhold(connection, part, packet)
-            connection.hangs = loss["mode"] == "drop-response"
+            connection.hangs = loss == "drop-response"
             if not connection.hangs:
                 self.reset_when_quiet(connection)
         if connection.withheld_part and connection.exchange and _flags(packet) & (_FIN | _RST):
@@ -274,6 +277,10 @@ class ExchangeTracker:
 def _start(packet: bytes) -> int:
     """Return the offset of the TCP header in an IPv4 packet."""
     return (packet[0] & 15) * 4
+
+
+def _choose_loss(losses: dict[str, float]) -> str | None:
+    return next((mode for mode, share in losses.items() if random.random() < share), None)
 
 
 def _flags(packet: bytes) -> int:

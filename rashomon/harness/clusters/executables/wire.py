@@ -21,9 +21,9 @@ closed. Its arguments are:
 When the network is up, the process prints `{"namespaces": {"n1": 7}}`, which means that `/proc/<pid>/fd/7` is the
 namespace of n1. Each input line is then a request, and gets a response line with the same `id`:
 
-    {"id": 1, "rules": {"n1->n2": {"mode": "drop", ...}}}     replace all rules; a rule has all fields of `Condition` and
-                                                              `PacketFaults` in `rashomon.faults.cluster`, whose
-                                                              `streams` is called `packet_streams`
+    {"id": 1, "rules": {"n1->n2": {"requests": ...}}}         replace all rules; `requests` and `responses` have the fields
+                                                              of `Condition` and `PacketFaults`, and `losses` has the
+                                                              share of lost responses by mode
     {"id": 2, "ping": ["n1", "n2", 0.5]}                      connect from n1 to n2, and wait up to 0.5 s for an echo
     {"id": 3, "probe": ["n1", "n2", 100, 0.2, false]}         send 100 probe messages, which may be delayed by 0.2 s
     {"id": 4, "counts": true}                                 count the affected packets by link and effect, and the
@@ -83,7 +83,6 @@ _PASSED = packet_log.SENT | packet_log.DELIVERED
 _TUNSETIFF, _IFF_TUN, _IFF_NO_PI = 0x400454CA, 0x0001, 0x1000
 _SIOCSIFFLAGS, _SIOCSIFADDR, _SIOCSIFNETMASK, _SIOCSIFMTU = 0x8914, 0x8916, 0x891C, 0x8922
 _IFF_UP = 0x1
-_LOSES_RESPONSES = ("reset-response", "drop-response")
 _BATCH = 64  # maximum packets read from one member before serving the next member
 _MAX_CONNECTIONS = 500_000
 _MAX_BACKLOG_SECONDS = 1.0  # queue limit of a bandwidth-limited link; further packets are dropped
@@ -223,21 +222,21 @@ class PacketForwarder:
         rule = self.rules.get(link)
         is_probe = packet[9] == _UDP and ports[2:] in self.probe_ports
         self.is_measurement = is_probe or _ECHO in (ports[:2], ports[2:])
-        loses_responses = rule if rule and rule["mode"] in _LOSES_RESPONSES else None
-        if packet[9] == _TCP and (loses_responses or self.tracker.recorder or self.tracker.follows_always):
+        losses = rule["losses"] if rule else {}
+        if packet[9] == _TCP and (losses or self.tracker.recorder or self.tracker.follows_always):
             key = _reversed(addresses, ports) if is_response else addresses + ports
             part: exchanges.Part = "response" if is_response else "request"
             name = self.link_name(link)
-            if self.tracker.withholds(key, name, part, packet, loses_responses, is_measurement=self.is_measurement):
+            if self.tracker.withholds(key, name, part, packet, losses, is_measurement=self.is_measurement):
                 return
         if rule is None:
             self.write(target, packet)
             return
-        due: float | None = 0.0
-        other_stream = "requests" if is_response else "responses"
-        if not is_probe and rule["streams"] != other_stream:
-            due = self.apply_mode(packet, start, target, link, is_response, rule)
-        if due is not None and rule["packet_streams"] != other_stream:
+        rule = rule["responses" if is_response else "requests"]
+        if not is_probe and not self.apply_mode(packet, start, link, is_response, rule):
+            return
+        due = 0.0 if is_probe else self.apply_delays(packet, start, link, is_response, rule)
+        if due is not None:
             due = self.apply_packet_faults(packet, target, link, due, rule)
         if due:
             self.count(link, "delayed")
@@ -248,69 +247,72 @@ class PacketForwarder:
     def apply_packet_faults(
         self, packet: bytes, target: int, link: tuple[Address, Address], due: float, rule: Rule
     ) -> float | None:
-        """Lose, duplicate or delay a packet at random. `due` and the result are as the result of `apply_mode`."""
+        """Lose, duplicate or delay a packet at random. `due` and the result are as the result of `apply_delays`."""
         if random.random() < rule["lost"]:
             self.count(link, "lost")
             return None
-        late_seconds = rule["late_ms"] / 1000
+        late_seconds = float(rule["late_ms"] / 1000)
+        if random.random() < rule["late"]:
+            due = max(due, time.monotonic()) + random.random() * late_seconds
         if random.random() < rule["duplicated"]:
             self.count(link, "duplicated")
-            self.call_at(time.monotonic() + random.random() * late_seconds, lambda: self.write(target, packet))
-        if random.random() < rule["late"]:
-            return max(due, time.monotonic()) + random.random() * float(late_seconds)
+            copy_due = max(due, time.monotonic()) + random.random() * late_seconds
+            self.call_at(copy_due, lambda: self.write(target, packet))
         return due
 
     def apply_mode(
-        self, packet: bytes, start: int, target: int, link: tuple[Address, Address], is_response: bool, rule: Rule
-    ) -> float | None:
-        """Apply the link's mode (drop, refuse, reset, latency or a bandwidth limit) to a packet.
-
-        Returns the time at which to deliver the packet, 0 to deliver it immediately, or None if the caller must not
-        deliver it.
-        """
+        self, packet: bytes, start: int, link: tuple[Address, Address], is_response: bool, rule: Rule
+    ) -> bool:
+        """Drop a packet, or refuse or reset its connection, if the rule says so. Returns whether the packet passes."""
         mode = rule["mode"]
-        if mode == "clear" or mode in _LOSES_RESPONSES:
-            return 0.0
         if mode == "drop" and rule["streams"] != "both" and _is_acknowledgment(packet, start):
-            return 0.0
+            return True
         if mode == "drop" or (mode in ("refuse", "reset") and packet[9] != _TCP):
             self.count(link, "lost")
-            return None
+            return False
         if mode == "refuse":
             self.count(link, "reset")
             if not packet[start + 13] & _RST:
                 self.write(self.devices[packet[12:16]], _reset(packet, start))
-            return None
-        if mode == "reset":
-            is_trigger = _has_data(packet, start) and (rule["resets_any_data"] or not is_response)
-            if not is_trigger or random.random() >= rule["share"]:
-                return 0.0
-            self.reset_connection(packet, start, link, is_response)
-            return None
-        now = time.monotonic()
-        if mode == "latency":
-            if self.is_measurement and packet[9] == _TCP and not _has_data(packet, start):
-                return 0.0  # a ping measures one round trip, without the handshake
-            return float(now + rule["latency_ms"] / 1000)
-        free_at = max(self.free_at.get((*link, is_response), 0.0), now)
-        if free_at > now + _MAX_BACKLOG_SECONDS:
-            self.count(link, "lost")
-            return None
-        self.free_at[(*link, is_response)] = free_at + len(packet) / rule["rate_bytes_per_second"]
-        return self.free_at[(*link, is_response)]
+            return False
+        is_trigger = mode == "reset" and _has_data(packet, start) and (rule["resets_any_data"] or not is_response)
+        if is_trigger and random.random() < rule["share"]:
+            return self.reset_connection(packet, start, link, is_response)
+        return True
 
-    def reset_connection(self, packet: bytes, start: int, link: tuple[Address, Address], is_response: bool) -> None:
-        """Reset the connection of a packet. Every second request still arrives, so that half of the affected operations
-        take effect.
+    def apply_delays(
+        self, packet: bytes, start: int, link: tuple[Address, Address], is_response: bool, rule: Rule
+    ) -> float | None:
+        """Apply the bandwidth limit and then the latency to a packet.
+
+        Returns the time at which to deliver the packet, 0 to deliver it immediately, or None if the queue is full.
+        """
+        now = time.monotonic()
+        due = 0.0
+        if rate := rule["rate_bytes_per_second"]:
+            free_at = max(self.free_at.get((*link, is_response), 0.0), now)
+            if free_at > now + _MAX_BACKLOG_SECONDS:
+                self.count(link, "lost")
+                return None
+            due = self.free_at[(*link, is_response)] = free_at + len(packet) / rate
+        # A ping measures one round trip, without the handshake.
+        is_handshake = self.is_measurement and packet[9] == _TCP and not _has_data(packet, start)
+        if rule["latency_ms"] and not is_handshake:
+            due = max(due, now) + rule["latency_ms"] / 1000
+        return due
+
+    def reset_connection(self, packet: bytes, start: int, link: tuple[Address, Address], is_response: bool) -> bool:
+        """Reset the connection of a packet, and return whether the packet passes. Every second request does, so that half
+        of the affected operations take effect.
         """
         self.count(link, "reset")
         if not is_response and not self.is_measurement:
             self.reset_requests[link] += 1
             if self.reset_requests[link] % 2:
                 self.write(self.devices[link[0]], _reset(packet, start))
-                self.deliver(packet)
-                return
+                return True
         self.reset_both_ends(packet)
+        return False
 
     def write(self, device: int, packet: bytes) -> None:
         if self.log:
@@ -503,19 +505,30 @@ class PacketForwarder:
         names = {socket.inet_ntoa(address): name for address, name in self.names.items()}
         return {"names": names, "is_complete": log.is_complete}
 
+    def replace_rules(self, rule_by_name: dict[str, Rule]) -> None:
+        """Replace all rules. Queues and hanging connections remain as long as the fault that caused them."""
+        for source, target, is_response in list(self.free_at):
+            stream = "responses" if is_response else "requests"
+            rate = self.rules[source, target][stream]["rate_bytes_per_second"]
+            new_rule = rule_by_name.get(self.link_name((source, target)))
+            if new_rule is None or new_rule[stream]["rate_bytes_per_second"] != rate:
+                del self.free_at[source, target, is_response]
+        self.rules.clear()
+        cut = set()
+        for name, rule in rule_by_name.items():
+            source_name, _, target_name = name.partition("->")
+            self.rules[self.addresses[source_name], self.addresses[target_name]] = rule
+            if rule["losses"] or "drop" in (rule["requests"]["mode"], rule["responses"]["mode"]):
+                cut.add(name)
+        if not self.tracker.recorder:
+            self.tracker.keep_only(lambda connection: connection.hangs and connection.link in cut)
+
     def handle_request(self, request: dict[str, Any]) -> None:
         def reply(**content: Any) -> None:
             print(json.dumps({"id": request["id"], **content}), flush=True)
 
         if "rules" in request:
-            self.rules.clear()
-            self.free_at.clear()
-            for name, rule in request["rules"].items():
-                source, _, target = name.partition("->")
-                self.rules[self.addresses[source], self.addresses[target]] = rule
-            cut = {name for name, rule in request["rules"].items() if rule["mode"] in ("drop", *_LOSES_RESPONSES)}
-            if not self.tracker.recorder:
-                self.tracker.keep_only(lambda connection: connection.hangs and connection.link in cut)
+            self.replace_rules(request["rules"])
             reply()
         elif "ping" in request:
             source, target, seconds = request["ping"]

@@ -22,6 +22,7 @@ from typing import Any
 from rashomon.faults.cluster import (
     CLEAR,
     NO_PACKET_FAULTS,
+    STREAMS,
     Condition,
     DeliveryStats,
     Link,
@@ -141,7 +142,7 @@ class WireNetwork:
     def probe_delivery(self, link: Link, messages: int) -> DeliveryStats:
         faults = self._packet_faults[link]
         late_seconds = faults.late_ms / 1000
-        as_responses = faults.streams == "responses"
+        as_responses = faults.probed_stream == "responses"
         ends = link.reverse if as_responses else link
         response = self._request(messages / 1000 + late_seconds, probe=[*ends, messages, late_seconds, as_responses])
         return DeliveryStats(**response["counts"])
@@ -262,5 +263,8 @@ class WireNetwork:
 
 def _rule(condition: Condition, packets: PacketFaults) -> dict[str, Any]:
     """Convert a link's state to a rule for `wire.py`."""
-    streams = {"streams": condition.affected_streams, "packet_streams": packets.streams}
-    return {**asdict(packets), **asdict(condition), "mode": condition.mode.value, **streams}
+    rule: dict[str, Any] = {"losses": {loss.mode.value: loss.share for loss in condition.response_losses}}
+    for stream in STREAMS:
+        effect = condition.in_stream(stream)
+        rule[stream] = {**asdict(packets.in_stream(stream)), **asdict(effect), "mode": effect.mode.value}
+    return rule

@@ -8,6 +8,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
+from rashomon.faults.cluster import BLOCKING_MODES
 from rashomon.faults.schedule import subseed
 from rashomon.harness.node_processes.process import Launch, OnOutput, VirtualTimeUnavailable
 from rashomon.harness.simulator.servers import environment
@@ -39,11 +40,14 @@ class Site:
         cleanup: ExitStack,
         *,
         emulation: int = SERVER_EMULATION,
+        combines_link_faults: bool = True,
         audit: Audit | None = None,
         interrupt: threading.Event | None = None,
     ) -> None:
         self.world = world
         world.network.carries_packets = True
+        if combines_link_faults:  # the packets that a reset spares are subject to the other faults
+            world.network.cutting_modes = BLOCKING_MODES
         self.root = root
         self.emulation = emulation
         """See `RunSpec.server_emulation`."""

@@ -104,6 +104,7 @@ class _ServerSimulation(Simulation):
             record.data.resolve(),
             cleanup,
             emulation=spec.server_emulation,
+            combines_link_faults=spec.combines_link_faults,
             audit=audit,
             interrupt=controls.interrupt,
         )

@@ -96,11 +96,12 @@ class Route:
     def send(self, kind: str, size: int, deliver: Callable[[], object]) -> None:
         """Send a packet with `size` bytes of data. The mode `reset` lets it pass, since it affects only some TCP packets."""
         passes_cut = self.condition.mode is Mode.DROP and not self.is_cut and kind in _ACKNOWLEDGMENTS
-        if self.direction is None or self.condition.mode is Mode.RESET or passes_cut:
+        passes_reset = self.condition.mode is Mode.RESET and Mode.RESET in self._world.network.cutting_modes
+        if self.direction is None or passes_reset or passes_cut:
             self._world.loop.call_later(self.delay_ns, deliver)
             return
         text = b'{"type":"%b","port":%d,"bytes":%d}' % (kind.encode(), self._port, size)
-        if self.condition.mode is Mode.SLOW:
+        if self.condition.rate_bytes_per_second:
             text = text.ljust(size)  # the network charges for the length of the text
         self._world.network.send(self.direction, self._kind, text, _arrive, deliver)
 

@@ -310,8 +310,8 @@ class TcpSocket(StreamSocket):
 
     def _send_outbox(self) -> None:
         """Send the bytes from the position `_sent` on. A narrow link gets only what it can carry in a quarter of a second."""
-        condition = self._route.condition
-        limit = max(1, condition.rate_bytes_per_second // 4) if condition.mode is Mode.SLOW else 2 * WINDOW_BYTES
+        rate = self._route.condition.rate_bytes_per_second
+        limit = max(1, rate // 4) if rate else 2 * WINDOW_BYTES
         while (start := self._sent - self._acknowledged) < min(len(self._outbox), limit):
             while self._cuts and self._cuts[0] <= self._sent:
                 self._cuts.popleft()
@@ -359,7 +359,7 @@ class TcpSocket(StreamSocket):
             routes = self._route, self._route_back
             round_trip_ns = sum(route.delay_ns + route.condition.latency_ms * MILLISECOND for route in routes)
             delay_ns = min((_FIRST_RETRY_NS + round_trip_ns) << self._retries, _LONGEST_RETRY_NS)
-            if self._route.condition.mode is Mode.SLOW:
+            if self._route.condition.rate_bytes_per_second:
                 delay_ns += SECOND
             self._loop.call_later(delay_ns, self._on_timer, self._acknowledged)
 
