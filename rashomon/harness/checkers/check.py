@@ -17,8 +17,6 @@ Example:
 
 from __future__ import annotations
 
-import json
-import shlex
 import time
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
@@ -56,6 +54,7 @@ from rashomon.harness.checkers.run.stored_outcome import with_stored_conditions
 from rashomon.harness.checkers.text.maelstrom_remarks import add_maelstrom_remarks
 from rashomon.harness.checkers.text.reading_notes import add_reading_notes, name_positions
 from rashomon.harness.checkers.unrecorded import check_what_was_recorded
+from rashomon.harness.checkers.value_suggestions import suggest_initial_value, suggest_null
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats import open_history
 from rashomon.harness.history.formats.directories import is_history_of_maelstrom, is_history_of_run, read_run_settings
@@ -64,9 +63,7 @@ from rashomon.harness.history.formats.python import record_from
 from rashomon.harness.history.formats.reader import HistoryReader
 from rashomon.harness.history.formats.results import interpret_results
 from rashomon.harness.history.formats.transactions import look_for_transactions
-from rashomon.harness.history.functions import READS
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, describe_missing_processes
-from rashomon.harness.history.values import show
 from rashomon.node.registry import unknown_name
 
 if TYPE_CHECKING:
@@ -261,7 +258,9 @@ class _HistoryCheck:
             is_from_jepsen = reader is not None and reader.format in JEPSEN_FORMATS
             result = suggest_eventual_model(result, record, chosen, self.limits, is_from_jepsen)
         if self.initial is None and traits.has_initial_value:
-            _suggest_initial_value(result, record, type(chosen), self.limits)
+            suggest_initial_value(result, record, type(chosen), self.limits)
+        if not is_run and not is_from_maelstrom:
+            suggest_null(result, record, run_checker)
         return add_maelstrom_remarks(result) if is_from_maelstrom else result
 
     def _choose_model(
@@ -309,26 +308,6 @@ def _isolation_level(
     if model not in ISOLATION_LEVELS:
         raise BadInput(str(unknown_name("isolation level", model, ISOLATION_LEVELS)))
     return model
-
-
-def _suggest_initial_value(result: Result, record: PairedOperations, model: type[Model], limits: Limits) -> None:
-    """Add a warning if a value was read before it was written, but the history is valid with that value as the initial
-    value.
-    """
-    early = [
-        finding for finding in result.findings if finding.anomaly in ("value from the future", "failed write seen")
-    ]
-    if not early or early[0].suggests_initial_value:
-        return
-    observers = [shown for shown in early[0].operations if shown["f"] in (*READS, "cas") and shown["type"] == "ok"]
-    for observer in observers[:1]:
-        value = observer["value"][0] if observer["f"] == "cas" else observer["result"]
-        model_with_initial_value = model_from_class(model, model.name, value)
-        if Linearizable(verdict_only=True).check_record(record, model_with_initial_value, limits):
-            option = f"--initial {shlex.quote(json.dumps(value))}"
-            result.statistics.setdefault(
-                "warning", f"the history is valid if the initial value of every key is {show(value)}: {option}"
-            )
 
 
 def _explain_nil(result: Result, nil_reads: int, is_unknown: bool) -> Result:
