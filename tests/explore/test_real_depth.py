@@ -8,7 +8,7 @@ import pytest
 from inline_snapshot import snapshot
 from pydantic import TypeAdapter
 
-from rashomon.harness.explore.real.coverage import describe_coverage, measure_coverage
+from rashomon.harness.explore.real.coverage import describe_changed_values, describe_coverage, measure_coverage
 from rashomon.harness.explore.real.load import is_overwhelmed
 from rashomon.harness.explore.real.reduce import smaller_versions
 from rashomon.harness.explore.real.state import RunCoverage
@@ -223,6 +223,15 @@ def test_the_coverage_has_only_the_kinds_of_value_that_were_acknowledged(tmp_pat
         operation(value=value_of_kind("64-kib", 2), type="info"),
     ]
     assert measure_coverage(case, [], writes).value_kinds == ["1-kib"]
+
+
+def test_the_summary_names_only_the_values_that_were_acknowledged_and_changed(tmp_path):
+    plan = search_of(describe(tmp_path)).plans[0]
+    plan.learned.values["register"] = {"unicode": "accepted", "64-kib": "refused"}
+    assert not list(describe_changed_values(plan))
+    plan.learned.values["register"]["large-integers"] = "changed"
+    (sentence,) = describe_changed_values(plan)
+    assert sentence.startswith("mine acknowledged large integers, but never returned them unchanged")
 
 
 def test_the_coverage_has_three_lines(tmp_path):

@@ -34,7 +34,7 @@ from rashomon.harness.cli.real_runs import SearchRunner
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, BadInput
 from rashomon.harness.explore.exploration import ExplorationBudget
 from rashomon.harness.explore.real.consistency import table_of_search
-from rashomon.harness.explore.real.coverage import describe_coverage
+from rashomon.harness.explore.real.coverage import describe_changed_values, describe_coverage
 from rashomon.harness.explore.real.rechecks import describe_recheck
 from rashomon.harness.explore.real.resume import (
     STATE,
@@ -268,6 +268,7 @@ def _describe_coverage(search: Search) -> Iterator[str]:
             yield f"Not tried yet on {plan.subject.name}: {join_names(flows)}."
         if steps := [trial.words for trial in pending if trial.purpose == "step"]:
             yield f"Not tried yet on {plan.subject.name}: the steps of a request ({', '.join(steps)})."
+        yield from describe_changed_values(plan)
         valid = [run for run in search.state.runs if run.subject == number and run.verdict == "valid"]
         measured = [run.coverage for run in valid if run.coverage]  # earlier versions measured nothing
         if len(measured) == len(valid) and not any(finding.subject == number for finding in search.state.findings):

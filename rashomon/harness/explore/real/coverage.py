@@ -31,6 +31,16 @@ def measure_coverage(
     )
 
 
+def describe_changed_values(plan: Plan) -> Iterator[str]:
+    """Yield a warning if the system has acknowledged kinds of value that it never returned unchanged."""
+    results = [result for acceptance in plan.learned.values.values() for result in acceptance.items()]
+    if kinds := describe_kinds(kind for kind, result in results if result == "changed"):
+        yield (
+            f"{plan.subject.name} acknowledged {join_names(kinds)}, but never returned them unchanged, so the search "
+            "left them out. Check whether the system or its client changes these values."
+        )
+
+
 def describe_coverage(plan: Plan, runs: Sequence[RunCoverage]) -> Iterator[str]:
     """Yield at most three sentences about the faults and the values of these runs."""
     name = plan.subject.name
