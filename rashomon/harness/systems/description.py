@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from pathlib import Path
 from typing import Any, Literal
@@ -154,7 +155,8 @@ class Description(BaseModel):
     python: str = Field(
         default="",
         description="The Python interpreter that runs the client class and has its libraries installed, such as the "
-        "interpreter of a virtual environment. Scripts get it as `$PYTHON`. The default is the interpreter that runs Rashomon.",
+        "interpreter of a virtual environment. A relative path starts at the directory of the description, as does "
+        "`$HERE`. Scripts get it as `$PYTHON`. The default is the interpreter that runs Rashomon.",
     )
     leader_role: str | bool | list[str | int] | None = Field(
         default=None,
@@ -230,6 +232,12 @@ class Description(BaseModel):
         if role is None or (isinstance(role, str) and "$ME" not in role):
             return role
         return _LEADER
+
+    def python_in(self, directory: Path) -> str:
+        """Return `python` for a description in `directory`. Links are kept, because they select a virtual environment."""
+        if "/" not in self.python:
+            return self.python
+        return str(directory / os.path.expanduser(re.sub(r"^\$(HERE|\{HERE\})/+", "", self.python)))  # noqa: PTH111
 
     def role_of(self, replica: str, reported: Any) -> str | None:
         """Return the role of a replica, from the result of the client's `role`."""

@@ -340,7 +340,7 @@ class ExternalSystem(System):
     @property
     def _python(self) -> str:
         """The Python interpreter that has the client's libraries."""
-        return sys.executable if is_in_runner() else self.description.python or sys.executable
+        return sys.executable if is_in_runner() else self.description.python_in(self.path.parent) or sys.executable
 
     @classmethod
     def uploaded_files(cls) -> list[Path]:
