@@ -33,6 +33,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from rashomon.harness.clusters.executables.listening_ports import read_listening_ports
 from rashomon.harness.clusters.executables.outside_guard import CONNECTIONS, OutsideGuard
 from rashomon.harness.clusters.executables.outside_rules import OutsideRules
 from rashomon.harness.clusters.executables.wire import ECHO_PORT, PacketForwarder, open_device, run, set_namespace
@@ -68,6 +69,8 @@ class ContainerNetwork(PacketForwarder):
         self.containers = containers
         self.holders: dict[str, socket.socket] = {}
         self.used: set[bytes] = set()
+        self.client_ports: set[tuple[str, int]] = set()
+        """The containers and ports to which the clients or the harness have tried to connect."""
         Path(USED_LINKS).touch()
         Path(CONNECTIONS).mkdir()
 
@@ -103,12 +106,17 @@ class ContainerNetwork(PacketForwarder):
 
     def open_connection(self, addresses: bytes, ports: bytes) -> None:
         super().open_connection(addresses, ports)
+        if self.names.get(addresses[:4]) in self.namespaces and int.from_bytes(ports[2:]) != ECHO_PORT:
+            self.client_ports.add((self.names[addresses[4:]], int.from_bytes(ports[2:])))
         if addresses not in self.used and int.from_bytes(ports[2:]) != ECHO_PORT and addresses[:4] in self.names:
             self.used.add(addresses)
             with Path(USED_LINKS).open("a", encoding="utf-8") as file:
                 file.write(f"{self.names[addresses[:4]]}->{self.names[addresses[4:]]}\n")
 
     def handle_request(self, request: dict[str, Any]) -> None:
+        if "client_ports" in request:
+            print(json.dumps({"id": request["id"], "ports": sorted(self.client_ports)}), flush=True)
+            return
         if measured := request.get("ping") or request.get("probe"):
             with self._in_shared_network(*measured[:2]):
                 super().handle_request(request)
@@ -218,6 +226,8 @@ def _add_route(device: str, address: str) -> None:
 def main() -> None:
     if sys.argv[1] == "hold":
         hold(sys.argv[2])
+    elif sys.argv[1] == "ports":
+        print(*read_listening_ports())
     else:
         config = json.loads(sys.argv[1])
         os.chdir(config.pop("folder"))

@@ -27,7 +27,7 @@ from rashomon.harness.clusters.hosts.docker.compose_project import NETWORK_SUFFI
 from rashomon.harness.clusters.hosts.docker.directory_copies import copy_directory
 from rashomon.harness.clusters.hosts.docker.engine import Container, Engine, save_log
 from rashomon.harness.clusters.hosts.docker.generated_file import GeneratedFile
-from rashomon.harness.clusters.hosts.docker.holder import network_holder
+from rashomon.harness.clusters.hosts.docker.holder import PYTHON, network_holder
 from rashomon.harness.clusters.hosts.docker.outside_access import OutsideAccess, check_outside_access, warn_of_originals
 from rashomon.harness.clusters.hosts.docker.start_steps import run_hooks
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
@@ -436,6 +436,14 @@ class Services(Host):
     def end_of_log(self, replica: str) -> str:
         container = self._known(replica)
         return self._open_engine.end_of_log(container) if container else ""
+
+    def listening_ports(self, replica: str) -> list[int]:
+        if not self.instances[replica].has_own_network:
+            return []
+        try:
+            return list(map(int, self._open_engine.execute(self.holder(replica), *PYTHON, "ports").split()))
+        except (ClusterError, ValueError):
+            return []
 
     def save_logs(self, directory: Path) -> LogTimes:
         copy_logs(self._children, directory)

@@ -17,7 +17,7 @@ from rashomon.harness.clusters.call_connection import CallConnection
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.disks.local import LocalDisks
 from rashomon.harness.clusters.executables.inside import PREPARED_ELSEWHERE, PREPARING, WRITES_INTERCEPTED
-from rashomon.harness.clusters.executables.wire import ECHO_PORT
+from rashomon.harness.clusters.executables.listening_ports import read_listening_ports
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
 from rashomon.harness.clusters.hosts.script_process import ScriptProcess
 from rashomon.harness.clusters.shifted_clocks import ShiftedClocks, why_no_clock_shifts
@@ -205,13 +205,8 @@ class Processes(Host):
         return {log.stem: log.stat().st_size for log in logs if _REPLICA.fullmatch(log.stem)}
 
     def listening_ports(self, replica: str) -> list[int]:
-        table = ""
-        if child := self._children.get(replica):
-            for name in ("tcp", "tcp6"):
-                with contextlib.suppress(OSError):
-                    table += Path(f"/proc/{child.pid}/net/{name}").read_text()
-        listening = re.findall(r"^ *\d+: \w+:(\w{4}) \w+:0000 0A ", table, re.MULTILINE)
-        return sorted({int(port, 16) for port in listening} - {ECHO_PORT})
+        child = self._children.get(replica)
+        return read_listening_ports(child.pid) if child else []
 
 
 def copy_logs(children: Children, directory: Path, max_bytes: int | None = None) -> LogTimes:

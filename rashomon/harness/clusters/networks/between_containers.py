@@ -11,9 +11,10 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import asdict
 
-from rashomon.faults.cluster import CLIENT, Link
+from rashomon.faults.cluster import CLIENT, Link, NetworkError
 from rashomon.faults.services import every_link
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.executables.container_network import USED_LINKS
@@ -22,6 +23,7 @@ from rashomon.harness.clusters.hosts.docker.holder import PYTHON
 from rashomon.harness.clusters.networks.namespaces import Namespaces
 from rashomon.harness.clusters.networks.outside import OutsideUse, read_uses, rules_for
 from rashomon.harness.systems.system import HARNESS
+from rashomon.harness.text import join_names
 
 _CLIENTS = {CLIENT: "198.18.0.1", HARNESS: "198.18.0.2"}
 """The addresses of the clients and the harness. They are from the benchmarking range (RFC 2544), which compose files do
@@ -60,6 +62,9 @@ class NamespacesOfServices(Namespaces):
     def explain_failed_start(self, message: str) -> str:
         if blocked := self.blocked_connections():
             return f"{blocked}. The project then failed to start: {message}"
+        with suppress(NetworkError):
+            if wrong_port := self._describe_wrong_port():
+                return f"{message}. {wrong_port}"
         networks = (self._host.compose_file.config.get("networks") or {}) if self._wire else {}
         if external := [name for name, options in networks.items() if (options or {}).get("external")]:
             return (
@@ -67,6 +72,20 @@ class NamespacesOfServices(Namespaces):
                 "it needs from there to the Compose file"
             )
         return message
+
+    def _describe_wrong_port(self) -> str | None:
+        """Return a sentence about a container that listens, but on none of the ports that the clients have tried."""
+        ports_by_name: dict[str, list[int]] = {}
+        for name, port in self._wire.client_ports() if self._wire else ():
+            ports_by_name.setdefault(name, []).append(port)
+        for name, tried in ports_by_name.items():
+            listening = self._host.listening_ports(name) if name in self._host.instances else []
+            if listening and set(tried).isdisjoint(listening):
+                return (
+                    f"Nothing listens on port {tried[0]} of {self._host.instances[name].service}, which listens on port "
+                    f"{join_names(list(map(str, listening)))}: correct the port in the description or in its client"
+                )
+        return None
 
     def _wire_command(self, addresses: Mapping[str, str]) -> list[str]:
         host = self._host

@@ -196,6 +196,10 @@ class WireNetwork:
         packets: dict[str, int] = self._request(counts=True)["requests"]
         return packets
 
+    def client_ports(self) -> list[tuple[str, int]]:
+        """Return the containers and ports to which clients have tried to connect. Needs `container_network.py`."""
+        return [(name, port) for name, port in self._request(client_ports=True)["ports"]]
+
     def ping(self, link: Link, timeout_seconds: float) -> Ping:
         began = time.monotonic()
         try:
