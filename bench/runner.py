@@ -21,7 +21,7 @@ from collections import defaultdict
 from pathlib import Path
 
 from rashomon.harness.runner.image import BASE
-from rashomon.harness.systems.compose.format import Variables
+from rashomon.harness.systems.compose.variables import Variables
 
 ROOT = Path(__file__).resolve().parents[1]
 NO_CASE = ("run", "break-shop.yaml", "--only", "no such case")

@@ -16,7 +16,7 @@ import pytest
 
 from rashomon.harness.clusters.hosts.docker.engine import Engine
 from rashomon.harness.runner.image import BASE, ensure_packages
-from rashomon.harness.systems.compose.format import Variables
+from rashomon.harness.systems.compose.variables import Variables
 from tests.end_to_end.test_compose_applications import docker
 from tests.end_to_end.test_external_systems import skip_client_check
 from tests.support import ROOT

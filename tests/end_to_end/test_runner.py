@@ -22,7 +22,8 @@ import yaml
 
 from rashomon.harness.clusters.hosts.docker.engine import Engine
 from rashomon.harness.runner.image import BASE, ensure_packages
-from rashomon.harness.systems.compose.format import Project, Variables
+from rashomon.harness.systems.compose.format import Project
+from rashomon.harness.systems.compose.variables import Variables
 from tests.end_to_end.test_recorded_shop import EXPLORE, PASSWORD, RECORD, record, send_requests
 from tests.end_to_end.test_shop import SHOP, in_turn
 from tests.end_to_end.test_wheel import build, pip

@@ -8,7 +8,7 @@ from typing import Any
 
 from rashomon.harness.clusters.hosts.docker.engine import Engine
 from rashomon.harness.clusters.hosts.docker.holder import machine_directories
-from rashomon.harness.systems.compose.format import Variables
+from rashomon.harness.systems.compose.variables import Variables
 from tests.support.manual import DOCS
 
 PROGRAMS = Path(__file__).parents[1] / "programs" / "flows"

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import re
+import sys
 
 import pytest
 
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.runs.directories import save_system
 from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.compose.command import compose_error
 
 DESCRIPTION = """
 compose: compose.yml
@@ -55,3 +57,38 @@ services:
     save_system(load_campaign(tmp_path / "plan.yaml")[0], tmp_path / "copy")
     assert (tmp_path / "copy" / "compose.yml").read_text() == re.sub(r"walrus\W+\d", "***", compose)
     assert (tmp_path / "compose.yml").read_text() == compose
+
+
+@pytest.mark.docker
+def test_a_project_can_have_a_name_with_every_version_of_compose(tmp_path, monkeypatch):
+    monkeypatch.delenv("COMPOSE_PROJECT_NAME", raising=False)
+    (tmp_path / ".env").write_text("TAG=7")
+    compose = """name: demo
+services:
+  base: {image: "$COMPOSE_PROJECT_NAME:$TAG", volumes: ["./data:/data"]}
+  api: {extends: {service: base}}
+"""
+    api = described(tmp_path, compose=compose).read_compose_file(tmp_path).services["api"]
+    assert api["image"] == "demo:7"
+    assert str(tmp_path / "data") in str(api["volumes"])
+
+
+def test_the_reason_for_an_invalid_file_is_quoted_without_the_general_advice():
+    printed = "The Compose file 'a.yml' is invalid because:\nUnsupported: 'x'\n\nYou might be seeing this error because"
+    assert compose_error(printed) == "The Compose file 'a.yml' is invalid because: Unsupported: 'x'"
+
+
+@pytest.mark.parametrize(
+    ("python", "expected"),
+    [
+        ("venv/python", "{}/venv/python"),
+        ("$HERE/venv/python", "{}/venv/python"),
+        ("${HERE}/venv/python", "{}/venv/python"),
+        ("/opt/python", "/opt/python"),
+        ("python3", "python3"),
+    ],
+)
+def test_the_path_of_the_interpreter_starts_at_the_description(tmp_path, python, expected):
+    (tmp_path / "venv").mkdir()
+    (tmp_path / "venv/python").symlink_to(sys.executable)
+    assert described(tmp_path, f"python: {python}")._python == expected.format(tmp_path)

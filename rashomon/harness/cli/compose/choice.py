@@ -7,6 +7,13 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from itertools import takewhile
 
+from rashomon.harness.cli.compose.peers import (
+    IDENTITY_SETTING,
+    SCRIPT_SUFFIX,
+    SERVER_ROLES,
+    configured_text,
+    find_peers,
+)
 from rashomon.harness.cli.compose.ports import database_port
 from rashomon.harness.systems.compose import images
 from rashomon.harness.systems.compose.format import ComposeService, as_list, as_mapping
@@ -41,14 +48,15 @@ class Guess:
     def __init__(self, services: Collection[ComposeService]) -> None:
         self.services = services
         self.roles = {service.name: role_of(service, services) for service in services}
+        self._peers = {name: peers for peers in find_peers(services, self.roles) for name in peers}
+        for peers in self._peers.values():
+            role, *other_roles = {self.roles[name] for name in peers}
+            if other_roles or role not in SERVER_ROLES:  # the names have suggested these roles
+                self.roles |= dict.fromkeys(peers, Role.APPLICATION)
         self.databases = [service for service in services if self.roles[service.name] is Role.DATABASE]
         if Role.APPLICATION not in self.roles.values():
             self.roles |= {service.name: Role.APPLICATION for service in services if self._has_misleading_name(service)}
-        groups: list[Group] = []
-        for service in services:
-            if (group := next((group for group in groups if self._belongs(service, group)), None)) is None:
-                groups.append(group := [])
-            group.append(service)
+        groups = self._groups()
         applications = [group for group in groups if self.roles[group[0].name] is Role.APPLICATION]
         self._largest_application = max(map(size_of, applications), default=0)
         self.candidates = sorted((sorted(group, key=is_standby) for group in groups), key=self._rank, reverse=True)
@@ -145,12 +153,33 @@ class Guess:
             *(value for value in variables if re.fullmatch("[0-9]{1,5}", value)),
             *_IN_COMMAND.findall(command),
             *re.findall(r"server\.port': '?(\d{1,5})\b", str(as_mapping(service.keys.get("labels")))),
-            *re.findall(rf"\b{re.escape(service.name)}:(\d{{2,5}})\b", others),
+            *re.findall(rf"\b(?:{'|'.join(map(re.escape, service.hosts))}):(\d{{2,5}})\b", others),
             *re.findall(r"^EXPOSE +(\d{1,5})\b", service.dockerfile, re.MULTILINE),
             *_IN_COMMAND.findall(built_command),
             *(port for word, port in _DEFAULT_PORTS.items() if word in (command or built_command).split()),
             *([80] if _WEB_SERVERS.search(service.base_image) and "fpm" not in service.base_image else []),
         ]
+
+    def _groups(self) -> list[Group]:
+        """Divide the services into groups, in the order of the file."""
+        groups: list[Group] = []
+        group_by_peer: dict[str, Group] = {}
+        for service in self.services:
+            group = group_by_peer.get(service.name) or next(
+                (group for group in groups if self._belongs(service, group)), []
+            )
+            if not group:
+                groups.append(group)
+            group.append(service)
+            group_by_peer |= dict.fromkeys(self._peers.get(service.name, ()), group)
+        return groups
+
+    def _is_client_of(self, service: ComposeService, server: ComposeService) -> bool:
+        """Return whether a service names `server` or its peers, without being their peer."""
+        peers = self._peers.get(server.name, set())
+        return service.name not in peers and any(
+            _refers_to(service, peer) for peer in self.services if peer.name in peers
+        )
 
     def _belongs(self, service: ComposeService, group: Group) -> bool:
         first = group[0]
@@ -166,6 +195,8 @@ class Guess:
             # One service often builds the image that the others run.
             is_same_source = _build(service, with_arguments=False) == _build(first, with_arguments=False) != {}
             return has_same_name and (service.image == first.image != "" or is_same_source)
+        if self._is_client_of(service, first) or self._is_client_of(first, service):
+            return has_same_name
         is_alike = (_program(service), service.ports) == (_program(first), first.ports)
         return has_same_name or (is_alike and service.uses(first) == first.uses(service))
 
@@ -177,12 +208,15 @@ class Guess:
             is_cluster = size >= _CLUSTER or has_sentinels
             likelihood = 4 if is_cluster and size > self._largest_application else 2 if size > 1 else 1
         elif role is Role.APPLICATION:
-            likelihood = 3 if "build" in first.keys or self.port_of(first) or first.command else 2
+            likelihood = (
+                3 if "build" in first.keys or self.port_of(first) or first.command or first.name in self._peers else 2
+            )
         else:
             likelihood = (3 if size > 1 else 0) if role is Role.UNKNOWN else -list(Role).index(role)
         uses_database = any(service.uses(other) for service in group for other in self.databases if other not in group)
         names = [word in words_of(first.name) for word in images.APPLICATION_WORDS]
-        has_port, is_built = bool(self.port_of(first)), "build" in first.keys
+        has_port = bool(self.port_of(first)) or first.name in self._peers
+        is_built = "build" in first.keys
         return likelihood, has_port, size > 1, uses_database, is_built, size, not _is_cache(first), *names
 
 
@@ -205,7 +239,7 @@ def _program(service: ComposeService) -> list[str]:
     """Return what a service runs, without the flags and numbers by which replicas differ."""
     command = " ".join(takewhile(lambda word: word == "-m" or not word.startswith("-"), service.command))
     # The name of the service may identify a replica, unless it names the program, a script or a module.
-    program = re.match(r"(.* (-m|run) \S+|.*\.(py|[cm]?js|ts|rb|sh|php|jar|dll)\b|\S*)", command)
+    program = re.match(rf"(.* (-m|run) \S+|.*{SCRIPT_SUFFIX}|\S*)", command)
     end = len(command) if set(words_of(service.name)) & {*images.APPLICATION_WORDS} or not program else program.end()
     words = [command[:end], command[end:].replace(service.name, ""), str(service.keys.get("working_dir"))]
     return [re.sub(r"\d+", "", word) for word in words]
@@ -218,12 +252,12 @@ def _build(service: ComposeService, with_arguments: bool = True) -> dict[str, st
     return {key: str(value) for key, value in build.items() if key != "args"} | {
         f"args.{name}": re.sub(r"\d+", "", str(value))
         for name, value in arguments.items()
-        if not re.search(r"(?i)(^|_)(id|index|node|peers?|replica)(_name)?$", name)
+        if not IDENTITY_SETTING.search(name)
     }
 
 
 def _refers_to(service: ComposeService, other: ComposeService) -> bool:
-    return service.uses(other) or other.is_named_in(re.sub(r"(?m)#.*", "", service.configuration))
+    return service.uses(other) or other.is_named_in(configured_text(service))
 
 
 def replica_set(service: ComposeService) -> str:

@@ -195,7 +195,8 @@ def _fit_galera(fit: ClientFit, services: DatabaseServices) -> None:
 
 
 def _fit_mariadb(fit: ClientFit, services: DatabaseServices) -> None:
-    is_group = re.search(r"(?i)group.replication", services.settings)
+    scripts = " ".join(f"{job.keys} {job.file_text}" for job in services.with_role(Role.JOB))
+    is_group = re.search(r"(?i)group.replication|dba\.create_?cluster", f"{services.settings} {scripts}")
     if is_standby(services.replicas[0]) and not is_group:
         fit.missing.append(
             f"The client would write to {services.replicas[0].name}, which seems to be a replica: "
@@ -222,7 +223,7 @@ def _fit_mariadb(fit: ClientFit, services: DatabaseServices) -> None:
     else:
         fit.remarks.insert(0, f"The source is taken to be n1, which is {services.replicas[0].name}.")
     # Only root can set up replication, and see the connections of replicas. The members of a group have none.
-    if is_group or login.user != "root" or "mysqlsh" in str([job.keys for job in services.with_role(Role.JOB)]):
+    if is_group or login.user != "root" or "mysqlsh" in scripts:
         _require_replication(fit, services)
         return
     steps = [_MYSQL_WAIT, f"sql 127.0.0.1 $source_port {shlex.join([login.create_table, login.database])}"]

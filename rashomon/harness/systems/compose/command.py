@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 import subprocess
 from functools import cache
@@ -10,7 +11,10 @@ from rashomon.faults.cluster import ClusterError
 
 
 def compose_error(output: str) -> str:
-    """Return the line of Compose's error output that best explains its failure."""
+    """Return the part of Compose's error output that best explains its failure."""
+    if invalid := re.search(r"(?m)^.* is invalid because:(\n.+)+", output):  # general advice follows this paragraph
+        heading, *reasons = invalid[0].splitlines()
+        return f"{heading} {'; '.join(reasons)}"
     lines = [line.strip() for line in output.splitlines() if line.strip()]
     lines = [line for line in lines if not line.startswith("Encountered errors")]  # the last line of docker-compose
     errors = [line for line in lines if "error" in line.lower() or "denied" in line.lower()] or lines

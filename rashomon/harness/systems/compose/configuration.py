@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path, PurePosixPath
@@ -43,6 +43,20 @@ def configuration_paths(paths: Iterable[tuple[Path, str]], settings: str) -> dic
         if any(_PLAIN.search(name) or _STRUCTURED.search(name) for name in (source.name, target)):
             source_by_target[target] = source
     return source_by_target
+
+
+def input_paths(
+    paths: Iterable[tuple[Path, str]], mounted: Collection[str], settings: str
+) -> Iterator[tuple[Path, str]]:
+    """Yield the source and the target of each of `paths` that is `mounted`, and of each path in them that `settings` names."""
+    named = [PurePosixPath(word) for word in re.findall(r"[\w./-]+", settings) if ".." not in word]
+    for source, target in paths:
+        if target in mounted or any(path.name == PurePosixPath(target).name for path in named):
+            yield source, target
+        for path in named:
+            inner = path.relative_to(target) if path.is_relative_to(target) else path
+            if not inner.is_absolute():
+                yield source / inner, str(target / inner)
 
 
 def read_text(path: Path) -> str:

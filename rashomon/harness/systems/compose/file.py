@@ -11,6 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache
 from pathlib import Path
+from tempfile import NamedTemporaryFile
 from typing import Any
 
 import yaml
@@ -20,14 +21,15 @@ from rashomon.faults.services import ServiceMap
 from rashomon.faults.targets import TARGETS
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.compose.command import compose_command, compose_error
+from rashomon.harness.systems.compose.configuration import read_text
 from rashomon.harness.systems.compose.format import (
     ComposeService,
     Project,
-    Variables,
     as_list,
     awaited_jobs,
     started_services,
 )
+from rashomon.harness.systems.compose.variables import Variables
 from rashomon.harness.systems.redact import also_redact
 
 _CONFIG_SECONDS = 60
@@ -158,14 +160,31 @@ def read_compose_file(path: Path, replicas: Sequence[str], variables: Mapping[st
     Services may print the passwords in the project's other files, so these passwords are redacted from now on.
     """
     contents = {}
+    project_name = {}
     with suppress(BadInput):  # Compose reports the error
         project = Project(path, replicas, variables)
         contents = project.variable_contents()
+        project_name = {"COMPOSE_PROJECT_NAME": project.name}
         also_redact(project.private_variables())
-    command = [*compose_command(), "--profile", "*", "--file", str(path), "config"]
+    done = _run_config(path, variables)
+    if done.returncode and "'name' does not match" in done.stderr:
+        # Compose 1 rejects the project's name, which a test replaces anyway. Relative paths need the same directory.
+        with suppress(OSError), NamedTemporaryFile(dir=path.parent, prefix=".rashomon-", suffix=".yml") as copy:
+            copy.write(re.sub(r"""(?m)^["']?name["']? *:""", "x-rashomon-name:", read_text(path)).encode())
+            copy.flush()
+            done = _run_config(Path(copy.name), {**project_name, **variables})
+            done.stderr = done.stderr.replace(copy.name, str(path))
+    if done.returncode:
+        raise ClusterError(f"docker compose config failed: {compose_error(done.stderr)}")
+    file = ComposeFile(path, yaml.safe_load(done.stdout), replicas, variables)
+    file.variable_contents = contents
+    return file
+
+
+def _run_config(path: Path, variables: Mapping[str, str]) -> subprocess.CompletedProcess[str]:
     try:
-        done = subprocess.run(
-            command,
+        return subprocess.run(
+            [*compose_command(), "--profile", "*", "--file", str(path), "config"],
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
@@ -178,11 +197,6 @@ def read_compose_file(path: Path, replicas: Sequence[str], variables: Mapping[st
         )
     except subprocess.TimeoutExpired as error:
         raise ClusterError(f"docker compose config did not end within {_CONFIG_SECONDS} s") from error
-    if done.returncode:
-        raise ClusterError(f"docker compose config failed: {compose_error(done.stderr)}")
-    file = ComposeFile(path, yaml.safe_load(done.stdout), replicas, variables)
-    file.variable_contents = contents
-    return file
 
 
 def preview_compose_file(path: Path, replicas: Sequence[str], variables: Mapping[str, str]) -> ComposeFile:

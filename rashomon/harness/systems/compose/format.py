@@ -6,47 +6,27 @@ asks Compose for the final configuration (see `file.py`), and interprets it with
 
 from __future__ import annotations
 
-import copy
 import os
 import re
 import shlex
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import cached_property, reduce
+from functools import cached_property
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 from rashomon.harness.errors import BadInput
-from rashomon.harness.systems.compose.configuration import configuration_paths, copied_paths, read_text
+from rashomon.harness.systems.compose.configuration import configuration_paths, copied_paths, input_paths, read_text
+from rashomon.harness.systems.compose.variables import Origin, Variables, with_arguments
 from rashomon.harness.systems.compose.yaml_loader import ComposeDocument, merge
-from rashomon.harness.yaml_document import MAX_REPEATED_CHARACTERS, Document, read_document
+from rashomon.harness.yaml_document import Document, read_document
 
 STARTED, HEALTHY, COMPLETED = "service_started", "service_healthy", "service_completed_successfully"
 """The conditions in `depends_on`."""
-_NESTED_BRACES = reduce(lambda inner, _: rf"(?:[^{{}}]|\{{{inner}\}})*+", range(8), "[^{}]*")
-_VARIABLE = re.compile(rf"\$(?:\$|([A-Za-z_]\w*)|\{{(\w+)(?:(:?[-+?])({_NESTED_BRACES}))?\}})", re.ASCII)
-_ASSIGNMENT = re.compile(
-    r"""^[ \t]*(?:export +)?([\w.-]+)[ \t]*(?:$|([=:])[ \t]*(?:"((?:\\.|[^"\\])*+)"|'((?:\\.|[^'\\])*+)'|([^\n]*)))""",
-    re.MULTILINE | re.DOTALL,
-)
-_ESCAPES = {"n": "\n", "r": "\r", "t": "\t", "$": "$$", '"': '"', "\\": "\\"}
 ENGINE_SOCKET = re.compile(r"\b(docker|podman|containerd)(\.raw)?\.sock$|^(/var)?/run(/podman|/user/\d+)?/?$")
 _MAX_INCLUDES = 500
 _VARIABLES_KEY = "x-rashomon-variables"
 """The key that holds the variables of the file that defines a service, until all files have been read."""
-
-
-class Origin(NamedTuple):
-    """The place outside the compose file that a value came from."""
-
-    variable: str
-    """The name of the variable, or an empty string if the value is the whole file."""
-    file: Path | None
-    """None for a variable in the environment of this process."""
-
-
-Values = dict[str, tuple[str, Origin | None]]
-"""The value of each variable, and its origin unless that is the compose file."""
 
 
 @dataclass
@@ -62,6 +42,13 @@ class ComposeService:
     """The text of the Dockerfile, if the service is built from a readable one."""
     configuration_files: Mapping[str, str] = field(default_factory=dict)
     """The text of each configuration file that the service mounts or is built with, by its path in the container."""
+    input_files: Mapping[str, str] = field(default_factory=dict)
+    """The text of its `configs`, and of each file in any format that it mounts or that its settings name."""
+
+    @property
+    def file_text(self) -> str:
+        """The text of all configuration files and input files, without comments."""
+        return re.sub(r"(?m)#.*", "", "\n".join({**self.configuration_files, **self.input_files}.values()))
 
     @property
     def configuration(self) -> str:
@@ -162,10 +149,19 @@ class ComposeService:
         text = " ".join([*self.command[1:], *(value for name, value in self.environment.items() if _has_host(name))])
         return other is not self and (other.name in self.dependencies() or other.is_named_in(text))
 
+    @cached_property
+    def hosts(self) -> set[str]:
+        """The host names and static addresses of the service."""
+        hosts = [self.name, self.keys.get("container_name"), self.keys.get("hostname")]
+        for network in map(as_mapping, as_mapping(self.keys.get("networks")).values()):
+            hosts += [*as_list(network.get("aliases")), network.get("ipv4_address"), network.get("ipv6_address")]
+        return {str(host) for host in hosts if host}
+
     def is_named_in(self, text: str) -> bool:
-        """Return whether a text has one of the service's host names."""
-        hosts = {self.name, *(str(self.keys[key]) for key in ("container_name", "hostname") if self.keys.get(key))}
-        return not hosts.isdisjoint(re.findall(r"[\w.-]+", text.replace("://", "_ ")))
+        """Return whether a text has one of the service's `hosts`."""
+        return any(
+            host in text and re.search(rf"(?<![\w.-]){re.escape(host)}(?![\w.-]|://)", text) for host in self.hosts
+        )
 
 
 def started_services(
@@ -192,80 +188,6 @@ def awaited_jobs(started: Iterable[ComposeService]) -> set[str]:
     return {name for service in started for name, condition in service.dependencies().items() if condition == COMPLETED}
 
 
-class Variables:
-    """The variables of a project: those of this process and `overrides`, and then those in the directory's `.env`."""
-
-    def __init__(self, directory: Path, overrides: Mapping[str, str]) -> None:
-        self.origins: dict[str, Origin] = {}
-        """The origin of each value that came from outside the compose file."""
-        self.unset: set[str] = set()
-        """The variables that were used without a default, and that have no value."""
-        self._values: Values = {
-            name: (value, Origin(name, None)) for name, value in {**os.environ, **overrides}.items()
-        }
-        self._directory, self._characters_left = directory, MAX_REPEATED_CHARACTERS
-        self._original = self  # copies share its limit
-        self._values = self.read([directory / ".env"]) | self._values
-
-    @property
-    def profiles(self) -> list[str]:
-        """The enabled profiles."""
-        return re.findall(r"[\w.*-]+", self._values.get("COMPOSE_PROFILES", ("",))[0])
-
-    def with_defaults(self, defaults: Values) -> Variables:
-        """Return a copy that has more variables. The variables that are set already keep their values."""
-        extended = copy.copy(self)
-        extended._values = defaults | self._values
-        return extended
-
-    def read(self, files: Iterable[Path]) -> Values:
-        """Return the variables in environment files."""
-        found, scope = Values(), self.with_defaults({})
-        for file in files:
-            for name, separator, quoted, literal, plain in _ASSIGNMENT.findall(read_text(file)):
-                quoted = re.sub(r"\\(.)", lambda escape: _ESCAPES.get(escape[1], escape[0]), quoted)
-                value = literal.replace("\\'", "'") or scope.substitute(quoted or plain.partition(" #")[0].rstrip())
-                if separator or name in self._values:
-                    found[name] = (value, Origin(name, file)) if separator else self._values[name]
-                    scope._values[name] = self._values.get(name, found[name])  # later lines may refer to it
-        return found
-
-    def complete(self, assignments: Any) -> dict[str, str]:
-        """Return the values of `environment` or `args`, where a name without a value stands for its variable."""
-        pairs = as_mapping(assignments).items()
-        return {name: self.substitute(f"${{{name}:-}}") if value is None else str(value) for name, value in pairs}
-
-    def substitute(self, data: Any) -> Any:
-        """Replace the variables in all strings of `data`."""
-        if isinstance(data, dict):
-            return {key: self.substitute(value) for key, value in data.items()}
-        if isinstance(data, list):
-            return list(map(self.substitute, data))
-        return _VARIABLE.sub(self._value, data) if isinstance(data, str) else data
-
-    def _value(self, match: re.Match[str]) -> str:
-        name, operator = match[1] or match[2], match[3] or ""
-        if name is None:
-            return "$"
-        value, origin = self._values.get(name, ("", None))
-        is_set = bool(value) or (name in self._values and not operator.startswith(":"))
-        if operator.endswith("+" if is_set else "-"):
-            return str(self.substitute(match[4]))
-        if operator.endswith("+"):
-            return ""
-        self._original._characters_left -= len(value)
-        if self._original._characters_left < 0:
-            raise BadInput(
-                f"{(origin and origin.file) or self._directory}: with {name}, the variables expand to more than "
-                f"{MAX_REPEATED_CHARACTERS:,} characters: shorten their values"
-            )
-        if value:
-            self.origins |= {value: origin} if origin else {}
-        elif not is_set:
-            self.unset.add(name)
-        return value
-
-
 class Project:
     """The services of a compose file, with `include`, `extends` and variables resolved. Raises `BadInput` if the file
     has no services.
@@ -280,9 +202,11 @@ class Project:
         self._files: dict[tuple[Path, Variables], dict[str, Any]] = {}
         self.secrets: dict[str, tuple[Path, Variables, dict[str, Any]]] = {}
         """The definition of each secret, with the directory and the variables of its file."""
+        self._config_texts: dict[str, str] = {}
         self._content_variables: dict[tuple[str, str], tuple[Variables, str]] = {}
         name = as_mapping(self._document(path).data).get("name") or path.resolve().parent.name.lower()
-        variables = self.variables.with_defaults({"COMPOSE_PROJECT_NAME": (self.variables.substitute(str(name)), None)})
+        self.name: str = self.variables.substitute(str(name))
+        variables = self.variables.with_defaults({"COMPOSE_PROJECT_NAME": (self.name, None)})
         try:
             definitions = self._definitions([path], path.parent, variables, [path.resolve()])
         except RecursionError:
@@ -359,6 +283,9 @@ class Project:
                 )
             for name, secret in as_mapping(file.get("secrets")).items():
                 self.secrets[name] = directory, variables, as_mapping(secret)
+            for name, config in as_mapping(file.get("configs")).items():
+                source = directory / str(as_mapping(config).get("file", ""))
+                self._config_texts[name] = str(as_mapping(config).get("content") or read_text(source))
             for kind in ("configs", "secrets"):
                 for name, definition in as_mapping(file.get(kind)).items():
                     if variable := as_mapping(definition).get("environment"):
@@ -410,7 +337,7 @@ class Project:
 
     def _service(self, name: str, keys: dict[str, Any]) -> ComposeService:
         variables = keys.pop(_VARIABLES_KEY)
-        environment = variables.complete(keys.get("environment"))
+        environment = variables.complete(as_mapping(keys.get("environment")))
         scope = variables.with_defaults({variable: (value, None) for variable, value in environment.items() if value})
         for variable, (value, origin) in scope.read(dict.fromkeys(as_list(keys.get("env_file")))).items():
             environment.setdefault(variable, value)
@@ -418,14 +345,22 @@ class Project:
         service = ComposeService(name, keys, environment=environment)
         keys["volumes"] = list({mount["target"]: mount for mount in as_list(keys.get("volumes"))}.values())
         paths = [(Path(mount["source"]), mount["target"]) for mount in keys["volumes"] if mount["source"]]
+        mounted = {target for _, target in paths}
         if build := keys.get("build"):
             text = build.get("dockerfile_inline") or read_text(
                 Path(build["context"], str(build.get("dockerfile", "Dockerfile")))
             )
-            service.dockerfile = _with_arguments(str(text), variables.complete(build.get("args")))
+            service.dockerfile = with_arguments(str(text), variables.complete(as_mapping(build.get("args"))))
             paths += copied_paths(service.dockerfile, Path(build["context"]))
         files = configuration_paths(paths, f"{service.settings} {service.dockerfile}")
         service.configuration_files = {target: read_text(source) for target, source in files.items()}
+        inputs = {target: read_text(source) for source, target in input_paths(paths, mounted, service.settings)}
+        for entry in as_list(keys.get("configs")):
+            config = entry if isinstance(entry, dict) else {"source": entry}
+            inputs[str(config.get("target") or config.get("source"))] = self._config_texts.get(
+                str(config.get("source")), ""
+            )
+        service.input_files = {target: text for target, text in inputs.items() if text and "\0" not in text}
         return service
 
 
@@ -489,9 +424,3 @@ def _words(command: Any) -> list[str]:
         return shlex.split(command)
     except ValueError:  # an unbalanced quote
         return command.split()
-
-
-def _with_arguments(dockerfile: str, arguments: Mapping[str, Any]) -> str:
-    """Replace the build arguments and variables in a Dockerfile."""
-    values = dict(re.findall(r'^(?:ARG|ENV) +(\w+)[= ]"?([^\s"]+)', dockerfile, re.MULTILINE)) | dict(arguments)
-    return _VARIABLE.sub(lambda match: str(values.get(match[1] or match[2]) or match[4] or match[0]), dockerfile)

@@ -173,7 +173,8 @@ def _is_job(service: ComposeService, services: Collection[ComposeService]) -> bo
         if not programs or programs[0].startswith("-") or _server_programs(database).intersection(programs):
             return is_named_job and "build" in service.keys
         is_awaited = any(service.name in other.dependencies() for other in services)
-        return is_named_job or (not is_awaited and bool(images.CLIENT_PROGRAMS.intersection(programs)))
+        runs_client = bool(images.CLIENT_PROGRAMS.intersection(programs))
+        return is_named_job or (runs_client and not is_awaited) or _only_administers(service, database, services)
     if is_named_job or service.name in ("test", "tests") or images.JOBS.intersection(words_of(image)):
         return not images.WORKERS.intersection(words_of(service.name))
     if image in images.UTILITY_IMAGES:
@@ -189,6 +190,22 @@ def _runs_only_a_client(service: ComposeService) -> bool:
     if not programs or programs[0] not in images.CLIENT_PROGRAMS or not (database := database_of(service)):
         return False
     return _server_programs(database).isdisjoint(programs)
+
+
+def _only_administers(service: ComposeService, database: Database, services: Collection[ComposeService]) -> bool:
+    """Return whether a service's command and scripts name several servers of its database, but start no server."""
+    script = f"{' '.join(service.command)}\n{service.file_text}"
+    readable = set(map(_last_part, service.input_files))
+    calls_unknown_script = not readable.issuperset(re.findall(r"[\w.-]+\.sh\b", script))
+    # The name of a server program is also that of its user and of its URLs' scheme.
+    programs = words_of(re.sub(r"\w+://\S*|\s-[Uud] ?\w+", " ", script))
+    if calls_unknown_script or "$@" in script or _server_programs(database).intersection(programs):
+        return False
+    servers = [other for other in services if other.name != service.name and database_of(other) == database]
+    if any(service.is_named_in(f"{other.settings}\n{other.file_text}") for other in servers):
+        return False
+    has_own_command = all(service.command != other.command for other in servers)
+    return has_own_command and sum(other.is_named_in(script) for other in servers) > 1
 
 
 def _server_programs(database: Database) -> set[str]:
