@@ -201,7 +201,9 @@ def real_arrivals(links: Any, connect: Connect, faults: Sequence[DirectedFault])
                 with suppress(ConnectionError):
                     receiver.sendall(b"?")  # only data that follows a request is a response
         if isinstance(links, WireNetwork):
-            links.packets_hit()  # the forwarder has seen these requests when it responds
+            # The forwarder may respond to the first call before it reads the requests, but not to the second.
+            links.packets_hit()
+            links.packets_hit()
         began = time.monotonic()
         for sender in senders:
             with suppress(ConnectionError):

@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterator, Sequence
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.faults.claims import combine_conditions
 from rashomon.faults.cluster import CLEAR, Condition, Link, Mode, Network, NetworkError
 from rashomon.faults.toxiproxy import ProxyAddress, ToxiproxyNetwork, wait_for_server
 from tests.support.ports import free_port
@@ -96,6 +97,19 @@ def test_the_network_names_its_server(lab: NetworkLab, process: ProxyProcess) ->
         assert lab.network.server_name == "Rashomon's embedded proxy (Toxiproxy API 2.12.0)"
     else:
         assert lab.network.server_name == f"Toxiproxy {lab.api.do('GET', '/version')['version']}"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("alone", [LATENCY, SLOW, DROP], ids=str)
+def test_latency_and_a_bandwidth_limit_share_a_stream(lab: NetworkLab, alone: Condition) -> None:
+    with contextlib.closing(Client(lab.ports[N1_N2], LIMIT_SECONDS)) as client:
+        lab.network.apply({N1_N2: alone})
+        lab.network.apply({N1_N2: combine_conditions([LATENCY, SLOW])})
+        assert lab.shown(N1_N2)[1] == {("latency", "upstream"), ("bandwidth", "upstream"), ("bandwidth", "downstream")}
+        assert client.ask() == "ok"
+        lab.network.apply({N1_N2: alone})
+        lab.network.clear()
+    assert lab.ask(N1_N2) == "ok"
 
 
 def test_the_network_implements_its_contract(lab: NetworkLab) -> None:
