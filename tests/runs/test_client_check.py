@@ -14,7 +14,7 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import parse_campaign
 from rashomon.harness.cli.main import main
-from rashomon.harness.errors import RunFailed
+from rashomon.harness.errors import NOTICES, RunFailed
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.runs import checked_clients
 from rashomon.harness.runs.client_check import ClientCheck
@@ -150,6 +150,19 @@ def test_a_finding_is_followed_by_the_thorough_check(tmp_path):
     assert snapshot("client.py:9: KeyError") in wording(bug)
     assert runs[0].client_bug == json.loads((tmp_path / "results.json").read_text())["client_bug"] == bug
     assert [*check.check_new(cases).bug_by_system.values()] == [bug]
+
+
+def test_the_check_after_a_finding_raises_no_alarm(tmp_path, caplog):
+    class NoisyCheck(ScriptedCheck):
+        def run_case(self, title, case):
+            NOTICES.warning("`read` has never succeeded")
+            return super().run_case(title, case)
+
+    cases = cases_of(tmp_path)
+    NoisyCheck(tmp_path, RunFailed("no leader")).check_after([finding_of(tmp_path, cases)], cases)
+    assert "never succeeded" not in caplog.text
+    NoisyCheck(tmp_path, RunFailed("no leader")).check(cases[0].system.name)
+    assert "never succeeded" in caplog.text
 
 
 def test_a_store_that_cannot_run_alone_keeps_its_finding_and_is_tried_once(tmp_path):

@@ -13,8 +13,8 @@ from __future__ import annotations
 
 import math
 import threading
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Literal
@@ -31,6 +31,7 @@ from rashomon.harness.errors import (
     EXIT_RUN_FAILED,
     EXIT_UNKNOWN,
     EXIT_VIOLATION,
+    NOTICES,
     RashomonError,
 )
 from rashomon.harness.report import make_report
@@ -186,7 +187,7 @@ class ClientCheck:
                 continue
             findings = [run for run in suspicious if run.system.name == name]
             case = next((case for case in of_system if case.workload.name == findings[0].workload.name), of_system[0])
-            with keeping_latest_link(self.results):
+            with keeping_latest_link(self.results), _without_notices():
                 verdict = self.check(
                     name, case.workload, case.clients.timeout_seconds, cases=of_system, is_optional=True
                 )
@@ -263,6 +264,20 @@ class ClientCheck:
             return ClientVerdict(EXIT_AS_EXPECTED, "", hint, directory)
         # The machine was overloaded, the replica crashed, or the system itself is at fault.
         return ClientVerdict(EXIT_UNKNOWN, "", hint, directory)
+
+
+@contextmanager
+def _without_notices() -> Iterator[None]:
+    """Suppress the warnings of a check that is allowed to fail. They would seem to be about the finding above them."""
+
+    def reject(record: object) -> bool:
+        return False
+
+    NOTICES.addFilter(reject)
+    try:
+        yield
+    finally:
+        NOTICES.removeFilter(reject)
 
 
 def _stated_workloads(workload: Named) -> list[Any]:
