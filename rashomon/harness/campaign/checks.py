@@ -30,9 +30,11 @@ from rashomon.harness.checkers.run.unconfirmed_losses import without_unconfirmed
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.checkers.text.initial_value_hint import with_hints_for_programs
 from rashomon.harness.checkers.text.maelstrom_remarks import add_maelstrom_remarks
+from rashomon.harness.checkers.text.other_keys import with_other_keys
 from rashomon.harness.checkers.text.resent_requests import with_resent_requests
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operation_errors import OperationError
+from rashomon.harness.history.operations import pair_events
 from rashomon.harness.spec.run import RunSpec, ScenarioSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocols import PROTOCOLS
@@ -135,6 +137,7 @@ def run_checkers(checkers: Iterable[Checker], history: Sequence[Event], options:
         return [blocked]
     checkers = [checker for checker in checkers if not isinstance(checker, Conditions)]
     results = mark_effects_of_losses([run_checker(checker, history, options) for checker in checkers], history)
+    results = [with_other_keys(result, lambda: pair_events(history).operations) for result in results]
     results = [with_resent_requests(result, history) for result in results]
     if options.is_maelstrom_program:
         results = [add_maelstrom_remarks(with_hints_for_programs(result)) for result in results]

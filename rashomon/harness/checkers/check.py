@@ -52,6 +52,7 @@ from rashomon.harness.checkers.run.conditions import require_operations
 from rashomon.harness.checkers.run.operation_evidence import collect_evidence, operations_of_record
 from rashomon.harness.checkers.run.stored_outcome import with_stored_conditions
 from rashomon.harness.checkers.text.maelstrom_remarks import add_maelstrom_remarks
+from rashomon.harness.checkers.text.other_keys import with_other_keys
 from rashomon.harness.checkers.text.reading_notes import add_reading_notes, name_positions
 from rashomon.harness.checkers.unrecorded import check_what_was_recorded
 from rashomon.harness.checkers.value_suggestions import suggest_initial_value, suggest_null
@@ -351,6 +352,7 @@ def _run_checker(
         raise
     except Exception as error:
         result = crashed(chosen.name if isinstance(model, RuleModel) else checker.name, error)
+    result = with_other_keys(result, lambda: record.operations)
     add_reading_notes(result, record.warning, record.notes)
     result.statistics.setdefault("model", chosen.name)
     result.statistics.setdefault("seconds", round(time.monotonic() - began, 3))
