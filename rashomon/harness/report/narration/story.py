@@ -277,7 +277,7 @@ class _StoryReader:
 
     def _limitation(self) -> str:
         if self.recorded is None:
-            return "This run recorded no messages between the replicas."
+            return "These events do not include the messages between the replicas."
         if not self.is_simulated:
             return "Real replicas record the messages that they send, except heartbeats, but not whether they arrive."
         return "" if self._covers_scenario or self.scenario is None else "The trace covers only a part of the scenario."
