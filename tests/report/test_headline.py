@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -94,6 +95,20 @@ def test_a_partition_that_began_after_the_proof_is_not_blamed():
     write["return"] = 20
     stale["operations"].insert(1, {**old, "process": 2, "result": 1, "call": 3, "return": 4})
     assert title("violation", read(stale), faults=[cut_off("n1", 15, 30)]) == "Stale read"
+
+
+def test_a_write_that_began_before_the_partition_may_have_been_replicated():
+    stale = read(finding("stale read"))
+    cut = [cut_off("n1", 2, 9)]
+    assert title("violation", stale, faults=cut) == "Stale read"
+    assert title("violation", stale, faults=cut, roles=[leads("n1", 0, 4), leads("n2", 5, 10)]) == snapshot(
+        "Stale read: the new leader n2 answered without the write"
+    )
+
+
+def test_an_eventually_consistent_store_may_acknowledge_a_write_while_it_is_cut_off():
+    lost = [replace(view, checker="staleness") for view in read(finding())]
+    assert title("violation", lost, faults=[cut_off("n1", 1, 9)]) == "A write was lost"
 
 
 def test_a_read_only_transaction_is_not_called_a_write():

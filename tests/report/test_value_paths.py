@@ -79,7 +79,7 @@ def test_a_reader_that_had_the_value(run):
     run.read(3100, "n3", OLD)
     assert run.lines() == snapshot(
         [
-            "n3 had already received the write",
+            "n3 had already received the write, but answered from an older state",
             'n1 acknowledged the write of 1000025 at 3.010 s: 200 {"ok": true}',
             "1000025 reached n2 at 3.002 s. n3 received 1000025 from n1 at 3.002 s, but did not return it in the read.",
             "n3 returned 1000020 at 3.110 s, and heard from no other replica during that read.",
@@ -201,7 +201,7 @@ def test_a_forwarded_read_shows_the_state_of_the_leader(run):
     run.message(4002, "n3", "n1", {"key": "k0.0"}, "/read", response={"value": OLD})
     assert run.lines() == snapshot(
         [
-            "n1 had already received the write",
+            "n1 had already received the write, but answered from an older state",
             'n1 acknowledged the write of 1000025 at 3.010 s: 200 {"ok": true}',
             "1000025 reached n2 at 3.002 s and n3 at 3.002 s. n1 received 1000025 from a client at 3.000 s, but did not return it in the read.",
             "n3 returned 1000020 at 4.010 s, after it had sent the key to n1.",
@@ -427,7 +427,7 @@ def test_a_logged_cas_is_no_older_write(run):
     run.operation(3400, 3410, "n2", "cas", "k0.0", [OLD, 2_000_001], result=False)
     run.message(3403, "n1", "n3", {"entries": [{"op": "cas", "key": "k0.0", "value": [OLD, 2_000_001]}]})
     run.read(4000, "n3", OLD)
-    assert run.lines()[0] == "n3 had already received the write"
+    assert run.lines()[0] == "n3 had already received the write, but answered from an older state"
 
 
 def test_a_restart_is_not_blamed_if_the_value_survived_it(run):
@@ -507,7 +507,7 @@ def test_a_forwarded_operation_does_not_show_that_the_follower_had_applied_the_w
     run.read(3700, "n3", NEW)
     run.message(3702, "n3", "n1", {}, "/get/k0.0", response={"value": NEW})
     run.read(8000, "n3", OLD)
-    assert run.lines()[0] == "n3 had already received the write"
+    assert run.lines()[0] == "n3 had already received the write, but answered from an older state"
 
 
 def test_a_deposed_leader_has_not_taken_over(run):

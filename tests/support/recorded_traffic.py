@@ -83,7 +83,7 @@ def http_response(body):
 class ScriptedCluster:
     """A run in which n1 leads, and has replicated ten writes to the others by 1 s. Times are in milliseconds."""
 
-    def __init__(self, encode=lambda body: body):
+    def __init__(self, encode=lambda body: body, samples=10):
         self.wire = Wire()
         self.events = []
         self.leaders = [(0, "n1")]
@@ -92,7 +92,7 @@ class ScriptedCluster:
         self._encode = encode
         self._processes = iter(range(1000))
         self._faults = iter(range(1, 100))
-        for number in range(10):
+        for number in range(samples):
             self.replicated_write(100 + 50 * number, 9_000_001 + number, key="k9.0")
 
     def message(self, at, source, target, body, path="/append", arrival=None, is_lost=False, response=None):
@@ -120,6 +120,11 @@ class ScriptedCluster:
         self.message(at + 1, "client", replica, {}, f"/get/{key}", response={"value": result})
         self.operation(at, at + 10, replica, "read", key, None, result=result)
 
+    def final_reads(self, at, replica, result):
+        """Read often enough to prove that a newer value is lost."""
+        for number in range(6):
+            self.read(at + 300 * number, replica, result)
+
     def operation(self, at, end, replica, f, key, value, **fields):
         event = {"process": next(self._processes), "f": f, "key": key, "value": value, "replica": replica}
         self.events.append({**event, "type": "invoke", "time": at * MILLISECOND})
@@ -144,7 +149,7 @@ class ScriptedCluster:
 
     def statuses(self):
         samples = []
-        for at in range(0, 10_000, 500):
+        for at in range(0, 10_000, 500) if self.leaders else ():
             leader = [name for since, name in self.leaders if since <= at][-1]
             for replica in REPLICAS:
                 known = replica if at < self.deposed_until.get(replica, 0) else leader

@@ -39,6 +39,8 @@ class RecordedTraffic:
     """The time of the entries' clock at which the history's clock was 0."""
     uncertainty_ns: int = 0
     """How far the entries' times can be from those of the history, if they come from another machine's clock."""
+    aliases: Sequence[str] = ()
+    """The replicas' other names, such as those of their Compose services."""
 
     @property
     def complete_from_ns(self) -> float:

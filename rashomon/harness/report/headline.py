@@ -4,7 +4,7 @@
     Stale read: n1 was cut off
     n1 acknowledged a write while it was cut off
 
-A cause is named only if the run shows it. The path of the value shows it best (`explanation/value_path.py`). Without a path,
+A cause is named only if the run shows it. The path of the value shows it best (`explanation/diagnosis.py`). Without a path,
 a headline names the leader when the value went missing, or a fault that was active while the missed write was made.
 If a system's roles are unknown, the headline says only what the clients observed.
 """
@@ -22,9 +22,11 @@ from rashomon.harness.checkers.run.conditions import Conditions
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.checkers.text.describe import DELETED_KEY_RETURNED
 from rashomon.harness.checkers.text.finding_lines import is_invariant
+from rashomon.harness.checkers.text.other_keys import OTHER_KEY
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.history.functions import DELETE, OVERWRITES
+from rashomon.harness.report.explanation.path_cause import ALLOW_LAG
 from rashomon.harness.report.fault_timeline import RoleInterval, has_no_majority, read_roles, replica_order
 from rashomon.harness.report.narration.point import CheckedPoint
 from rashomon.harness.report.operations import DisplayedOperation, last_time, read_operations
@@ -79,6 +81,8 @@ class Causes:
         """
         if finding.cause and not self.has_steps:
             return f"{_describe_symptom(finding)}: {finding.cause}"
+        if finding.sentence.startswith(OTHER_KEY):
+            return OTHER_KEY.rstrip(".")
         if not finding.operations or self.has_programs or self.has_steps or finding.facts:
             return ""
         last = max(finding.operations, key=lambda operation: operation.call)
@@ -90,7 +94,9 @@ class Causes:
         if finding.anomaly in (*_LOST, "stale read"):
             earlier = [operation for operation in finding.operations if (operation.returned or 0) <= last.call]
             write = _last_acknowledged_write(earlier)
-            if write and (outage := self._describe_outage(write.replica, write.returned)):
+            # A write that began before the fault may have been replicated in time.
+            outage = self._describe_outage(write.replica, write.returned, write.call) if write else ""
+            if write and outage and finding.checker not in ALLOW_LAG:
                 return f"{write.replica} acknowledged a {DELETE if write.f == DELETE else 'write'} while it {outage}"
             is_lost = finding.anomaly in _LOST and finding.key in self.keys_with_lost_writes
             since = _latest_hindrance(earlier)
@@ -103,6 +109,8 @@ class Causes:
                 return f"{_LOST[finding.anomaly]} was lost: {leader} stayed leader without it"
             if write and (leaders := self._rival_leaders(write, last)):
                 return f"{_describe_symptom(finding)}: {' and '.join(leaders)} were both leaders"
+            if last.replica and last.replica == self._successor(earlier, last):
+                return f"{_describe_symptom(finding)}: the new leader {last.replica} answered without the write"
         return ""
 
     def group_by_cause(self) -> list[FindingGroup]:

@@ -18,6 +18,7 @@ import subprocess
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -187,7 +188,8 @@ class Namespaces(ClusterNetwork):
 
     def start_recording(self, system: System, places: Sequence[Place]) -> FinishRecording:
         self.wire.start_recording()
-        return partial(self.wire.finish_recording, self._children.directory / "packets")
+        scratch_file = self._children.directory / "packets"
+        return lambda: replace(self.wire.finish_recording(scratch_file), aliases=list(self._aliases()))
 
     def max_requests(self) -> Mapping[str, int] | None:
         if self._port is not None:  # the built-in client does not need this check

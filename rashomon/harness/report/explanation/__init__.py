@@ -17,7 +17,8 @@ For real replicas, and servers in virtual time:
 - `recorded_findings.py` explains a finding, or says why its value cannot be followed.
 - `written_values.py` finds the write that a finding has missed, and `packets/` the messages with its value.
 - `replica_states.py` knows the leaders, pauses and restarts.
-- `value_path.py` describes the path of the value, and tells the causes apart. `path_cause.py` lists their kinds.
+- `write_path.py` knows who had the write when, and `value_path.py` describes that.
+- `diagnosis.py` tells the causes apart. `path_cause.py` lists their kinds.
 - `repeated_writes.py` explains a write that took effect twice.
 
 `request_steps.py` explains the findings about an application instead, with the step of a request that caused them.

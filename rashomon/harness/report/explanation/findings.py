@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import cached_property
 from itertools import zip_longest
 
-from rashomon.harness.checkers.result import CheckResult, Finding, MessageExplanation
+from rashomon.harness.checkers.result import CheckResult, Finding, MessageExplanation, is_lasting_damage
+from rashomon.harness.checkers.run.loss_effects import is_lost_in_the_end
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
+from rashomon.harness.checkers.text.other_keys import OTHER_KEY
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operations import HistoryOperation, pair_events
@@ -49,9 +52,33 @@ def explain_with_recording(
     if not findings:
         return list(checks)
     explainer = RecordingExplainer(run, history)
-    return _with_explanations(
-        checks, findings, lambda finding: replace(finding, explanation=explainer.explain(finding))
-    )
+    on_lost_keys = {id(finding) for check in checks for finding in check.findings if is_lost_in_the_end(finding, check)}
+
+    def explain(finding: Finding) -> Finding:
+        return replace(finding, explanation=explainer.explain(finding, id(finding) in on_lost_keys))
+
+    explained = _with_explanations(checks, findings, explain)
+    return [replace(check, findings=_best_explained_first(check.findings)) for check in explained]
+
+
+def _best_explained_first(findings: Sequence[Finding]) -> list[Finding]:
+    """Reorder the proofs of each kind of damage among themselves. The most frequent cause comes first."""
+    kinds = Counter(finding.explanation.cause_kind for finding in findings if finding.explanation)
+
+    def damage(finding: Finding) -> str:
+        is_explained = finding.explanation is not None or finding.sentence.startswith(OTHER_KEY)
+        return "" if is_explained and not is_lasting_damage(finding) else finding.anomaly
+
+    def quality(finding: Finding) -> tuple[bool, int, bool, bool]:
+        explanation = finding.explanation or MessageExplanation("", [], [])
+        frequency = kinds[explanation.cause_kind] if explanation.cause_kind else 0
+        # Responses that are mixed up between keys also look like stale reads.
+        return finding.sentence.startswith(OTHER_KEY), frequency, bool(explanation.cause), bool(explanation.facts)
+
+    ranked_by_damage: dict[str, deque[Finding]] = defaultdict(deque)
+    for finding in sorted(findings, key=quality, reverse=True):
+        ranked_by_damage[damage(finding)].append(finding)
+    return [ranked_by_damage[damage(finding)].popleft() for finding in findings]
 
 
 def _explainable(checks: Sequence[CheckResult]) -> list[Finding]:

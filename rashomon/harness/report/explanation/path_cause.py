@@ -14,6 +14,9 @@ RESTART = "restart"
 REPEATED_REQUEST = "repeated request"
 WRONG_ORDER = "wrong order"
 
+ALLOW_LAG = ("conditions", "staleness")
+"""The checkers that allow a write to be acknowledged before it is replicated."""
+
 
 class PathCause(NamedTuple):
     """The end of a headline. It can replace the line about stops and leaders, and add messages."""

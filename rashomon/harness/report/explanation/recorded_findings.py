@@ -2,22 +2,25 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any
 
-from rashomon.harness.checkers.result import Finding, MessageExplanation
+from rashomon.harness.checkers.result import Finding, MessageExplanation, is_lasting_damage
 from rashomon.harness.clusters.recording import RecordedTraffic
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operations import pair_events
 from rashomon.harness.report.explanation.deleted_value import MissedDelete, explain_missed_delete, find_missed_delete
 from rashomon.harness.report.explanation.packets.recorded_run import RecordedRun
+from rashomon.harness.report.explanation.path_cause import ALLOW_LAG
 from rashomon.harness.report.explanation.repeated_writes import explain_repeated_write
 from rashomon.harness.report.explanation.replica_states import ReplicaStates
 from rashomon.harness.report.explanation.traffic import seconds
 from rashomon.harness.report.explanation.value_path import explain_missed_write
+from rashomon.harness.report.explanation.write_path import WritePath
 from rashomon.harness.report.explanation.written_values import MissedWrite, WrittenValues
 from rashomon.harness.report.fault_timeline import read_roles
 from rashomon.harness.report.operations import last_time
@@ -44,8 +47,6 @@ _MISSED_WRITES = (
 )
 """The anomalies whose last operation may have missed a write."""
 _REPEATED_WRITES = ("appended twice", "created twice", "dequeued twice", "value from nowhere", "no such place")
-_ALLOW_LAG = ("conditions", "staleness")
-"""The checkers that allow a write to be acknowledged before it is replicated."""
 _MAX_REPEATED = 3
 _MAX_ADDRESSES = 50
 
@@ -86,7 +87,8 @@ class RecordingExplainer:
             cluster.recording, self._values, states, self._faults, cluster.part_by_replica, cluster.is_plain
         )
 
-    def explain(self, finding: Finding) -> MessageExplanation | None:
+    def explain(self, finding: Finding, is_on_lost_key: bool) -> MessageExplanation | None:
+        """Explain a finding. `is_on_lost_key` says that the final reads lack the last writes of its key."""
         for tracer in self._values.repeated(finding, self._operation_by_index)[:_MAX_REPEATED]:
             if self._run and (explanation := explain_repeated_write(self._run, tracer)):
                 return self._with_addresses(replace(explanation, values=[tracer]))
@@ -98,7 +100,21 @@ class RecordingExplainer:
         missed = self._values.missed_write(finding, self._operation_by_index)
         if missed is None and self._values.write_by_tracer:
             return _no_path("the proof has no missed write whose value can be recognized in the traffic")
-        return missed and self._explain_missed(missed, may_lag=finding.checker in _ALLOW_LAG)
+        if missed is None:
+            return None
+        may_lag = finding.checker in ALLOW_LAG
+        is_lost = is_lasting_damage(finding)
+        last_misses = self._values.missed_in_the_end(missed) if is_lost or is_on_lost_key else []
+        if last_misses and any(
+            read.call_ns > missed.observer.call_ns for read in self._values.reads_of(missed.tracer, math.inf)
+        ):
+            missed = last_misses[0]  # the write still existed after the proof's read
+        explanation = self._explain_missed(missed, may_lag, is_lost or bool(last_misses))
+        if explanation.cause:
+            return explanation
+        # The proof's read may only have been stale. Later reads then show why the write is gone.
+        alternatives = (self._explain_missed(later, may_lag, is_lost=True) for later in last_misses)
+        return next((alternative for alternative in alternatives if alternative.cause), explanation)
 
     def _without_recording(self) -> MessageExplanation:
         return _no_path(f"the traffic between the replicas was not recorded, because {self._cluster.why_not_recorded}")
@@ -112,7 +128,7 @@ class RecordingExplainer:
         explanation = explain_missed_delete(run, missed, value)
         return explanation and self._with_addresses(explanation)
 
-    def _explain_missed(self, missed: MissedWrite, may_lag: bool) -> MessageExplanation | None:
+    def _explain_missed(self, missed: MissedWrite, may_lag: bool, is_lost: bool) -> MessageExplanation:
         if (run := self._run) is None:
             return self._without_recording()
         if missed.write.call_ns <= run.complete_from_ns:
@@ -122,12 +138,12 @@ class RecordingExplainer:
             )
         value, reader = run.follow(missed.tracer), run.clients.served(missed.observer).node
         if value is None or reader is None:
-            return _no_path("the client sent its requests to other replicas than those that it was given")
+            return _no_path("the traffic does not show which replicas served the write and the read")
         is_alone = len(self._cluster.part_by_replica) == 1 and not run.has_traffic
         is_visible = run.visibility.encodings if run.visibility.has_samples else value.messages
         if not (is_visible or is_alone or run.visibility.is_plain):
             return _no_path(_describe_invisible(run))
-        explanation = explain_missed_write(run, missed, value, reader, may_lag=may_lag)
+        explanation = explain_missed_write(WritePath(run, missed, value, reader, may_lag, is_lost))
         served = {operation: run.clients.served(operation) for operation in (missed.write, missed.observer)}
         responses = [
             f"{node} to p{operation.process}'s {operation.f}: {response}"

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.explanation.traffic import Stop
-from rashomon.harness.report.fault_timeline import RoleInterval
+from rashomon.harness.report.fault_timeline import RoleInterval, has_no_majority
 
 _SAMPLING_NS = 600_000_000
 """How long a new role can remain unnoticed."""
@@ -18,6 +18,10 @@ class Takeover(NamedTuple):
     replica: str
     noticed_ns: int
     """The time of the first status that showed the replica as the leader."""
+
+    @property
+    def earliest_ns(self) -> int:
+        return self.noticed_ns - _SAMPLING_NS
 
 
 class ReplicaStates:
@@ -67,6 +71,23 @@ class ReplicaStates:
         for fault in self._faults:
             is_pause = recorded_fault_traits(fault.fault).target_state == "paused" and replica in fault.targets
             if is_pause and fault.begun_at <= last_ns and first_ns <= (fault.ended or first_ns):
+                return fault
+        return None
+
+    def is_isolated(self, replica: str, peers: Sequence[str], first_ns: float, last_ns: float) -> bool:
+        """Return whether one fault separated a replica from the majority for the whole time between two others."""
+        return any(
+            recorded_fault_traits(fault.fault).outage_phrase and has_no_majority(replica, fault, peers)
+            for fault in self._faults
+            if fault.begun_at <= first_ns and last_ns <= (fault.ended or last_ns)
+        )
+
+    def disk_failure(self, replica: str, time_ns: float) -> RecordedInjection | None:
+        """Return a fault that made a replica's writes or syncs fail at a time. A slow disk does not count."""
+        for fault in self._faults:
+            traits = recorded_fault_traits(fault.fault)
+            is_failure = traits.intercepts_disk_calls and traits.category == "crash" and replica in fault.targets
+            if is_failure and fault.began <= time_ns <= (fault.healing_at or time_ns):
                 return fault
         return None
 

@@ -8,18 +8,21 @@ from __future__ import annotations
 
 import json
 import re
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.models.records import CREATE
 from rashomon.harness.checkers.result import Finding
 from rashomon.harness.history.events import Event
-from rashomon.harness.history.functions import SETS_VALUE, TAKES_VALUE
+from rashomon.harness.history.functions import READS, SETS_VALUE, TAKES_VALUE
 from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.report.explanation.proof_messages import end_ns
 
 _TRACER = re.compile(r"\br\d+-\d+|(?<![\d.])\d{7,20}")
 _WRITING = {*TAKES_VALUE, CREATE} - {"remove"}
+LATE_REPLY_NS = 50_000_000
+"""A quorum read returns before its last replies arrive."""
 
 
 def tracers_in(value: Any) -> list[str]:
@@ -59,6 +62,31 @@ class WrittenValues:
         self._resent = {
             _written_tracer(event.get("f"), event.get("value")) for event in history if event.get("attempts")
         }
+        self._operations_by_key: dict[str, list[HistoryOperation]] = defaultdict(list)
+        for operation in self.operations:
+            self._operations_by_key[operation.key].append(operation)
+
+    def has_key(self, data: bytes | bytearray, key: str) -> bool:
+        """Return whether data contains a key, and not only a longer key of the run. In binary data, any byte may follow."""
+        suffixes = re.findall(re.escape(key.encode()) + rb"(\d{0,9})", data) if key else []
+        return any(
+            all(key + digits[:length].decode() not in self._operations_by_key for length in range(1, len(digits) + 1))
+            for digits in suffixes
+        )
+
+    def in_progress(self, key: str, replica: str, time_ns: float) -> list[HistoryOperation]:
+        """Return the operations on a key for which a replica may have exchanged a message at a time."""
+        return [
+            operation
+            for operation in self._operations_by_key[key]
+            if operation.replica == replica and operation.call_ns <= time_ns <= end_ns(operation) + LATE_REPLY_NS
+        ]
+
+    def overwritten_ns(self, write: HistoryOperation) -> float:
+        """Return when the first operation began that may have replaced the value of a write."""
+        changes = (other for other in self._operations_by_key[write.key] if other.f not in READS and other is not write)
+        later = (change.call_ns for change in changes if end_ns(change) > write.call_ns)
+        return next(later, float("inf")) if write.f in SETS_VALUE else float("inf")
 
     def tracer_of(self, write: HistoryOperation) -> str | None:
         return self._tracer_by_index.get(write.index)
@@ -106,6 +134,27 @@ class WrittenValues:
         older = seen.pop() if write.f in SETS_VALUE and len(seen) == 1 else None
         witness = write if is_acknowledged else witness_by_tracer[tracer]
         return MissedWrite(write, tracer, witness, observer, older if older in self.write_by_tracer else None)
+
+    def missed_in_the_end(self, missed: MissedWrite) -> list[MissedWrite]:
+        """Return the last read of each replica that has missed a write since it was last seen, the latest first.
+
+        The result is empty if the key's last read shows the write, or a value that may have replaced it.
+        """
+        write = missed.write
+        missed_by_replica: dict[str | None, MissedWrite] = {}
+        for read in reversed(self._operations_by_key[write.key]):
+            if read.type != "ok" or read.f not in READS or read.call_ns < missed.observer.call_ns:
+                continue
+            seen = tracers_in(read.result)
+            older = seen[0] if seen and write.f in SETS_VALUE else None
+            is_older = older in self.write_by_tracer and end_ns(self.write_by_tracer[older]) < write.call_ns
+            is_replaced = write.f in SETS_VALUE and read.result not in (None, missed.observer.result) and not is_older
+            if missed.tracer in seen or is_replaced:
+                break
+            missed_by_replica.setdefault(
+                read.replica, missed._replace(observer=read, older=older if is_older else None)
+            )
+        return list(missed_by_replica.values())
 
     def reads_of(self, tracer: str, last_ns: float) -> list[HistoryOperation]:
         """Return the operations that had shown a value by a time."""

@@ -9,9 +9,8 @@ from dataclasses import replace
 from rashomon.harness.checkers.result import TracedMessage
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.operations import HistoryOperation
-from rashomon.harness.report.explanation.packets.clients import has_key
 from rashomon.harness.report.explanation.packets.excerpts import Excerpts, is_http_response
-from rashomon.harness.report.explanation.packets.search import Sighting
+from rashomon.harness.report.explanation.packets.search import TEXT, Sighting, needles
 from rashomon.harness.report.explanation.packets.visibility import ValueVisibility
 from rashomon.harness.report.explanation.proof_messages import end_ns
 from rashomon.harness.report.explanation.replica_states import ReplicaStates
@@ -25,8 +24,8 @@ _REQUEST_BYTES = 2000
 class SightedValue:
     """The messages with one written value, which `entry` got from a client. Implements `missing_update.Carriers`.
 
-    The value also travels as the argument of other operations, in requests to the wrong replica, and in responses.
-    These *mentions* do not show that the write has arrived.
+    The value also travels as the argument of other operations, in requests to the wrong replica, and in responses to
+    forwarded operations. These *mentions* do not show that the write has arrived. A value that a replica has fetched does.
     """
 
     is_readable = True
@@ -45,6 +44,7 @@ class SightedValue:
         self.write = values.write_by_tracer[tracer]
         self._visibility = visibility
         self._states = states
+        self._values = values
         self._other_uses = values.other_uses(tracer)
         self._sightings = sorted(visibility.sightings(tracer), key=lambda sighting: sighting.segment.sent_ns)
         self.traffic = Traffic(self._steps(), faults, states.stops, shows_every_send=False)
@@ -58,6 +58,9 @@ class SightedValue:
         return self.messages
 
     def may_have_received(self, node: str, first_ns: float, last_ns: float) -> bool:
+        mentions = (message for message in self.mentions if message.target == node and message.arrival_ns <= last_ns)
+        if any(self._may_be_fetched(message) for message in mentions):
+            return True
         return self._visibility.may_have_hidden(self.tracer, self.entry, node, last_ns)
 
     def may_have_sent(self, node: str, first_ns: float, last_ns: float) -> bool:
@@ -113,15 +116,30 @@ class SightedValue:
         return self._is_response(message) or self._is_misdirected(message) or self._is_argument(message)
 
     def _is_response(self, message: SentMessage) -> bool:
-        """Return whether a message is the HTTP response to a request with the value's key."""
+        """Return whether a message may be the HTTP response to a client's operation that its receiver has forwarded."""
+        if not self._may_be_fetched(message):
+            return self._values.has_key(self._request_of(message), self.write.key)
+        operations = self._values.in_progress(self.write.key, message.target, message.time_ns)
+        return any(operation is not self.write for operation in operations)
+
+    def _may_be_fetched(self, message: SentMessage) -> bool:
+        """Return whether a message responds to a request that had the key, but not the value."""
+        request = self._request_of(message)
+        forms = (
+            needle for encoding in (TEXT, self.sighting(message).encoding) for needle in needles(self.tracer, encoding)
+        )
+        return self._values.has_key(request, self.write.key) and not any(form in request for form in forms)
+
+    def _request_of(self, message: SentMessage) -> bytes:
+        """Return the HTTP request to which a message responds, if there is one."""
         sighting = self.sighting(message)
-        if not is_http_response(sighting) or (requests := sighting.segment.stream.reverse) is None:
-            return False
+        if not is_http_response(sighting.segment) or (requests := sighting.segment.stream.reverse) is None:
+            return b""
         count = bisect_right(requests.segments, message.time_ns, key=lambda segment: segment.sent_ns)
         end = requests.segments[count - 1].end if count else 0
         request = requests.data[max(0, end - _REQUEST_BYTES) : end]
         request_line = request.rfind(b"\n", 0, max(0, request.rfind(b" HTTP/1.")))
-        return has_key(request[max(0, request_line) :], self.write.key)
+        return bytes(request[max(0, request_line) :])
 
     def _is_misdirected(self, message: SentMessage) -> bool:
         """Return whether a follower has forwarded its client's write to another follower."""

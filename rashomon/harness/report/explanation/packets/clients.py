@@ -42,15 +42,24 @@ class ClientTraffic:
             found = index.find(tracer, [TEXT], 0, end_ns) or index.find(tracer, ENCODINGS, 0, end_ns)
             candidates = [sighting.segment for sighting in found[-1:]]
         else:
-            candidates = [request for request in sent if _may_be_read(request, operation)]
+            with_key = [request for request in sent if self._values.has_key(request.data, operation.key)]
+            candidates = [request for request in with_key if _may_be_read(request, operation)]
         nodes = {request.stream.target for request in candidates}
         if operation.replica in nodes or not nodes:
             is_possible = not self._requests or any(request.stream.target == operation.replica for request in sent)
             node = operation.replica if is_possible else None
-        else:
-            node = nodes.pop() if len(nodes) == 1 else None
+        elif len(nodes) == 1 and (tracer or tracers_in(operation.result) or self._was_bypassed(operation, sent)):
+            node = nodes.pop()
+        else:  # any request with the key fits a result such as null, also the request of another client
+            node = None
         responses = {self._final_response(request, end_ns) for request in candidates if request.stream.target == node}
         return Served(node, responses.pop() if len(responses) == 1 and operation.type == "ok" else "")
+
+    def _was_bypassed(self, operation: HistoryOperation, sent: list[Segment]) -> bool:
+        """Return whether the replica that the history names got no request, or redirected one with the operation's key."""
+        requests = [request for request in sent if request.stream.target == operation.replica]
+        responses = (response_to(request) for request in requests if self._values.has_key(request.data, operation.key))
+        return not requests or any(response and _REDIRECTION.match(response[0].data) for response in responses)
 
     def _final_response(self, request: Segment, end_ns: float) -> str:
         """Return the response to a request, unless the operation continued on that connection, as with a `COMMIT`."""
@@ -60,16 +69,12 @@ class ClientTraffic:
         later = request.stream.segments
         following = bisect_right(later, response[0].time_ns, key=lambda segment: segment.sent_ns)
         continues = following < len(later) and later[following].sent_ns <= end_ns
-        return "" if continues else self._excerpts.response(response)
-
-
-def has_key(data: bytes | bytearray, key: str) -> bool:
-    return bool(key) and re.search(re.escape(key.encode()) + rb"(?!\d)", data) is not None
+        return "" if continues else self._excerpts.response(response, is_for_client=True)
 
 
 def _may_be_read(request: Segment, read: HistoryOperation) -> bool:
-    """Return whether a request has the key of a read, and its response fits the result."""
-    if not has_key(request.data, read.key) or not (response := response_to(request)):
+    """Return whether the response to a request fits the result of a read."""
+    if not (response := response_to(request)):
         return False
     data = b"".join(segment.data for segment in response)
     forms = (needle for tracer in tracers_in(read.result)[:1] for name in ENCODINGS for needle in needles(tracer, name))

@@ -1,14 +1,15 @@
 """Quotes recorded messages without the passwords that they may contain.
 
-A password can be anywhere, and Rashomon may not know it. A word is therefore shown only if it is the name of a field, a key or
-a value of the workload, a short number, or made of common terms of replication protocols.
+A password can be anywhere between the replicas, and Rashomon may not know it. A word is therefore shown only if it is the
+name of a field or a replica, a key or a value of the workload, a short number, a time, or made of common terms of replication
+protocols. A response to a client of the test is shown as it is, except for what looks like a secret.
 """
 
 from __future__ import annotations
 
 import re
 from bisect import bisect_left, bisect_right
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 
 from rashomon.harness.report.explanation.packets.search import TEXT, Sighting
 from rashomon.harness.report.explanation.packets.segments import ByteStream, Segment
@@ -37,6 +38,15 @@ _MEANINGFUL = re.compile(rf"[\w.]{{3}}|{_MARK}")
 _MESSAGE_TYPE = re.compile(r'"type": ?"([\w-]+)"')
 _LENGTH = re.compile(r"[$*]\d{1,5}")
 _SIMPLE = re.compile(r"[-+]?\d{1,5}(\.\d{1,3})?|[np]\d{1,4}|999999|true|false|null|")
+_TIME = re.compile(
+    r"(1[5-9]|2\d)\d{8}(\d{3}){0,3}(\.\d{1,9})?|\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d{1,9})?(Z|[-+]\d\d:?\d\d)?"
+)
+"""A Unix time in seconds to nanoseconds, or a time in the format of RFC 3339."""
+_ADDRESS = re.compile(r"(?:[a-z]{2,5}://)?(?P<host>[\w.-]+)(?::\d{1,5})?/?")
+_HOST_HEADER = re.compile(rb"\r\nhost: ([\w.-]+)(?::\d+)?\r\n", re.IGNORECASE)
+_PASSWORD_IN_URL = re.compile(r":[^\s\"]+@")
+_TOKEN = re.compile(r"(?=[\w+-]*\d)(?=[\w+-]*[A-Za-z])[\w+-]{16}")
+"""A long word of letters and digits, which may be random."""
 _TERMS = re.compile(
     r"(?:[-+_. ]?(?:accept|ack|add|api|append|apply|auth|backup|cas|commit|compare|create|data|delete|dequeue|enqueue|"
     r"entr(?:y|ie)|error|exec|fail|follower|forward|found|get|gossip|heartbeat|hint|insert|install|internal|into|key|kv|leader|"
@@ -50,11 +60,17 @@ _HIDDEN_RUN = re.compile(r"""\*\*\*(?:[^\w"*\ue000]*\d{0,5}[^\w"*\ue000]*\*\*\*)
 
 
 class Excerpts:
-    """`keys` and `tracers` are those of the run's operations. The messages of built-in protocols have no secrets."""
+    """`keys` and `tracers` are those of the run's operations, and `hosts` the names and addresses of its replicas.
 
-    def __init__(self, keys: Collection[str], tracers: Collection[str], has_secrets: bool) -> None:
+    The messages of built-in protocols have no secrets.
+    """
+
+    def __init__(
+        self, keys: Collection[str], tracers: Collection[str], hosts: Collection[str], has_secrets: bool
+    ) -> None:
         self._has_secrets = has_secrets
         self._keys = keys
+        self._hosts = hosts
         self._tracers = tracers
 
     def message(self, sighting: Sighting, tracer: str) -> dict[str, str]:
@@ -71,16 +87,16 @@ class Excerpts:
                 body["response"] = self.response(response)
         return body
 
-    def response(self, segments: list[Segment]) -> str:
+    def response(self, segments: list[Segment], is_for_client: bool = False) -> str:
         """Return the status and the beginning of the body of an HTTP response, or the beginning of any other text."""
         data = bytes(segments[0].stream.data[segments[0].start : segments[-1].end])
         if status := _STATUS_LINE.match(data):
             headers, _, body = data.partition(_END_OF_HEADERS)
             text = body[:_CONTEXT].decode("latin-1")
             text = _CHUNK_SIZE.sub("", text) if b"chunked" in headers.lower() else text
-            return f"{status[1].decode()} {self._clean(text, _MAX_RESPONSE_LENGTH)}".strip()
+            return f"{status[1].decode()} {self._clean(text, _MAX_RESPONSE_LENGTH, is_for_client)}".strip()
         is_text = re.fullmatch(rb"[ -~\r\n]*", data) is not None
-        return self._clean(data[:_CONTEXT].decode("latin-1"), _MAX_RESPONSE_LENGTH) if is_text else ""
+        return self._clean(data[:_CONTEXT].decode("latin-1"), _MAX_RESPONSE_LENGTH, is_for_client) if is_text else ""
 
     def _around(self, sighting: Sighting, tracer: str, first: int) -> str:
         data, segment = sighting.segment.stream.data, sighting.segment
@@ -99,19 +115,22 @@ class Excerpts:
         right = right if len(right) <= _AFTER else f"{right[:_AFTER]}..."
         return f"{left}{tracer if sighting.encoding == TEXT else f'<{tracer}>'}{right}"
 
-    def _clean(self, text: str, limit: int) -> str:
+    def _clean(self, text: str, limit: int, is_for_client: bool = False) -> str:
         """Redact a text, replace its binary parts with `·`, and shorten it."""
         text = _UNPRINTABLE.sub("·", re.sub(r"\r?\n", " ", redact(text).strip()))
         follows_secret_name = False
+        is_trusted = is_for_client and _PASSWORD_IN_URL.search(text) is None
 
         def replace(match: re.Match[str]) -> str:
-            nonlocal follows_secret_name
+            nonlocal follows_secret_name, is_trusted
             word, is_secret = match[0], follows_secret_name
             if _LENGTH.fullmatch(word):  # Redis sends a length between a command and its argument
                 return word
             name = word.strip('\\"=: ').lower()
             follows_secret_name = name != "key" and (is_secret_name(name) or _SECRET_NAME.search(name) is not None)
-            if match["name"] or word == _MARK or not self._has_secrets or (self._is_harmless(word) and not is_secret):
+            is_trusted = is_trusted and not follows_secret_name
+            is_harmless = self._is_harmless(word) or (is_trusted and _TOKEN.search(word) is None)
+            if match["name"] or word == _MARK or not self._has_secrets or (is_harmless and not is_secret):
                 return word
             return f"{_HIDDEN}{_MARK}{_HIDDEN}" if _MARK in word else _HIDDEN
 
@@ -124,6 +143,8 @@ class Excerpts:
         rest = word.replace(_MARK, "")
         if _SIMPLE.fullmatch(rest) or rest in self._tracers or rest in self._keys:
             return True
+        if _TIME.fullmatch(rest) or ((address := _ADDRESS.fullmatch(rest)) and address["host"] in self._hosts):
+            return True
         if _MARK in word and re.fullmatch("-[0-9a-f]{8}", rest):  # the suffix that identifies the run
             return True
         prefix, _, key = rest.rpartition("-")
@@ -131,8 +152,14 @@ class Excerpts:
         return is_key or (len(rest) <= _MAX_TERM_LENGTH and _TERMS.fullmatch(rest) is not None)
 
 
-def is_http_response(sighting: Sighting) -> bool:
-    return _STATUS_LINE.match(sighting.segment.stream.data) is not None
+def host_names(segments: Iterable[Segment]) -> set[str]:
+    """Return the names by which HTTP requests address the replicas."""
+    headers = (_HOST_HEADER.search(segment.stream.data, 0, _CONTEXT) for segment in segments if segment.start == 0)
+    return {header[1].decode() for header in headers if header}
+
+
+def is_http_response(segment: Segment) -> bool:
+    return _STATUS_LINE.match(segment.stream.data) is not None
 
 
 def response_to(request: Segment) -> list[Segment]:

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Mapping, Sequence
+from statistics import median_low
 
 from rashomon.faults.cluster import CLIENT
 from rashomon.harness.clusters.recording import RecordedTraffic
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.report.explanation.packets.carriers import SightedValue
-from rashomon.harness.report.explanation.packets.clients import ClientTraffic, has_key
-from rashomon.harness.report.explanation.packets.excerpts import Excerpts, response_to
+from rashomon.harness.report.explanation.packets.clients import ClientTraffic
+from rashomon.harness.report.explanation.packets.excerpts import Excerpts, host_names, is_http_response, response_to
 from rashomon.harness.report.explanation.packets.search import SegmentIndex
 from rashomon.harness.report.explanation.packets.segments import Segment, read_segments
 from rashomon.harness.report.explanation.packets.visibility import ValueVisibility
@@ -21,8 +22,6 @@ from rashomon.harness.report.explanation.traffic import SentMessage
 from rashomon.harness.report.explanation.written_values import WrittenValues
 from rashomon.harness.systems.system import HARNESS
 
-_LATE_REPLY_NS = 50_000_000
-"""A quorum read returns before its last replies arrive."""
 _BODY_BYTES = 300
 """How far the value of a forwarded write can follow the segment with its key."""
 
@@ -42,10 +41,16 @@ class RecordedRun:
         self.complete_from_ns = recording.complete_from_ns
         self.uncertainty_ns = recording.uncertainty_ns
         keys = {operation.key for operation in values.operations}
-        self.excerpts = Excerpts(keys, values.write_by_tracer, has_secrets=not is_plain)
         self._faults = faults
         self._part_by_replica = part_by_replica
         segments = read_segments(recording)
+        names = {
+            *recording.name_by_address,
+            *recording.name_by_address.values(),
+            *recording.aliases,
+            *host_names(segments),
+        }
+        self.excerpts = Excerpts(keys, values.write_by_tracer, names, has_secrets=not is_plain)
         self.clients = ClientTraffic(segments, values, self.excerpts)
         outside = CLIENT, HARNESS
         inside = [s for s in segments if s.stream.source not in outside and s.stream.target not in outside]
@@ -72,7 +77,21 @@ class RecordedRun:
         peers = [name for name, other in self._part_by_replica.items() if other == part]
         samples = self.visibility.sample_sightings.values()
         exchanged = sum(any({seen.source, seen.target} <= {*peers} for seen in sightings) for sightings in samples)
-        return peers if self.visibility.is_plain or 2 * exchanged > len(samples) else [replica]
+        return peers if self.visibility.is_plain or 2 * exchanged > sum(map(bool, samples)) else [replica]
+
+    def replication_factor(self, peers: Sequence[str]) -> int:
+        """Return how many of these replicas get the writes of a key, when there is no fault."""
+        counts = [len(set(peers) - skipped) for skipped in self.visibility.skipped_by_key.values()]
+        return max(1, min(counts, default=len(peers)))
+
+    def replicates(self, node: str) -> bool:
+        """Return whether a node sent the samples that it got from clients to several nodes, unlike a follower."""
+        counts = [
+            len({sighting.target for sighting in sightings if sighting.source == node})
+            for tracer, sightings in self.visibility.sample_sightings.items()
+            if self.values.write_by_tracer[tracer].replica == node
+        ]
+        return median_low(counts or [0]) > 1
 
     def senders(self, node: str, first_ns: int, last_ns: int) -> list[str]:
         """Return the replicas and services whose data reached a node between two times."""
@@ -97,22 +116,32 @@ class RecordedRun:
         if tracer := self.values.tracer_of(read):
             value = self.follow(tracer)
             return [forward.target] if value and (forward := value.forward()) else []
-        receivers = [
-            segment.stream.target
+        return list(dict.fromkeys(request.stream.target for request in self._requests_for(read, reader)))
+
+    def responders(self, read: HistoryOperation, reader: str) -> list[str]:
+        """Return the nodes whose response to a request with the key may have reached a reader during its operation."""
+        requests = self._requests_for(read, reader)
+        arrived = (request for request in requests if request.arrival_ns is not None)
+        nodes = (
+            request.stream.target
+            for request in arrived
+            if request.stream.target in self.senders(reader, request.time_ns, end_ns(read))
+        )
+        return list(dict.fromkeys(nodes))
+
+    def _requests_for(self, read: HistoryOperation, reader: str) -> list[Segment]:
+        return [
+            segment
             for segment in self._index.between(read.call_ns, end_ns(read))
-            if segment.stream.source == reader and has_key(segment.data, read.key)
+            if segment.stream.source == reader and not is_http_response(segment)
+            if self.values.has_key(segment.data, read.key)
             if read.value is not None or not self.visibility.shows_any_value(_whole_request(segment))
         ]
-        return list(dict.fromkeys(receivers))
 
     def is_reply(self, message: SentMessage, key: str) -> bool:
         """Return whether a message may answer a request that its receiver sent for an operation on a key."""
-        return any(
-            message.source in self.receivers_of_key(operation, message.target)
-            for operation in self.values.operations
-            if (operation.key, operation.replica) == (key, message.target)
-            if operation.call_ns <= message.arrival_ns <= end_ns(operation) + _LATE_REPLY_NS
-        )
+        operations = self.values.in_progress(key, message.target, message.arrival_ns)
+        return any(message.source in self.receivers_of_key(operation, message.target) for operation in operations)
 
 
 def _whole_request(segment: Segment) -> bytearray:

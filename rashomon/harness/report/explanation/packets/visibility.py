@@ -1,14 +1,16 @@
 """Learns from a run how its values look between the replicas, and whether not seeing a value means anything.
 
-The samples are acknowledged writes from a time without faults. An encoding counts if it shows at least half of them, and
-does not show values that nobody wrote. A value has certainly *not* reached a replica in two cases:
+The samples are acknowledged writes from a time without faults. An encoding counts if it shows at least half of them (text:
+a few), and does not show values that nobody wrote. A value has certainly *not* reached a replica in two cases:
 
 - No data arrived from any node that may have had the value.
-- Every sample was visible on its way there, and nothing that arrived can hide a value, as a snapshot could.
+- Every sample was visible on its way there, and nothing that arrived can hide a value, as a snapshot could. A sample
+  does not count if the replica keeps no copy of its key, or if a newer value or a fault came before it was due there.
 """
 
 from __future__ import annotations
 
+import math
 import re
 from collections import defaultdict
 from collections.abc import Sequence
@@ -35,6 +37,7 @@ _MAX_ROUTINE_SEGMENTS = 10_000
 _ROUTINE_NS = 3_000_000_000
 _RARE_MESSAGES = 2
 _ROUTINE_FACTOR = 1.25
+_DELAY_FACTOR = 1.5
 _SCANNED_BYTES = 2000
 _MAX_READS = 300
 
@@ -64,6 +67,7 @@ class ValueVisibility:
         self.is_plain = is_plain
         self.index = index
         self._values = values
+        self._faults = faults
         self._samples = _choose_samples(values, faults, first_ns)
         self._doubts_by_tracer: dict[str, _Doubts] = {}
         self._prefixes_by_encoding: dict[str, set[bytes]] = {}
@@ -77,7 +81,7 @@ class ValueVisibility:
     def has_samples(self) -> bool:
         return len(self._samples) >= _MIN_SAMPLES
 
-    def sightings(self, tracer: str, last_ns: float = float("inf")) -> list[Sighting]:
+    def sightings(self, tracer: str, last_ns: float = math.inf) -> list[Sighting]:
         """Return the segments with a value in time order."""
         first_ns = self._values.write_by_tracer[tracer].call_ns
         return self.index.find(tracer, self.encodings, first_ns, last_ns, self._has_usual_prefix)
@@ -95,10 +99,10 @@ class ValueVisibility:
         if tracer not in self._doubts_by_tracer:
             self._doubts_by_tracer[tracer] = self._find_doubts(tracer, origin)
         doubts = self._doubts_by_tracer[tracer]
-        if doubts.hidden_ns.get(node, float("inf")) <= last_ns:
+        if doubts.hidden_ns.get(node, math.inf) <= last_ns:
             return True
         first_ns = self._values.write_by_tracer[tracer].call_ns
-        has_heard = not self.is_plain and doubts.heard_ns.get(node, float("inf")) <= last_ns
+        has_heard = not self.is_plain and doubts.heard_ns.get(node, math.inf) <= last_ns
         return has_heard and self._returned_unseen_value(node, first_ns, last_ns)
 
     # ---- learning
@@ -110,7 +114,8 @@ class ValueVisibility:
     def _shows_samples(self, encoding: str) -> bool:
         samples = self._samples[-_ENCODING_SAMPLES:]
         shown = sum(bool(self._find_sample(tracer, [encoding])) for tracer in samples)
-        if not shown or 2 * shown < len(samples):
+        is_common = 2 * shown >= len(samples) or (encoding == TEXT and shown >= _MIN_SAMPLES)
+        if not (shown and is_common):
             return False
         unwritten = {tracer: str(int(tracer) + _UNWRITTEN_DISTANCE) for tracer in samples if tracer.isdecimal()}
         return sum(bool(self._find_sample(tracer, [encoding], other)) for tracer, other in unwritten.items()) <= 1
@@ -126,18 +131,60 @@ class ValueVisibility:
         prefixes = self._prefixes_by_encoding.get(sighting.encoding, ())
         return not 0 < len(prefixes) <= _MAX_PREFIXES or sighting.previous_byte in prefixes
 
-    def _sample_results(self, node: str) -> list[bool]:
-        """Return whether each sample that another node got from its client was seen to arrive at a node."""
-        return [
-            any(sighting.target == node and sighting.segment.arrival_ns is not None for sighting in sightings)
-            for tracer, sightings in self.sample_sightings.items()
-            if self._values.write_by_tracer[tracer].replica != node and not (sightings and sightings[0].source == node)
-        ]
+    @cached_property
+    def _arrivals_by_node(self) -> dict[str, dict[str, float]]:
+        """When each sample that another node got from its client first reached a node, or infinity."""
+        nodes = {segment.stream.target for segment in self.index.segments}
+        return {
+            node: {
+                tracer: min(
+                    (seen.segment.arrival_ns or math.inf for seen in sightings if seen.target == node), default=math.inf
+                )
+                for tracer, sightings in self.sample_sightings.items()
+                if self._values.write_by_tracer[tracer].replica != node
+                and not (sightings and sightings[0].source == node)
+            }
+            for node in nodes
+        }
+
+    def _is_copy(self, write: HistoryOperation, node: str, arrival_ns: float) -> bool:
+        """Return whether a value has arrived at a node, and no client of that node can have asked for it."""
+        return arrival_ns < math.inf and not self._values.in_progress(write.key, node, arrival_ns)
+
+    @cached_property
+    def _missed_by_node(self) -> dict[str, list[HistoryOperation]]:
+        """The samples that were not seen to reach a node, although they had as much time as the slowest that did."""
+        writes = self._values.write_by_tracer
+        missed_by_node = {}
+        for node, arrivals in self._arrivals_by_node.items():
+            copies = (tracer for tracer in arrivals if self._is_copy(writes[tracer], node, arrivals[tracer]))
+            delay_ns = max((arrivals[tracer] - writes[tracer].call_ns for tracer in copies), default=0)
+            unseen = (writes[tracer] for tracer in arrivals if arrivals[tracer] == math.inf)
+            missed_by_node[node] = [write for write in unseen if self._undisturbed_ns(write) > delay_ns * _DELAY_FACTOR]
+        return missed_by_node
+
+    def _undisturbed_ns(self, write: HistoryOperation) -> float:
+        """Return the time from a write until the next change of its key, or the next fault."""
+        faults = (fault.begun_at for fault in self._faults if fault.begun_at > write.call_ns)
+        return min([self._values.overwritten_ns(write), *faults]) - write.call_ns
+
+    @cached_property
+    def skipped_by_key(self) -> dict[str, set[str]]:
+        """The nodes that get no copy of each sampled key, as in a ring with fewer copies than replicas."""
+        writes = self._values.write_by_tracer
+        skipped_by_key: dict[str, set[str]] = {writes[tracer].key: set() for tracer in self._samples}
+        for node, arrivals in self._arrivals_by_node.items():
+            kept = {writes[tracer].key for tracer in arrivals if self._is_copy(writes[tracer], node, arrivals[tracer])}
+            for key in {write.key for write in self._missed_by_node[node]} - kept:
+                skipped_by_key[key].add(node)
+        return skipped_by_key
 
     def _sees_values_at(self, node: str, is_seen_there: bool) -> bool:
         """Return whether values are visible on their way to a node. No sample shows that for the node that got them all."""
-        results = self._sample_results(node)
-        return all(results) and (len(results) >= _MIN_SAMPLES or (is_seen_there and self.has_samples))
+        if any(node not in self.skipped_by_key[write.key] for write in self._missed_by_node[node]):
+            return False
+        arrived = sum(arrival_ns < math.inf for arrival_ns in self._arrivals_by_node[node].values())
+        return arrived >= _MIN_SAMPLES or (is_seen_there and self.has_samples and not self._missed_by_node[node])
 
     @cached_property
     def _needles_by_length(self) -> dict[int, set[bytes]]:
@@ -187,7 +234,7 @@ class ValueVisibility:
 
         doubts = _Doubts({}, {})
         may_have = {origin}
-        for segment in self.index.between(self._values.write_by_tracer[tracer].call_ns, float("inf")):
+        for segment in self.index.between(self._values.write_by_tracer[tracer].call_ns, math.inf):
             target = segment.stream.target
             if segment.arrival_ns is None or segment.stream.source not in may_have or target in doubts.hidden_ns:
                 continue
@@ -226,7 +273,7 @@ def _choose_samples(values: WrittenValues, faults: Sequence[RecordedInjection], 
         for tracer, write in values.write_by_tracer.items()
         if write.type == "ok" and write.result is not False and write.return_ns and write.call_ns > first_ns
     }
-    first_fault_ns = min((fault.begun_at for fault in faults), default=float("inf"))
+    first_fault_ns = min((fault.begun_at for fault in faults), default=math.inf)
     last_ns = max(return_by_tracer.values(), default=0)
     samples = [tracer for tracer, end in return_by_tracer.items() if end + _MARGIN_NS < min(first_fault_ns, last_ns)]
     if len(samples) < _MIN_SAMPLES:

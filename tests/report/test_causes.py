@@ -1,0 +1,232 @@
+"""A headline is the reason for its anomaly or absent, also without roles, in rings, and with followers that fetch."""
+
+from dataclasses import replace
+
+import pytest
+
+from rashomon.harness.checkers.check import check
+from rashomon.harness.history.operations import pair_events
+from rashomon.harness.report.explanation.written_values import WrittenValues
+from tests.support.recorded_traffic import ScriptedCluster
+
+OLD = 1_000_020
+NEW = 1_000_025
+EARLY = "n1 acknowledged the write before any other replica had it"
+RECEIVED = "n3 had already received the write, but answered from an older state"
+
+
+@pytest.fixture
+def run():
+    run = ScriptedCluster()
+    run.replicated_write(700, OLD)
+    return run
+
+
+def write_without_n3(run):
+    run.fault("partition", 2000, 4000, "n3")
+    run.write(3000, "n1", NEW)
+    run.append(3002, "n1", "n2", NEW)
+
+
+@pytest.mark.parametrize(
+    ("arrival", "isolated", "cause"),
+    [
+        (3020, "n3", "n3 answered from its own copy while it was cut off"),
+        (3400, "n3", "n3 answered from its own copy while it was cut off"),
+        (3020, None, "n3 answered from its own copy before the write had reached it"),
+        (3400, None, EARLY),
+        (4100, "n1", EARLY),
+    ],
+)
+def test_an_early_acknowledgment_is_named_only_if_it_mattered(run, arrival, isolated, cause):
+    if isolated:
+        run.fault("partition", 2000, 4000, isolated)
+    run.write(3000, "n1", NEW)
+    run.append(arrival, "n1", "n2", NEW)
+    run.read(3300, "n3", OLD)
+    assert run.lines()[0] == cause
+
+
+@pytest.mark.parametrize(("has_client", "cause"), [(False, RECEIVED), (True, "")])
+def test_a_fetched_value_was_received_unless_a_client_may_have_asked_for_it(run, has_client, cause):
+    run.write(3000, "n1", NEW)
+    if has_client:
+        run.read(3001, "n3", NEW)
+    run.message(3003, "n3", "n1", {}, "/fetch/k0.0", response={"value": NEW})
+    run.read(3300, "n3", OLD)
+    assert run.lines()[0] == cause
+
+
+@pytest.mark.parametrize(("is_by_key", "cause"), [(True, EARLY), (False, "")])
+def test_samples_may_skip_a_replica_that_does_not_own_their_key(is_by_key, cause):
+    run = ScriptedCluster(samples=0)
+    run.leaders = []
+    for number in range(12):
+        owner = f"n{2 + number % 2}"
+        key = f"of-{owner}" if is_by_key else "shared"
+        run.write(100 + 50 * number, "n1", 9_000_001 + number, key)
+        run.append(102 + 50 * number, "n1", owner, 9_000_001 + number, key)
+    run.write(3000, "n1", NEW)
+    run.message(3004, "n1", "n2", {}, "/ping")
+    run.read(3300, "n2", None)
+    assert run.lines()[0] == cause
+
+
+@pytest.mark.parametrize(("next_write", "is_certain"), [(1020, True), (1500, False)])
+def test_gossip_may_skip_a_value_that_was_overwritten_soon(run, next_write, is_certain):
+    run.write(1000, "n1", 8_000_001, "k8.0")
+    run.write(next_write, "n1", 8_000_002, "k8.0")
+    for peer in ("n2", "n3"):
+        run.append(next_write + 100, "n1", peer, 8_000_002, "k8.0")
+    write_without_n3(run)
+    run.message(4500, "n1", "n3", {}, "/ping")
+    run.read(5000, "n3", OLD)
+    assert ("n3 never received" in run.lines()[2]) == is_certain
+
+
+def test_a_loss_without_roles_is_not_blamed_on_the_read(run):
+    run.leaders = []
+    write_without_n3(run)
+    run.final_reads(8000, "n3", OLD)
+    cause, *facts = run.lines()
+    assert cause == "a majority had received the write, but the cluster continued from n3's state without it"
+    assert "`leader_role`" in facts[2]
+
+
+def test_a_loss_between_two_leaders(run):
+    run.leaders.append((2500, "n3"))
+    run.deposed_until["n1"] = 4500
+    write_without_n3(run)
+    run.final_reads(8000, "n3", OLD)
+    assert run.lines()[0] == "n1 and n3 were both leaders, and the write never reached n3"
+
+
+def test_a_stale_read_does_not_explain_a_later_loss(run):
+    write_without_n3(run)
+    run.read(3300, "n3", OLD)
+    run.fault("kill", 5000, 5500, "n1", "n2", "n3")
+    run.final_reads(8000, "n1", OLD)
+    assert run.lines()[0] == "n1 had received the write, restarted, and then lacked it"
+
+
+@pytest.mark.parametrize(
+    ("fault", "end", "is_named"), [("disk-full", 4000, True), ("disk-full", 2500, False), ("disk-slow", 4000, False)]
+)
+def test_a_disk_that_failed_when_the_write_arrived(run, fault, end, is_named):
+    run.fault(fault, 2000, end, "n1", "n2")
+    run.replicated_write(3000, NEW)
+    run.fault("kill", 5000, 5500, "n1", "n2", "n3")
+    run.read(8000, "n1", OLD)
+    assert (f"n1 and n2 could not write to disk when the write arrived ({fault} #1)." in run.lines()[3]) == is_named
+
+
+def test_more_copies_would_not_have_survived_a_restart_of_all_replicas(run):
+    run.leaders = []
+    run.write(3000, "n1", NEW)
+    run.fault("kill", 3020, 5500, "n1", "n2", "n3")
+    run.final_reads(8000, "n1", OLD)
+    assert run.lines()[0] == "n1 had received the write, restarted, and then lacked it"
+
+
+def test_a_quorum_read_after_all_replicas_have_restarted(run):
+    run.replicated_write(3000, NEW)
+    run.fault("kill", 5000, 5500, "n1", "n2", "n3")
+    run.read(8000, "n3", OLD)
+    for peer in ("n1", "n2"):
+        run.message(8002, "n3", peer, {}, "/copy/k0.0", response={"value": OLD})
+    assert run.lines()[0] == "n1, n2 and n3 had received the write, and it was missing after a restart"
+
+
+@pytest.mark.parametrize(
+    ("is_lost", "cause"), [(True, "n3 answered from its own copy while it was cut off"), (False, "")]
+)
+def test_a_quorum_read_without_responses(run, is_lost, cause):
+    write_without_n3(run)
+    run.read(3300, "n3", OLD)
+    for peer in ("n1", "n2"):
+        run.message(3302, "n3", peer, {}, "/copy/k0.0", is_lost=is_lost, response={"value": NEW})
+    assert run.lines()[0] == cause
+
+
+def test_a_replica_that_responded_with_the_write_is_not_blamed(run):
+    run.replicated_write(3000, NEW, key="k1.0")
+    run.read(3300, "n3", None, key="k1.0")
+    run.message(3302, "n3", "n1", {}, "/copy/k1.0", response={"value": NEW})
+    assert run.lines()[0] == ""
+
+
+@pytest.mark.parametrize(("request_body", "cause"), [(b"k1.0\x38\x01", RECEIVED), (b"encoded", "")])
+def test_the_request_of_another_client_does_not_change_who_served_a_read(run, request_body, cause):
+    run.replicated_write(3000, NEW, key="k1.0")
+    run.operation(3300, 3310, "n3", "read", "k1.0", None, result=None)
+    run.message(3301, "client", "n3", request_body, "/range")
+    run.write(3302, "n1", 2_000_001, key="k1.0")
+    assert run.lines()[0] == cause
+
+
+def test_a_key_is_not_found_within_a_longer_key(run):
+    run.read(3000, "n1", None, key="k0.01")
+    values = WrittenValues(pair_events(run.history()).operations, [])
+    assert [values.has_key(data, "k0.0") for data in (b"k0.08", b"k0.01", b"k0.018")] == [True, False, False]
+
+
+def test_the_best_explained_proof_comes_first(run):
+    run.write(1500, "n1", 5, key="k1.0")
+    run.read(1600, "n2", None, key="k1.0")
+    run.replicated_write(3000, NEW, key="k2.0")
+    run.read(3300, "n3", None, key="k2.0")
+    assert [finding.key for finding in check(run.history(), "register").findings] == ["k1.0", "k2.0"]
+    assert [finding.key for finding in run.checks()[0].findings] == ["k2.0", "k1.0"]
+
+
+def test_an_unexplained_loss_stays_before_a_stale_read(run):
+    run.write(1500, "n1", 5)
+    run.final_reads(8000, "n2", OLD)
+    run.replicated_write(3000, NEW, key="k2.0")
+    run.read(3300, "n3", None, key="k2.0")
+    run.read(3400, "n3", NEW, key="k2.0")
+    assert [finding.anomaly for finding in run.checks()[0].findings] == ["lost write", "stale read"]
+
+
+@pytest.mark.parametrize(
+    ("result", "text"), [(9_000_001, "p0 wrote 9000001 to k9.0, not to k0.0."), (7, "never written")]
+)
+def test_the_value_of_another_key_is_not_called_unwritten(run, result, text):
+    run.read(3000, "n1", result)
+    (finding,) = run.checks()[0].findings
+    assert text in finding.sentence
+    assert ("another key" in finding.sentence) != ("never written" in finding.sentence)
+
+
+@pytest.mark.parametrize(
+    ("response", "shown"),
+    [
+        ({"copies": ["node2"], "note": "queued for later"}, '{"copies": ["node2"], "note": "queued for later"}'),
+        ({"tokens": ["violet", "walrus"]}, '{"tokens": ["***", "***"]}'),
+        ({"session": "9f8e7d6c5b4a39281706"}, '{"session": "***"}'),
+        ({"leader": "http://ann:violet@n1"}, '{"leader": "***"}'),
+    ],
+)
+def test_a_response_to_a_client_is_shown_without_secrets(run, response, shown):
+    run.message(3001, "client", "n1", {"value": NEW}, "/kv/k0.0", response=response)
+    run.operation(3000, 3010, "n1", "write", "k0.0", NEW)
+    run.read(3300, "n3", OLD)
+    assert run.lines()[1].endswith(shown)
+
+
+@pytest.mark.parametrize(
+    ("word", "is_shown"),
+    [
+        *((name, True) for name in ("kv-east", "http://kv-east:8000", "10.0.0.2:8000", "store-b")),
+        *((time, True) for time in (1798757322123456789, 1798757322.25, "2026-03-01T10:00:00.5Z")),
+        *((secret, False) for secret in ("kv-west", "http://ann:violet@kv-east", 7351926412)),
+    ],
+)
+def test_names_and_times_are_shown_between_replicas(run, word, is_shown):
+    record = run.wire.recording
+    run.wire.recording = lambda max_bytes: replace(record(max_bytes), aliases=["kv-east"])
+    run.wire.connect("n1", "n2")[0].send(10**6, b"GET / HTTP/1.1\r\nHost: store-b:8000\r\n\r\n")
+    run.write(3000, "n1", NEW)
+    run.message(3002, "n1", "n3", {"from": word, "value": NEW})
+    run.read(3300, "n3", OLD)
+    assert (str(word) in run.explanation().messages[0].body["text"]) == is_shown
