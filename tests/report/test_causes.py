@@ -148,6 +148,14 @@ def test_a_quorum_read_without_responses(run, is_lost, cause):
     assert run.lines()[0] == cause
 
 
+def test_a_late_response_to_a_quorum_read_is_no_copy(run):
+    write_without_n3(run)
+    run.read(4500, "n3", NEW)
+    run.message(4900, "n3", "n1", {}, "/copy/k0.0", response={"value": NEW})
+    run.read(6000, "n3", OLD)
+    assert "n3 saw 1000025 only in a forwarded request or a response" in run.lines()[2]
+
+
 def test_a_replica_that_responded_with_the_write_is_not_blamed(run):
     run.replicated_write(3000, NEW, key="k1.0")
     run.read(3300, "n3", None, key="k1.0")

@@ -74,12 +74,13 @@ class WrittenValues:
             for digits in suffixes
         )
 
-    def in_progress(self, key: str, replica: str, time_ns: float) -> list[HistoryOperation]:
-        """Return the operations on a key for which a replica may have exchanged a message at a time."""
+    def in_progress(self, key: str, replica: str, time_ns: float, delay_ns: float = 0) -> list[HistoryOperation]:
+        """Return the operations on a key for which a replica may have exchanged a message, up to `delay_ns` before a time."""
         return [
             operation
             for operation in self._operations_by_key[key]
-            if operation.replica == replica and operation.call_ns <= time_ns <= end_ns(operation) + LATE_REPLY_NS
+            if operation.replica == replica
+            and operation.call_ns <= time_ns <= end_ns(operation) + LATE_REPLY_NS + delay_ns
         ]
 
     def overwritten_ns(self, write: HistoryOperation) -> float:

@@ -119,7 +119,9 @@ class SightedValue:
         """Return whether a message may be the HTTP response to a client's operation that its receiver has forwarded."""
         if not self._may_be_fetched(message):
             return self._values.has_key(self._request_of(message), self.write.key)
-        operations = self._values.in_progress(self.write.key, message.target, message.time_ns)
+        # On a busy machine, a response can come long after the operation that caused it has ended.
+        age_ns = message.time_ns - self.write.call_ns
+        operations = self._values.in_progress(self.write.key, message.target, message.time_ns, age_ns)
         return any(operation is not self.write for operation in operations)
 
     def _may_be_fetched(self, message: SentMessage) -> bool:
