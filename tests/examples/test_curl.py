@@ -7,7 +7,13 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.examples.candidates import delete_candidates, read_candidates, status_candidates, write_candidates
+from rashomon.harness.examples.candidates import (
+    admit_ordinary_keys,
+    delete_candidates,
+    read_candidates,
+    status_candidates,
+    write_candidates,
+)
 from rashomon.harness.examples.curl import find_examples
 
 
@@ -203,3 +209,52 @@ def test_a_hidden_file_is_not_read(tmp_path):
 
 def test_variables_cannot_exceed_the_limit_on_a_command():
     assert found_in(f"A={'x' * 3000}\ncurl localhost/$A/$A").left_out == ["line 2: it has more than 4,000 characters"]
+
+
+@pytest.mark.parametrize(
+    ("options", "field", "expected"),
+    [
+        ("--oauth2-bearer made-up-1", "headers", {"Authorization": "Bearer made-up-1"}),
+        ("-b visit=made-up-1", "headers", {"Cookie": "visit=made-up-1"}),
+        ("-H @header.txt", "headers", {"A": "b"}),
+        ("--url-query 'a=b c'", "path", "/kv/?a=b%20c"),
+        ("-T header.txt", "path", "/kv/header.txt"),
+        ("--data-urlencode v@header.txt", "body", "v=a%3A%20b"),
+        (r"-d $'it\'s\n'", "body", "it's\n"),
+    ],
+)
+def test_an_option_is_honored(tmp_path, options, field, expected):
+    (tmp_path / "header.txt").write_text("a: b\n")
+    found = found_in(f"curl {options} localhost/kv/", tmp_path)
+    assert (getattr(found.usable[0], field), found.remarks) == (expected, [])
+
+
+def test_an_option_that_is_not_honored_is_named():
+    found = found_in("curl --limit-rate 1k -u ann:$UNSET_PASSWORD localhost/kv/a -d @absent\ncurl -I localhost/kv/a")
+    assert [(example.path, example.headers) for example in found.usable] == [("/kv/a", {})]
+    assert found.remarks + found.left_out == snapshot(
+        [
+            "line 1: --limit-rate is ignored",
+            "line 1: absent does not exist, and other text takes its place",
+            "line 1: the header Authorization is left out, because $UNSET_PASSWORD has no value",
+            "line 2: HEAD /kv/a is neither a write nor a read",
+        ]
+    )
+
+
+@pytest.mark.parametrize("path", ["/cache/evict-all", "/cluster/decommission", "/simulate/failure"])
+def test_a_request_without_a_matching_read_is_not_varied(path):
+    others = f'curl localhost{path} -d \'{{"id": "n2", "seconds": 30}}\'\ncurl localhost/cluster/status\n'
+    examples = found_in(f"{others}curl -XPUT localhost/kv/a -d b\ncurl localhost/kv/a").usable
+    assert {write.example.line for write in write_candidates(examples)} == {3}
+    assert not write_candidates(found_in(others).usable)
+
+
+@pytest.mark.parametrize(("key", "value"), [("config", "b"), ("a", "db1:5432")])
+def test_a_key_or_a_value_does_not_make_a_write_administration(key, value):
+    body = f'{{"key": "{key}", "value": "{value}"}}'
+    found = found_in(f"curl -XPUT localhost/kv/{key} -d '{body}'\ncurl localhost/kv/{key}\ncurl localhost/join -d id=4")
+    admit_ordinary_keys(found)
+    write = write_candidates(found.usable)[0]
+    assert write.operation == {"request": "PUT /kv/{key}", "body": {"key": "{key}", "value": "{value}"}}
+    assert [phrase[:6] for phrase in found.left_out] == ["line 3"]

@@ -57,20 +57,22 @@ def learned(directory):
                 {
                     "leader_role": True,
                     "http": {
+                        "learned": True,
                         "values": "strings",
-                        "refused": [{"body": {"error": "not leader"}}],
                         "operations": {
                             "write": {
                                 "request": "PUT /kv/{key}",
                                 "body": {"value": "{value}"},
-                                "acknowledged": [{"body": {"ok": True}}],
+                                "acknowledged": [{"status": 200, "like": {"ok": True, "node": 1}}],
+                                "refused": [{"body": {"ok": False}}],
                             },
                             "read": {
                                 "request": "GET /kv/{key}",
                                 "result": "data.value",
-                                "acknowledged": [{"body": {"ok": True}}],
-                                "missing": [
-                                    {"status": 200, "body": {"ok": False, "error": "no such key", "data.value": None}}
+                                "acknowledged": [{"status": 200, "like": {"ok": True, "data": {"value": "<value>"}}}],
+                                "missing": [{"status": 200, "like": {"ok": False, "error": "no such key"}}],
+                                "refused": [
+                                    {"status": 200, "like": {"ok": False, "error": "not leader", "leader": "<id>"}}
                                 ],
                             },
                             "role": {"request": "GET /status", "result": "is_leader"},
@@ -83,22 +85,30 @@ def learned(directory):
             "field",
             snapshot(
                 {
+                    "leader_role": True,
                     "http": {
+                        "learned": True,
                         "values": "strings",
-                        "refused": [{"status": 500}],
                         "operations": {
                             "write": {
                                 "request": "POST /key",
                                 "body": {"{key}": "{value}"},
-                                "acknowledged": [{"body": {"": ""}}],
+                                "acknowledged": [{"status": 200, "like": ""}],
+                                "refused": [{"status": 500}],
                             },
                             "read": {
                                 "request": "GET /key/{key}",
                                 "result": "{key}",
-                                "missing": [{"status": 200, "body": {"{key}": "", "error": None, "message": None}}],
+                                "acknowledged": [{"status": 200, "like": {"{key}": "<value>"}}],
+                                "missing": [{"status": 200, "like": {"{key}": ""}}],
+                            },
+                            "role": {
+                                "request": "POST /key",
+                                "body": {"{key}": "{value}"},
+                                "acknowledged": [{"status": 200}],
                             },
                         },
-                    }
+                    },
                 }
             ),
         ),
@@ -108,17 +118,20 @@ def learned(directory):
                 {
                     "leader_role": "$ME",
                     "http": {
-                        "refused": [{"text": "is not the leader"}],
+                        "learned": True,
                         "operations": {
                             "write": {
                                 "request": "GET /set?key={key}&value={value}",
-                                "acknowledged": [{"body": {"": "done\n"}}],
+                                "acknowledged": [{"status": 200, "like": "done"}],
+                                "refused": [{"status": 200, "like": "<id> is not the leader"}],
                             },
                             "read": {
                                 "request": "GET /get?key={key}",
                                 "result": "",
                                 "result_text": "{key} = {value}",
-                                "missing": [{"status": 200, "text": "was not found"}],
+                                "acknowledged": [{"status": 200, "like": "{key} = <value>"}],
+                                "missing": [{"status": 200, "like": "{key} was not found"}],
+                                "refused": [{"status": 200, "like": "<id> is not the leader"}],
                             },
                             "role": {"request": "GET /leader", "result": "leader"},
                         },
@@ -131,15 +144,21 @@ def learned(directory):
             snapshot(
                 {
                     "http": {
+                        "learned": True,
                         "operations": {
                             "write": {
                                 "request": "PUT /{key}",
                                 "body": "{value}",
                                 "headers": {"Content-Type": "application/x-www-form-urlencoded"},
-                                "acknowledged": [{"body": {"": ""}}],
+                                "acknowledged": [{"status": 204, "like": ""}],
                             },
-                            "read": {"request": "GET /{key}", "result": "", "results": {404: None}},
-                        }
+                            "read": {
+                                "request": "GET /{key}",
+                                "result": "",
+                                "acknowledged": [{"status": 200, "like": "<value>"}],
+                                "missing": [{"status": 404, "like": ""}],
+                            },
+                        },
                     }
                 }
             ),
@@ -148,24 +167,32 @@ def learned(directory):
             "command",
             snapshot(
                 {
+                    "leader_role": True,
                     "http": {
-                        "refused": [{"body": {"code": 7}}],
+                        "learned": True,
                         "operations": {
                             "write": {
                                 "request": "POST /execute",
                                 "body": {"command": "SET {key} {value}"},
-                                "acknowledged": [{"body": {"code": 0, "result": None}}],
+                                "acknowledged": [{"status": 200, "like": {"code": 0, "result": None}}],
+                                "refused": [{"body": {"code": 7}}],
                             },
                             "read": {
                                 "request": "POST /execute",
                                 "body": {"command": "GET {key}"},
                                 "result": "result",
                                 "result_text": "{value}",
-                                "acknowledged": [{"body": {"code": 0}}],
-                                "missing": [{"status": 200, "body": {"code": 0, "result": None}}],
+                                "acknowledged": [{"status": 200, "like": {"code": 0, "result": "<value>"}}],
+                                "missing": [{"status": 200, "like": {"code": 0, "result": None}}],
+                                "refused": [{"status": 200, "like": {"code": 7, "result": None}}],
+                            },
+                            "role": {
+                                "request": "POST /execute",
+                                "body": {"command": "GET {key}"},
+                                "acknowledged": [{"status": 200, "like": {"code": 0, "result": None}}],
                             },
                         },
-                    }
+                    },
                 }
             ),
         ),
@@ -190,36 +217,51 @@ def test_the_description_is_learned(init, tmp_path, style, expected):
                 {
                     "delete": {
                         "request": "DELETE /kv/{key}",
-                        "acknowledged": [{"body": {"ok": True}}],
-                        "missing": [{"status": 200, "body": {"ok": False, "error": "no such key", "message": None}}],
+                        "acknowledged": [{"status": 200, "like": {"ok": True}}],
+                        "missing": [{"status": 200, "like": {"ok": False, "error": "no such key"}}],
+                        "refused": [{"status": 200, "like": {"ok": False, "error": "<any>", "leader": "<any>"}}],
                     },
                     "cas": {
                         "request": "POST /kv/{key}",
                         "body": {"value": "{new}", "expected": "{old}"},
-                        "acknowledged": [{"body": {"ok": True}}],
+                        "acknowledged": [{"status": 200, "like": {"ok": True}}],
                         "mismatch": [
-                            {"status": 200, "body": {"ok": False, "error": "mismatch", "message": None}},
-                            {"status": 200, "body": {"ok": False, "error": "no such key", "message": None}},
+                            {"status": 200, "like": {"ok": False, "error": "mismatch"}},
+                            {"status": 200, "like": {"ok": False, "error": "no such key"}},
                         ],
+                        "refused": [{"status": 200, "like": {"ok": False, "error": "<any>", "leader": "<any>"}}],
                     },
                 }
             ),
         ),
-        ("field", snapshot({"delete": {"request": "DELETE /key/{key}", "acknowledged": [{"body": {"": ""}}]}})),
+        (
+            "field",
+            snapshot(
+                {
+                    "delete": {
+                        "request": "DELETE /key/{key}",
+                        "acknowledged": [{"status": 200, "like": ""}],
+                        "refused": [{"status": 500}],
+                    }
+                }
+            ),
+        ),
         (
             "query",
             snapshot(
                 {
                     "delete": {
                         "request": "GET /delete?key={key}",
-                        "acknowledged": [{"body": {"": "done\n"}}],
-                        "missing": [{"status": 200, "text": "was not found"}],
+                        "acknowledged": [{"status": 200, "like": "done"}],
+                        "missing": [{"status": 200, "like": "{key} was not found"}],
+                        "refused": [{"status": 200, "like": "<id> is not the leader"}],
                     },
                     "cas": {
                         "request": "GET /cas?key={key}&x={new}&y={old}",
-                        "acknowledged": [{"body": {"swapped": True}}],
-                        "mismatch": [{"status": 200, "body": {"swapped": False, "error": None, "message": None}}],
+                        "acknowledged": [{"status": 200, "like": {"swapped": True}}],
+                        "mismatch": [{"status": 200, "like": {"swapped": False}}],
                         "compares_null": False,
+                        "refused": [{"status": 200, "like": "<id> is not the leader"}],
                     },
                 }
             ),
@@ -230,15 +272,15 @@ def test_the_description_is_learned(init, tmp_path, style, expected):
                 {
                     "delete": {
                         "request": "DELETE /{key}",
-                        "acknowledged": [{"body": {"": ""}}],
-                        "missing": [{"status": 404, "body": {"": ""}}],
+                        "acknowledged": [{"status": 204, "like": ""}],
+                        "missing": [{"status": 404, "like": ""}],
                     },
                     "cas": {
                         "request": "PUT /{key}",
                         "body": "{new}",
                         "headers": {"If-Match": '"{old}"', "Content-Type": "application/x-www-form-urlencoded"},
-                        "acknowledged": [{"body": {"": ""}}],
-                        "mismatch": [{"status": 412, "body": {"": ""}}],
+                        "acknowledged": [{"status": 204, "like": ""}],
+                        "mismatch": [{"status": 412, "like": ""}],
                         "compares_null": False,
                     },
                 }
@@ -251,15 +293,17 @@ def test_the_description_is_learned(init, tmp_path, style, expected):
                     "delete": {
                         "request": "POST /execute",
                         "body": {"command": "DEL {key}"},
-                        "acknowledged": [{"body": {"code": 0, "result": 1}}],
-                        "missing": [{"status": 200, "body": {"code": 0, "result": 0, "error": None, "message": None}}],
+                        "acknowledged": [{"status": 200, "like": {"code": 0, "result": 1}}],
+                        "missing": [{"status": 200, "like": {"code": 0, "result": 0}}],
+                        "refused": [{"body": {"code": 7}}],
                     },
                     "cas": {
                         "request": "POST /execute",
                         "body": {"command": "CAS {key} {old} {new}"},
-                        "acknowledged": [{"body": {"code": 0, "result": 1}}],
-                        "mismatch": [{"status": 200, "body": {"code": 0, "result": 0, "error": None, "message": None}}],
+                        "acknowledged": [{"status": 200, "like": {"code": 0, "result": 1}}],
+                        "mismatch": [{"status": 200, "like": {"code": 0, "result": 0}}],
                         "compares_null": False,
+                        "refused": [{"body": {"code": 7}}],
                     },
                 }
             ),
@@ -280,8 +324,12 @@ def test_a_delete_and_a_compare_and_set_are_learned(init, tmp_path, style, expec
 @pytest.mark.parametrize(
     ("style", "bug", "pattern"),
     [
-        ("raw", "gone", {"status": 410, "body": {"": ""}}),
-        ("envelope", "marks-deleted", {"body": {"data.deleted": True}}),
+        ("raw", "gone", {"status": 410, "like": ""}),
+        (
+            "envelope",
+            "marks-deleted",
+            {"status": 200, "like": {"ok": True, "data": {"value": "<value>", "deleted": True}}},
+        ),
     ],
 )
 def test_a_deleted_key_may_read_differently_from_one_that_was_never_written(init, tmp_path, style, bug, pattern):
@@ -297,7 +345,7 @@ def test_a_deleted_key_may_read_differently_from_one_that_was_never_written(init
         (
             "keeps-deleted",
             "delete",
-            snapshot("delete       left out: `DELETE /{key}` (line 3): the key kept its value after n1: 204"),
+            snapshot("delete       left out: `DELETE /{key}` (line 3): the key kept its value after n3: 204"),
         ),
         (
             "deletes-prefix",
@@ -338,14 +386,14 @@ def test_a_missing_key_is_not_learned_from_the_response_for_an_existing_key(init
 def test_an_error_of_a_forwarding_replica_is_not_learned_as_a_missing_key(init, tmp_path):
     done, _ = init("raw", "hides-404", "curl store-1:80/a -XPUT -d b")
     read = learned(tmp_path)["http"]["operations"]["read"]
-    assert (read["results"], "missing" in read) == ({404: None}, False)
+    assert read["missing"] == [{"status": 404, "like": ""}]
     assert "rashomon explore" in done.output
 
 
 def test_an_acknowledgment_without_effect_is_not_learned_as_a_refusal(init, tmp_path):
     done, _ = init("envelope", "drops")
-    assert learned(tmp_path)["http"]["refused"] == [{"body": {"error": "not leader"}}]
-    assert snapshot("If that is no refusal, the store loses writes") in wording(done.output)
+    assert "refused" not in learned(tmp_path)["http"]["operations"]["write"]
+    assert snapshot("to a write; runs try both meanings") in wording(done.output)
 
 
 @pytest.mark.parametrize(

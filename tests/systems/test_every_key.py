@@ -86,6 +86,8 @@ HTTP: dict[str, Any] = {
     "headers": {"Host": "shop"},
     "not_done": [409],
     "values": "strings",
+    "keys": "numbers",
+    "learned": True,
     "refused": [_RESPONSE],
     "login": [{"request": "POST /login", "as": "ann", "form": {"name": "ann"}, "save": _SAVED}],
     "operations": {
@@ -94,6 +96,8 @@ HTTP: dict[str, Any] = {
             "request": "GET /6",
             "result": "",
             "result_text": "v{value}",
+            "result_base64": True,
+            "refused": [{"like": "sorry"}],
             "missing": [_RESPONSE],
             "acknowledged": [_RESPONSE],
         },

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 
 import pytest
+import yaml
 from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import parse_campaign
@@ -12,12 +13,7 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.systems.description import Description
 from rashomon.harness.systems.executables.http_requests import UserRequests
-from rashomon.harness.systems.http.observed import (
-    ObservedResponse,
-    distinguishing_pattern,
-    pattern_of_missing_key,
-    strict_pattern,
-)
+from rashomon.harness.systems.external_client import OperationFormat
 from tests.support.http_service import described, exchange, service, session_of
 from tests.support.snapshots import wording
 
@@ -117,40 +113,44 @@ def test_a_role_can_be_a_boolean_or_the_own_name(leader_role, reported, other, n
     assert description.role_of("n2", other) != name
 
 
-def responses(*bodies, first=1):
-    return [ObservedResponse(f"n{number}", "k", 200, body) for number, body in enumerate(bodies, first)]
+LEARNED = """
+learned: true
+operations:
+  write: {request: "PUT /{key}", body: "{value}", acknowledged: [{like: {ok: true}}], refused: [{body: {ok: false}}]}
+  read: {request: "GET /{key}", result: v, acknowledged: [{like: {v: <value>}}], missing: [{status: 404, like: "no {key}"}]}
+"""
 
 
 @pytest.mark.parametrize(
-    ("refusals", "successes", "pattern"),
+    ("f", "status", "body", "expected"),
     [
-        ([{"ok": False, "term": 3}], [{"ok": True, "term": 4}], {"body": {"ok": False}}),
-        ([{"node": 2, "code": 1}], [{"node": 1, "code": 0}], {"body": {"code": 1}}),
-        (["n2 is not the leader", "n3 is not the leader"], [""], {"text": "is not the leader"}),
-        ([{"redirect": "n1:80"}], [{}], {"text": '"redirect"'}),
-        ([{"index": -1}, {"index": -1}], [{"index": 7}], {"body": {"index": -1}}),
-        ([{"ok": True, "node": 3}], [{"ok": True, "node": 1}, {"ok": True, "node": 2}], None),
-        ([{"ok": True, "node": 2}], [{"ok": True, "node": 1}], None),
-        (["stored on n2", "stored on n3"], ["stored on n1"], None),
+        ("write", 200, {"ok": True}, ("ok", None, None)),
+        ("write", 200, {"ok": False, "why": "no"}, ("info", None, None)),
+        ("write", 200, {"ok": True, "queued": True}, ("ok", None, "acknowledged")),
+        ("write", 404, b"", ("info", None, None)),
+        ("read", 200, {"v": 7}, ("ok", 7, None)),
+        ("read", 200, {"v": 7, "from": "disk"}, ("ok", 7, "acknowledged")),
+        ("read", 200, {"v": "no leader"}, ("ok", "no leader", "missing")),
+        ("read", 200, {}, ("ok", None, "missing")),
+        ("read", 404, b"no k5.0\n", ("ok", None, None)),
+        ("read", 404, b"no leader", ("ok", None, "missing")),
+        ("read", 500, b"no k5.0", ("info", None, None)),
     ],
 )
-def test_a_refusal_differs_in_more_than_the_name_of_its_replica(refusals, successes, pattern):
-    assert distinguishing_pattern(responses(*refusals, first=5), responses(*successes)) == pattern
+def test_a_learned_description_marks_a_response_of_a_new_form(tmp_path, f, status, body, expected):
+    def outcome_with(http):
+        outcome = OperationFormat("", "").outcome({"f": f}, send(tmp_path, http, f, status, body, 5)[0])
+        return outcome, getattr(outcome, "response", {})
 
-
-def test_a_strict_pattern_leaves_out_what_a_failover_changes():
-    body = {"ok": True, "error": "", "term": 1, "leader": "alpha", "message": "stored at index 5"}
-    assert strict_pattern(responses(body)) == {"body": {"ok": True, "error": ""}, "text": "stored at index"}
-
-
-@pytest.mark.parametrize("missing", [{}, {"value": ""}, {"ok": True}])
-@pytest.mark.parametrize("status", [200, 503])
-def test_an_error_is_not_taken_for_a_missing_key(missing, status):
-    pattern = pattern_of_missing_key(responses(missing), "value")
-    assert responses(missing)[0].matches(pattern)
-    assert not ObservedResponse("n1", "k", status, {"value": missing.get("value"), "error": "no leader"}).matches(
-        pattern
-    )
+    outcome, new = outcome_with(LEARNED)
+    assert (outcome.type, outcome.result, new.get("read_as")) == expected
+    if new:
+        assert outcome_with(LEARNED.replace("learned: true", ""))[0].type == "info"
+        for name, kind in ((new["read_as"], "ok"), ("refused", "info")):
+            http = yaml.safe_load(LEARNED)
+            http["operations"][f].setdefault(name, []).append({"status": status, "like": new["like"]})
+            outcome, still_new = outcome_with(yaml.safe_dump(http))
+            assert (outcome.type, still_new) == (kind, {})
 
 
 def test_a_status_in_results_is_no_refusal_by_itself(tmp_path):

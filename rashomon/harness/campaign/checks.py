@@ -25,6 +25,7 @@ from rashomon.harness.checkers.run.fault_evidence import FaultsChecker
 from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS, ReportedViolations
 from rashomon.harness.checkers.run.liveness import NO_PROGRESS, Liveness
 from rashomon.harness.checkers.run.loss_effects import mark_effects_of_losses
+from rashomon.harness.checkers.run.readings import under_both_readings
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.checkers.run.unconfirmed_losses import without_unconfirmed_losses
 from rashomon.harness.checkers.text.finding_text import first_line
@@ -135,7 +136,11 @@ def run_checkers(checkers: Iterable[Checker], history: Sequence[Event], options:
     """
     if (blocked := blocked_result(history)) is not None:
         return [blocked]
-    checkers = [checker for checker in checkers if not isinstance(checker, Conditions)]
+    chosen = [checker for checker in checkers if not isinstance(checker, Conditions)]
+    return under_both_readings(history, lambda reading: _check_reading(chosen, reading, options))
+
+
+def _check_reading(checkers: Sequence[Checker], history: Sequence[Event], options: CheckOptions) -> list[CheckResult]:
     results = mark_effects_of_losses([run_checker(checker, history, options) for checker in checkers], history)
     results = [with_other_keys(result, lambda: pair_events(history).operations) for result in results]
     results = [with_resent_requests(result, history) for result in results]

@@ -4,24 +4,38 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import replace
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import permutations
 from typing import Any, NamedTuple
-from urllib.parse import parse_qsl
 
-from rashomon.harness.examples.curl import DELETING, CurlExample, words_of
+from pydantic import ValidationError
+
+from rashomon.harness.examples.administration import DELETING, is_administration, is_deletion, words_of
+from rashomon.harness.examples.credentials import escape_variables
+from rashomon.harness.examples.curl import FoundExamples
+from rashomon.harness.examples.example import CurlExample
+from rashomon.harness.examples.request_words import (
+    MARK_BY_PLACEHOLDER,
+    USUAL_HEADERS,
+    RequestWord,
+    body_keys,
+    has_json,
+    overlap,
+    with_mark,
+    words_in,
+    words_in_headers,
+)
+from rashomon.harness.systems.http.operation import HttpOperation
 
 _MAX_WRITES = 40
 _MAX_READS = 12
 _MAX_PER_EXAMPLE = 6
-_MAX_WORDS = 40
 _MAX_CHANGES = 6
 
 _WRITING = {"set", "put", "write", "insert", "update", "upsert", "propose", "create"}
 _READING = {"get", "read", "query", "fetch", "lookup"}
 _STRONG = re.compile(r"consistent|lineari[sz]able|strong|quorum")
-_WEAK = {"stale", "local", "weak", "eventual", "relaxed", "none", "false", "watch", "wait"}
+_WEAK = {"stale", "local", "weak", "eventual", "relaxed", "none", "watch", "wait"}
 _ROUTE = re.compile(rf"(?i)api|v\d+|kvs?|store|keys?|data|db|raft|true|false|{'|'.join(sorted(_WRITING | _READING))}")
 _STATUS = re.compile(
     r"stat(us|s|e)|(is)?leader|master|role|info|health\w*|raft|cluster|metrics|nodes?|self|whoami|debug"
@@ -34,16 +48,8 @@ _OLD_FIELD = re.compile(r"(?i).*(old|prev|expect|match|compare|current).*|from")
 _NEW_FIELD = re.compile(r"(?i).*new.*|to")
 _SWAPPING = re.compile(r"cas|swap|compare\w*|expect\w*|prev\w*|old\w*|match")
 _NAME_OF_COMMAND = re.compile(r"op|operation|action|cmd|command|method|type|k|name|id")
-_USUAL_HEADERS = ("Accept", "Authorization", "Content-Type")
 _TERM = re.compile(r"""[^\W_]+|[^\w\s/?&=:,"'{}\[\].-]""")
 """Matches a word of a request, or a character that is more than a separator."""
-
-_IN_URL = re.compile(r"[^/?&=]+")
-_IN_JSON = re.compile(r'"((?:\\.|[^"\\])*)"|-?\d[\d.eE+-]*|true|false')
-_IN_STRING = re.compile(r"""\\u\w{4}|\\.|([^\s=:,;'"()\\]+)""")
-"""Matches a word, which is its group, or an escape."""
-_FORM = re.compile(r"[^\s={]+=[^&]*(&[^\s=]+=[^&]*)*")
-_MARK_BY_PLACEHOLDER = {"key": "\ue000", "value": "\ue001", "old": "\ue002", "new": "\ue003"}
 
 
 class Candidate(NamedTuple):
@@ -56,69 +62,148 @@ class Candidate(NamedTuple):
     """Whether the example sends its value as a JSON string."""
     sample_key: str = ""
     """The word of the example that `{key}` has replaced."""
+    sample_value: str = ""
 
 
-class _Word(NamedTuple):
-    """A part of an example that may be the key or the value."""
+class _KeyPlace(NamedTuple):
+    """Where a request has its key."""
 
-    in_body: bool
-    start: int
-    end: int
-    text: str
-    field: str = ""
-    """The name of the field or parameter that has this word as its value."""
-    is_name: bool = False
-    """Whether the word is itself the name of a field or parameter."""
-    is_last: bool = False
-    """Whether the word ends the path, or the body."""
-    is_literal: bool = False
-    """Whether the word is a number or a boolean in JSON."""
-    header: str = ""
-    """The name of the header that has the word, if it is in neither the path nor the body."""
+    key: RequestWord
+    subject: tuple[str, ...]
+    """The words of the route, without the key, the value and the verbs."""
+
+    @classmethod
+    def of(cls, example: CurlExample, key: RequestWord, value: RequestWord | None = None) -> _KeyPlace:
+        data = (key.text, value.text if value and not value.in_body else "")
+        words = words_of(" ".join(part for part in example.route.split("/") if part not in data))
+        return cls(key, tuple(word.removesuffix("s") for word in words if word not in _WRITING | _READING))
+
+    def matches(self, other: _KeyPlace) -> bool:
+        """Return whether a write and a read with these places seem to concern the same data."""
+        is_likely = _key_score(self.key) >= 0 and _key_score(other.key) > 0
+        return self.subject == other.subject or (self.key.text == other.key.text and is_likely)
 
 
 def write_candidates(examples: Sequence[CurlExample]) -> list[Candidate]:
-    """Return the possible writes, with the most likely one first."""
-    read_words = {word.text for example in examples if _may_read(example) for word in _words(example)}
+    """Return the possible writes, with the most likely one first.
+
+    A write needs a matching read. If there is no such pair, only the likeliest request that calls itself a write is tried.
+    """
+    if matched := _writes(examples, needs_read=True):
+        return matched
+    named = [
+        example for example in examples if example.method == "PUT" or _verbs(example) & _WRITING or _has_pair(example)
+    ]
+    return _writes([example for example in named if not is_administration(example)], needs_read=False)[:1]
+
+
+def admit_ordinary_keys(found: FoundExamples) -> None:
+    """Admit a write and its read that look like administration only by their key or value, if there is no other pair."""
+    if _writes(found.usable, needs_read=True):
+        return
+    suspects = [example for example in found.administration.values() if not is_deletion(example)]
+    for write in _writes([*found.usable, *suspects], needs_read=True)[:1]:
+        for phrase, example in found.administration.items():
+            keys = (word for word in words_in(example) if word.text == write.sample_key)
+            if example is write.example or any(_candidate(example, key=key) for key in keys):
+                found.left_out.remove(phrase)
+                found.add(example)
+
+
+def _has_pair(example: CurlExample) -> bool:
+    return any(_VALUE_FIELD.fullmatch(word.field) for word in words_in(example))
+
+
+def _writes(examples: Sequence[CurlExample], needs_read: bool) -> list[Candidate]:
+    read_places = {_KeyPlace.of(example, key) for example, key in _possible_reads(examples)}
+    read_keys = {place.key.text for place in read_places}
     scored = []
     for example in examples:
         verbs = _verbs(example)
-        words = _words(example)
-        is_get = example.method == "GET" and not any(_VALUE_FIELD.fullmatch(word.field) for word in words)
-        if not verbs & _WRITING and (is_get or verbs & _READING):
+        if not verbs & _WRITING and ((example.method == "GET" and not _has_pair(example)) or verbs & _READING):
             continue
+        words = words_in(example)
         pairs = [
-            (_key_score(key) + 2 * (key.text in read_words) + _value_score(value), key, value)
+            (_key_score(key) + 2 * (key.text in read_keys) + _value_score(value), key, value)
             for key, value in permutations(words, 2)
-            if not _overlap(key, value)
+            if not overlap(key, value)
         ]
         pairs.sort(key=lambda pair: -pair[0])
-        scored += [(score, _candidate(example, key=key, value=value)) for score, key, value in pairs[:_MAX_PER_EXAMPLE]]
-    return _best(scored, _MAX_WRITES)
+        for score, key, value in pairs[:_MAX_PER_EXAMPLE]:
+            place = _KeyPlace.of(example, key, value)
+            if not needs_read or any(map(place.matches, read_places)):
+                scored.append((score, _candidate(example, key=key, value=value)))
+    return _plainest_first(_best(scored, _MAX_WRITES))
+
+
+def _plainest_first(writes: list[Candidate]) -> list[Candidate]:
+    """Of the examples of the likeliest write, put first the one that promises most, and then has the fewest options."""
+    best_by_line = {write.example.line: write for write in reversed(writes)}
+    alike = [
+        write
+        for write in writes
+        if write is best_by_line[write.example.line] and _method_and_route(write) == _method_and_route(writes[0])
+    ]
+    alike.sort(key=lambda write: (-_strength(write), not _terms(write) <= _terms(writes[0]), len(_terms(write))))
+    return [*alike[:1], *(write for write in writes if write is not alike[0])]
+
+
+def _possible_reads(examples: Sequence[CurlExample]) -> Iterator[tuple[CurlExample, RequestWord]]:
+    """Yield each example that may read a key, with each of its likeliest keys."""
+    written_routes = {example.route for example in examples if example.method != "GET"}
+    reads = [example for example in examples if _may_read(example)]
+    reads = [read for read in reads if read.route in written_routes or "=" in read.path or not _is_about_status(read)]
+    # Some stores take every request as a POST. Such a read has only a key.
+    posts = [example for example in examples if example.method == "POST" and _sends_only_key(example)]
+    for example in (
+        [*reads, *posts] if not any(_key_score(key) > 2 for read in reads for key in words_in(read)) else reads
+    ):
+        keys = sorted(words_in(example), key=lambda key: -_key_score(key))
+        yield from ((example, key) for key in keys[: _MAX_PER_EXAMPLE // 2])
+
+
+def _sends_only_key(example: CurlExample) -> bool:
+    fields = [word.text for word in words_in(example) if word.is_name]
+    return len(fields) == 1 and _KEY_FIELD.fullmatch(fields[0]) is not None
 
 
 def read_candidates(examples: Sequence[CurlExample], write: Candidate) -> list[Candidate]:
-    """Return the possible reads for a write, with the most likely one first. The last ones are derived from the write."""
-    written = {word.text for word in _words(write.example)}
+    """Return the reads that match a write, with the most likely one first. Without any, they are derived from the write."""
+    word_by_text = {word.text: word for word in sorted(words_in(write.example), key=_key_score)}
+    place = _KeyPlace.of(write.example, word_by_text[write.sample_key], word_by_text[write.sample_value])
     scored = []
-    for example in filter(_may_read, examples):
-        verbs = _verbs(example)
-        strength = 3 if any(map(_STRONG.fullmatch, verbs)) else 0
-        if verbs & _WEAK:
-            strength = -4
-        keys = [(_key_score(key) + 2 * (key.text in written) + strength, key) for key in _words(example)]
-        keys.sort(key=lambda pair: -pair[0])
-        scored += [(score, _candidate(example, key=key)) for score, key in keys[: _MAX_PER_EXAMPLE // 2]]
-    return [*_best(scored, _MAX_READS), *_derived_reads(write)]
+    for example, key in _possible_reads(examples):
+        read_place = _KeyPlace.of(example, key)
+        is_plain_read = example.method == "GET" and _key_score(key) > 2
+        if (place.matches(read_place) or is_plain_read) and (read := _candidate(example, key=key)):
+            closeness = 2 * (key.text == write.sample_key) + 4 * (read_place.subject == place.subject)
+            scored.append((_key_score(key) + closeness + 6 * _strength(read), read))
+    reads = _best(scored, _MAX_READS)
+    return [
+        *reads,
+        *(read for read in _derived_reads(write) if read.operation not in (other.operation for other in reads)),
+    ]
+
+
+def _strength(candidate: Candidate) -> int:
+    """Return 1 if a request or its caption asks for consistency, -1 if it waives that, and otherwise 0."""
+    for text in (json.dumps(candidate.operation), candidate.example.caption):
+        words = words_of(text)
+        for word, following in zip(words, [*words[1:], ""], strict=False):
+            if word in _WEAK or _STRONG.fullmatch(word):
+                return 1 if (word in _WEAK) == (following == "false") else -1
+    return 0
+
+
+def _is_about_status(example: CurlExample) -> bool:
+    return example.path == "/" or any(map(_STATUS.fullmatch, words_of(example.route)[-1:]))
 
 
 def status_candidates(examples: Sequence[CurlExample]) -> list[Candidate]:
     """Return the requests that may show a replica's role."""
     queries = [example for example in examples if example.method == "GET" and not _verbs(example) & _WRITING]
     # These requests are sent unchanged, so a path that may do anything else is left alone.
-    about_status = [
-        query for query in queries if query.path == "/" or any(map(_STATUS.fullmatch, words_of(_route(query))[-1:]))
-    ]
+    about_status = filter(_is_about_status, queries)
     return _best([(0, _candidate(example)) for example in about_status], _MAX_READS)
 
 
@@ -175,31 +260,31 @@ def cas_candidates(examples: Sequence[CurlExample], known: Sequence[Candidate]) 
             continue
         values = [
             word
-            for word in (*_words(example), *_words_in_headers(example))
-            if not (word.is_name or _overlap(word, key) or _ROUTE.fullmatch(word.text) or _is_verb(word))
+            for word in (*words_in(example), *words_in_headers(example))
+            if not (word.is_name or overlap(word, key) or _ROUTE.fullmatch(word.text) or _is_verb(word))
         ]
         for old, new in permutations(values, 2):
-            if not _overlap(old, new):
+            if not overlap(old, new):
                 score = 20 * is_likely + _swap_score(old, new)
                 scored.append((score, _candidate(example, key=key, old=old, new=new)))
     return _best(scored, _MAX_CHANGES)
 
 
-def _is_verb(word: _Word) -> bool:
+def _is_verb(word: RequestWord) -> bool:
     return word.text.lower() in ("cas", "swap") or DELETING.fullmatch(word.text.lower()) is not None
 
 
-def _swap_score(old: _Word, new: _Word) -> int:
+def _swap_score(old: RequestWord, new: RequestWord) -> int:
     score = 5 if _OLD_FIELD.fullmatch(old.field) else 0
     score += 5 if _NEW_FIELD.fullmatch(new.field) or _VALUE_FIELD.fullmatch(new.field) else 0
     return score + (1 if old < new else 0) + (1 if new.is_last else 0)
 
 
-def _key_words(example: CurlExample, known: Sequence[Candidate]) -> Iterator[_Word]:
+def _key_words(example: CurlExample, known: Sequence[Candidate]) -> Iterator[RequestWord]:
     """Yield the words that are the key of a known request, that are where it has its key, or that are called a key."""
     sample_keys = {request.sample_key for request in known}
     paths = [request.operation["request"].partition(" ")[2] for request in known]
-    for word in _words(example):
+    for word in words_in(example):
         is_in_place = not word.in_body and any(path.startswith(example.path[: word.start] + "{key}") for path in paths)
         is_fixed = word.is_name or _is_verb(word) or _ROUTE.fullmatch(word.text)
         if " " not in word.text and (
@@ -212,16 +297,11 @@ def _terms(candidate: Candidate) -> set[str]:
     """Return the words of a request, other than its placeholders, its method and the usual headers."""
     operation = candidate.operation
     path = operation["request"].partition(" ")[2]
-    headers = {name: text for name, text in operation.get("headers", {}).items() if name not in _USUAL_HEADERS}
+    headers = {name: text for name, text in operation.get("headers", {}).items() if name not in USUAL_HEADERS}
     parts = [path, *(json.dumps(part) for part in (operation.get("body"), operation.get("form"), headers) if part)]
     text = re.sub(r"\{(key|value)\}", " ", " ".join(parts))
     names_directory = path.partition("?")[0].endswith("{key}/")
     return {*_TERM.findall(text.lower()), *(["{key}/"] if names_directory else [])}
-
-
-def _overlap(first: _Word, second: _Word) -> bool:
-    is_same_text = (first.in_body, first.header) == (second.in_body, second.header)
-    return first == second or (is_same_text and first.start < second.end and second.start < first.end)
 
 
 def _derived_reads(write: Candidate) -> Iterator[Candidate]:
@@ -232,7 +312,7 @@ def _derived_reads(write: Candidate) -> Iterator[Candidate]:
         return  # without its value, the request might still write
     parameters = [parameter for parameter in query.split("&") if parameter.endswith("={key}")]
     paths = [f"{route.rstrip('/')}/{{key}}", f"{route}?{next(iter(parameters), 'key={key}')}"]
-    headers = {name: text for name, text in write.example.headers.items() if name != "Content-Type"}
+    headers = {name: text for name, text in write.operation.get("headers", {}).items() if name != "Content-Type"}
     for path in [route] if "{key}" in route else paths:
         yield Candidate({"request": f"GET {path}", **({"headers": headers} if headers else {})}, write.example)
 
@@ -245,10 +325,6 @@ def _best(scored: Iterable[tuple[int, Candidate | None]], limit: int) -> list[Ca
     return list(distinct.values())[:limit]
 
 
-def _route(example: CurlExample) -> str:
-    return example.path.partition("?")[0]
-
-
 def _verbs(example: CurlExample) -> set[str]:
     return set(words_of(f"{example.path} {example.body or ''}"))
 
@@ -258,7 +334,7 @@ def _may_read(example: CurlExample) -> bool:
     return not verbs & _WRITING and (example.method == "GET" or bool(verbs & _READING))
 
 
-def _key_score(word: _Word) -> int:
+def _key_score(word: RequestWord) -> int:
     is_placeholder = re.fullmatch(r"(?i)[$<{:]+\w*key\w*[>}]*", word.text)
     score = 3 if is_placeholder or _SAMPLE_KEY.fullmatch(word.text) else 0
     score += 5 if _KEY_FIELD.fullmatch(word.field) and not word.is_name else 0
@@ -267,7 +343,7 @@ def _key_score(word: _Word) -> int:
     return score - (4 if word.is_name and word.text.lower() in ("key", "value") else 0)
 
 
-def _value_score(word: _Word) -> int:
+def _value_score(word: RequestWord) -> int:
     score = 2 if _SAMPLE_VALUE.fullmatch(word.text) else 0
     score += 5 if _VALUE_FIELD.fullmatch(word.field) else 0
     score += 2 if word.is_last else 0
@@ -275,110 +351,44 @@ def _value_score(word: _Word) -> int:
     return score - (6 if word.is_name or _ROUTE.fullmatch(word.text) else 0)
 
 
-def _words(example: CurlExample) -> list[_Word]:
-    words = list(_words_in_url(example.path, in_body=False))
-    body = example.body or ""
-    if _is_json(example):
-        words += _words_in_json(body)
-    elif _FORM.fullmatch(body):
-        words += _words_in_url(body, in_body=True)
-    elif body:
-        words += _words_in_string(_Word(True, 0, len(body), body, is_last=True))
-    return words[:_MAX_WORDS]
-
-
-def _words_in_headers(example: CurlExample) -> Iterator[_Word]:
-    for name, text in example.headers.items():
-        if name not in _USUAL_HEADERS and (match := re.search(r'[^"]+(?="?$)', text)):
-            yield _Word(False, match.start(), match.end(), match[0], name, header=name)
-
-
-def _words_in_url(text: str, in_body: bool) -> Iterator[_Word]:
-    end = len(text.partition("?")[0].rstrip("/"))
-    previous = ""
-    for match in _IN_URL.finditer(text):
-        field = previous if text.endswith("=", 0, match.start()) else ""
-        previous = match[0]
-        is_name = text.startswith("=", match.end())
-        is_last = match.end() in (end, len(text))
-        yield _Word(in_body, match.start(), match.end(), match[0], field, is_name, is_last)
-
-
-def _words_in_json(body: str) -> Iterator[_Word]:
-    field = ""
-    for match in _IN_JSON.finditer(body):
-        rest = body[match.end() :].lstrip()
-        is_last = not rest.strip("]} \n\t")
-        if match[1] is None:
-            yield _Word(True, match.start(), match.end(), match[0], field, is_last=is_last, is_literal=True)
-        elif rest.startswith(":"):
-            field = match[1]
-            yield _Word(True, match.start(1), match.end(1), match[1], is_name=True)
-        else:
-            yield from _words_in_string(_Word(True, match.start(1), match.end(1), match[1], field, is_last=is_last))
-
-
-def _words_in_string(whole: _Word) -> Iterator[_Word]:
-    """Yield a string, and then its words if it has several, as `SET foo bar` does."""
-    yield whole
-    parts = [part for part in _IN_STRING.finditer(whole.text) if part[1]]
-    for part in parts if len(parts) > 1 else ():
-        yield _Word(True, whole.start + part.start(), whole.start + part.end(), part[0], is_last=part is parts[-1])
-
-
-def _is_json(example: CurlExample) -> bool:
-    """Return whether the body is a JSON object, array or string. A bare number is sent like any other text."""
-    try:
-        return isinstance(json.loads(example.body or ""), dict | list | str)
-    except (ValueError, RecursionError):
-        return False
-
-
-def _candidate(example: CurlExample, **word_by_placeholder: _Word) -> Candidate | None:
-    """Return the example with placeholders for some of its words, or None if other placeholders remain in its path."""
+def _candidate(example: CurlExample, **word_by_placeholder: RequestWord) -> Candidate | None:
+    """Return the example with placeholders for some of its words, or None if it cannot be sent or is administration."""
     marked = example
-    marks = [(word, _MARK_BY_PLACEHOLDER[name]) for name, word in word_by_placeholder.items()]
-    for word, mark in sorted(marks, reverse=True):  # from the end, so that the positions stay valid
-        marked = _with_mark(marked, word, mark)
-    if re.search(r"[${<]", marked.path):
-        return None
-    operation = {"request": f"{marked.method} {marked.path}", **_body_keys(marked, _is_json(example))}
-    filled = json.dumps(operation, ensure_ascii=False)
-    for name, mark in _MARK_BY_PLACEHOLDER.items():
-        filled = filled.replace(mark, f"{{{name}}}")
+    marks = [(word, MARK_BY_PLACEHOLDER[name]) for name, word in word_by_placeholder.items()]
     key = word_by_placeholder.get("key")
-    needs_strings = _is_json(example) and any(
-        word is not key and not word.is_literal and f'"{mark}"' in (marked.body or "") for word, mark in marks
+    marks += [(word, MARK_BY_PLACEHOLDER["key"]) for word in _repetitions(example, key, word_by_placeholder.values())]
+    for word, mark in sorted(marks, reverse=True):  # from the end, so that the positions stay valid
+        marked = with_mark(marked, word, mark)
+    if re.search(r"[${<]", marked.path) or is_administration(marked):
+        return None
+    operation = {"request": f"{marked.method} {marked.path}", **body_keys(marked, has_json(example))}
+    filled = escape_variables(json.dumps(operation, ensure_ascii=False))
+    for name, mark in MARK_BY_PLACEHOLDER.items():
+        filled = filled.replace(mark, f"{{{name}}}")
+    values = [(word, mark) for word, mark in marks if mark != MARK_BY_PLACEHOLDER["key"]]
+    is_quoted = any(not word.is_literal and f'"{mark}"' in (marked.body or "") for word, mark in values)
+    candidate = Candidate(
+        json.loads(filled),
+        example,
+        has_json(example) and is_quoted,
+        key.text if key else "",
+        values[0][0].text if values else "",
     )
-    return Candidate(json.loads(filled), example, needs_strings, key.text if key else "")
+    return candidate if _is_valid(candidate) else None
 
 
-def _with_mark(example: CurlExample, word: _Word, mark: str) -> CurlExample:
-    def marked(text: str) -> str:
-        return text[: word.start] + (f'"{mark}"' if word.is_literal else mark) + text[word.end :]
-
-    if word.header:
-        return replace(example, headers={**example.headers, word.header: marked(example.headers[word.header])})
-    return (
-        replace(example, body=marked(example.body or ""))
-        if word.in_body
-        else replace(example, path=marked(example.path))
-    )
+def _repetitions(
+    example: CurlExample, key: RequestWord | None, taken: Collection[RequestWord]
+) -> Iterator[RequestWord]:
+    """Yield the other places of a key that stands both in the path and in the body."""
+    for word in words_in(example) if key else ():
+        is_same = key and word.text == key.text and word.in_body != key.in_body and not word.is_name
+        if is_same and not _ROUTE.fullmatch(word.text) and not any(overlap(word, other) for other in taken):
+            yield word
 
 
-def _body_keys(example: CurlExample, is_json: bool) -> dict[str, Any]:
-    """Return the keys of a request that send the body and the headers of an example."""
-    headers = dict(example.headers)
-    media_type = headers.pop("Content-Type", "")
-    keys: dict[str, Any] = {}
-    if example.body is None:
-        pass
-    elif is_json:
-        keys["body"] = json.loads(example.body)
-    elif _FORM.fullmatch(example.body) and (not media_type or "form" in media_type):
-        keys["form"] = {name: text.replace("$", "$$") for name, text in parse_qsl(example.body, keep_blank_values=True)}
-        headers |= {"Content-Type": media_type} if media_type.startswith("multipart/") else {}
-    else:
-        keys["body"] = example.body
-        headers["Content-Type"] = media_type or "application/x-www-form-urlencoded"  # the default of curl
-    return {**keys, "headers": headers} if headers else keys
+def _is_valid(candidate: Candidate) -> bool:
+    try:
+        return HttpOperation.model_validate(candidate.operation).placeholders <= MARK_BY_PLACEHOLDER.keys()
+    except ValidationError:
+        return False

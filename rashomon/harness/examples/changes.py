@@ -6,11 +6,13 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from rashomon.harness.examples.candidates import Candidate, cas_candidates, delete_candidates, mentions_cas
-from rashomon.harness.examples.curl import CurlExample
 from rashomon.harness.examples.deletes import learn_delete
+from rashomon.harness.examples.example import CurlExample
+from rashomon.harness.examples.forms import LearnedOperation, StoreForms, is_listed, quote
 from rashomon.harness.examples.key_probe import KeyProbe, LearnedChange, Unconfirmed
-from rashomon.harness.examples.requests_search import WorkingRequests, is_valid
-from rashomon.harness.examples.swaps import learn_cas
+from rashomon.harness.examples.requests_search import WorkingRequests
+from rashomon.harness.examples.responses import NOT_FOUND, FaultResponses, ResponseMeanings
+from rashomon.harness.examples.swaps import MISMATCH_STATUSES, learn_cas
 
 _UNSAFE_DELETE = "it was not sent, because it has no key, or has words that may select other keys"
 
@@ -20,6 +22,28 @@ class LearnedChanges:
     by_function: dict[str, LearnedChange] = field(default_factory=dict)
     left_out: dict[str, str] = field(default_factory=dict)
     """Why an operation is not described, although an example seems to show it."""
+
+    def operations(
+        self, forms: StoreForms, meanings: ResponseMeanings, faults: FaultResponses
+    ) -> dict[str, LearnedOperation]:
+        """Return the operations with their refusals. A response that a valid request has got too proves nothing about a key."""
+        operations = {}
+        for f, change in self.by_function.items():
+            operation = change.operation(forms)
+            clear = (*NOT_FOUND, *MISMATCH_STATUSES)
+            under_faults = [response for response in faults.by_change[f] if response.status not in clear]
+            errors = [*change.ineffective, *under_faults, *meanings.unacknowledged]
+            if alike := [error for error in errors if is_listed(error, operation.lists.get("mismatch", ()))]:
+                self.left_out[f] = f"a mismatch cannot be told from a refusal: both got {quote(alike[0])}"
+                continue
+            operation.lists["missing"] = [
+                entry
+                for entry in operation.lists.get("missing", ())
+                if not any(error.matches(entry.pattern) for error in errors)
+            ]
+            meanings.add_refusals(f, operation, change.ineffective)
+            operations[f] = operation
+        return operations
 
 
 def learn_changes(
@@ -36,7 +60,7 @@ def learn_changes(
         lack: str,
     ) -> None:
         reasons = []
-        for candidate in filter(is_valid, candidates):
+        for candidate in map(requests.variation.apply, candidates):
             try:
                 if probe is None:
                     raise Unconfirmed("it cannot be tried before writes and reads work")
@@ -51,7 +75,7 @@ def learn_changes(
     known = [requests.write, requests.read]
     learn("delete", learn_delete, delete_candidates(deletions, known), deletions, _UNSAFE_DELETE)
     if probe and (delete := changes.by_function.get("delete")):
-        probe = probe.describing("delete", delete.operation)
+        probe = probe.describing("delete", delete.operation(probe.sender.forms).keys)
     others = [example for example in examples if example not in (requests.write.example, requests.read.example)]
     likely = list(filter(mentions_cas, others))
     learn("cas", learn_cas, cas_candidates(others, known), likely, "it lacks a key, an expected value or a new value")

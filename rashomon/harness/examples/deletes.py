@@ -2,21 +2,17 @@
 
 from __future__ import annotations
 
-import re
 from functools import partial
 
 from rashomon.harness.examples.candidates import Candidate
+from rashomon.harness.examples.forms import is_listed, quote
 from rashomon.harness.examples.key_probe import SAMPLES, KeyProbe, LearnedChange, Unconfirmed, successful_response
-from rashomon.harness.examples.responses import LearnedKey, may_mean_missing, quote
 from rashomon.harness.examples.sender import Attempt
-from rashomon.harness.systems.http.observed import (
-    ObservedResponse,
-    ResponsePattern,
-    pattern_of_missing_key,
-    specific_pattern,
-)
+from rashomon.harness.examples.survey import responses_of
+from rashomon.harness.history.new_responses import PresumedOutcome
+from rashomon.harness.history.response_forms import ResponseForm
+from rashomon.harness.systems.http.observed import ObservedResponse
 
-_TOMBSTONE_FIELD = re.compile(r"(?i)delete|tombstone|removed")
 _MAX_FAILURES = 2
 """A store with a bug may restore a key before it is read. Such a delete is still learned, so that a run finds the bug."""
 
@@ -26,33 +22,29 @@ def learn_delete(probe: KeyProbe, candidate: Candidate) -> LearnedChange:
     probe = probe.describing("delete", candidate.operation)
     prefix = probe.sender.new_key()
     neighbor = probe.write_key(f"{prefix}0")
-    acknowledgments, reads = _delete_keys(probe, prefix)
+    acknowledgments, read_by_key = _delete_keys(probe, prefix)
     if not probe.shows(neighbor, neighbor.value):
         raise Unconfirmed("it also deletes other keys")
-    refusals = probe.refusals("delete", lambda _: None)
-    keys = {}
-    if pattern := specific_pattern(acknowledgments, refusals, with_status=False):
-        keys["acknowledged"] = LearnedKey([pattern], "")
-    learned = LearnedChange(candidate, quote(acknowledgments[0]), keys, _learn_deleted_key(probe, reads))
     never_written = [probe.sender.new_key() for _ in range(SAMPLES)]
-    deleted = [response.key for response in acknowledgments]
-    probe = probe.describing("delete", learned.operation)
-    missing = probe.learn_missing_keys("delete", lambda: None, [never_written, deleted], refusals)
-    if missing.value:
-        keys["missing"] = missing
-    return learned
+    acknowledged = probe.sender.forms.entries(acknowledgments)
+    of_missing_keys = probe.change_missing_keys("delete", [*never_written, *read_by_key], lambda: None)
+    missing = [response for response in of_missing_keys if not is_listed(response, acknowledged)]
+    samples = {"acknowledged": acknowledgments, "missing": missing}
+    deleted = _learn_deleted_key(probe, read_by_key)
+    return LearnedChange(candidate, samples, probe.refusals("delete"), deleted)
 
 
-def _delete_keys(probe: KeyProbe, first_key: str) -> tuple[list[ObservedResponse], list[Attempt]]:
+def _delete_keys(probe: KeyProbe, first_key: str) -> tuple[list[ObservedResponse], dict[str, Attempt]]:
     """Write and delete keys. Return the responses to the deletes, and the reads that no longer got the values."""
     acknowledgments: list[ObservedResponse] = []
-    reads: list[Attempt] = []
+    reads: dict[str, Attempt] = {}
     for number in range(SAMPLES + _MAX_FAILURES):
-        written = probe.write_key(None if number else first_key)
-        response = successful_response(probe.send("delete", written.key))
-        if read := probe.read_until(written, partial(_lacks_value, written.value)):
+        sample = probe.for_sample(number)
+        written = sample.write_key(None if number else first_key, overwrites=number == 1)
+        response = successful_response(sample.send("delete", written.key))
+        if read := probe.read_until(written, partial(_lacks_value, probe, written.value)):
             acknowledgments.append(response)
-            reads.append(read)
+            reads[written.key] = read
         if len(reads) == SAMPLES:
             return acknowledgments, reads
         if number + 1 - len(reads) > _MAX_FAILURES:
@@ -60,32 +52,35 @@ def _delete_keys(probe: KeyProbe, first_key: str) -> tuple[list[ObservedResponse
     raise Unconfirmed(f"the key kept its value after {quote(response)}")
 
 
-def _tombstone_pattern(read: Attempt) -> ResponsePattern | None:
-    """Return a pattern for a response that marks its key as deleted. Such a response may still have the last value."""
-    fields = read.response.fields if read.response else {}
-    marks = {path: True for path, value in fields.items() if value is True and _TOMBSTONE_FIELD.search(path)}
-    return {"body": marks} if marks else None
-
-
-def _lacks_value(value: int, read: Attempt) -> bool:
-    if _tombstone_pattern(read):
+def _lacks_value(probe: KeyProbe, value: int, read: Attempt) -> bool:
+    if read.response is None or not probe.may_mean_missing(read.response):
+        return False
+    if not probe.sender.has_value(read):
         return True
-    if read.outcome.type == "ok":
-        return bool(read.outcome.result != value)
-    return read.response is not None and may_mean_missing(read.response)
+    # A tombstone may still have the last value, next to a flag that no existing key has.
+    usual = [ResponseForm(**pattern).fields for pattern in probe.http["operations"]["read"]["acknowledged"]]
+    flags = {path: flag for path, flag in probe.sender.forms.of(read.response).fields.items() if isinstance(flag, bool)}
+    has_new_flag = any(all(fields.get(path) is not flag for fields in usual) for path, flag in flags.items())
+    return read.outcome.result == value and has_new_flag
 
 
-def _learn_deleted_key(probe: KeyProbe, reads: list[Attempt]) -> list[LearnedKey]:
-    """Return the pattern that a read needs in order to return null for a deleted key, if it needs one."""
-    if all(read.outcome.type == "ok" and read.outcome.result is None for read in reads):
+def _is_understood(read: Attempt) -> bool:
+    return read.outcome.type == "ok" and not isinstance(read.outcome, PresumedOutcome)
+
+
+def _learn_deleted_key(probe: KeyProbe, read_by_key: dict[str, Attempt]) -> list[ObservedResponse]:
+    """Return the responses for deleted keys, unless they are those for a key that was never written."""
+    responses = responses_of(read for read in read_by_key.values() if not _is_understood(read))
+    if not responses:
         return []
-    responses = [read.response for read in reads if read.response]
     operation = probe.http["operations"]["read"]
-    pattern = _tombstone_pattern(reads[0]) or pattern_of_missing_key(responses, operation["result"])
-    if pattern:
-        probe = probe.describing("read", {**operation, "missing": [*operation.get("missing", []), pattern]})
-        written = probe.write_key()  # the pattern must not hide a value
+    patterns = [entry.pattern for entry in probe.sender.forms.entries(responses)]
+    probe = probe.describing("read", {**operation, "missing": [*operation["missing"], *patterns]})
+    written = probe.write_key()
+    if probe.shows(written, written.value):  # the patterns must not hide a value, also at its second read
         probe.send("delete", written.key)
-        if probe.shows(written, None):
-            return [LearnedKey(pattern, quote(responses[0]))]
-    raise Unconfirmed(f"a read of the deleted key got {reads[0]}, which does not say that the key is missing")
+        if probe.read_until(written, lambda read: _is_understood(read) and read.outcome.result is None):
+            return responses
+    raise Unconfirmed(
+        f"a read of the deleted key got {quote(responses[0])}, which does not say that the key is missing"
+    )

@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from rashomon.faults import timing
 from rashomon.faults.parallel import in_parallel
 from rashomon.harness.examples.candidates import Candidate
-from rashomon.harness.examples.responses import LearnedKey, may_mean_missing, quote
+from rashomon.harness.examples.forms import LearnedOperation, StoreForms, is_listed
 from rashomon.harness.examples.sender import Attempt, ExampleSender
-from rashomon.harness.systems.http.observed import ObservedResponse, specific_pattern
+from rashomon.harness.examples.survey import responses_of
+from rashomon.harness.systems.http.observed import ObservedResponse
 
-SAMPLES = 2
+SAMPLES = 3
 """The number of keys on which a request is tried, so that a pattern leaves out what varies between responses."""
 _EFFECT_SECONDS = 1.5
 _POLL_SECONDS = 0.05
@@ -35,15 +36,20 @@ class LearnedChange:
     """A delete or a compare-and-set that has worked."""
 
     candidate: Candidate
-    evidence: str
-    keys: dict[str, LearnedKey]
-    """The keys of the operation that describe its responses."""
-    deleted: list[LearnedKey] = field(default_factory=list)
+    samples: dict[str, list[ObservedResponse]]
+    """The responses for each list of the operation, other than `refused`."""
+    ineffective: list[ObservedResponse]
+    deleted: list[ObservedResponse] = field(default_factory=list)
     """The responses to the read of a deleted key, if they differ from those for a key that was never written."""
 
-    @property
-    def operation(self) -> dict[str, Any]:
-        return {**self.candidate.operation, **{name: key.value for name, key in self.keys.items()}}
+    def operation(self, forms: StoreForms) -> LearnedOperation:
+        """Return the operation without its refusals. The numbers that tell two lists apart stay constant."""
+        lists = {name: forms.entries(responses) for name, responses in self.samples.items()}
+        for name, responses in self.samples.items():
+            others = [other for kind, samples in self.samples.items() if kind != name for other in samples]
+            if any(is_listed(other, lists[name]) for other in others):
+                lists[name] = forms.entries(responses, SAMPLES)
+        return LearnedOperation(self.candidate.operation, lists)
 
 
 @dataclass(frozen=True)
@@ -59,29 +65,42 @@ class KeyProbe:
         operations = {**self.http["operations"], f: operation}
         return KeyProbe(self.sender, {**self.http, **general, "operations": operations}, self.writers)
 
+    def through(self, writer: str) -> KeyProbe:
+        return KeyProbe(self.sender, self.http, [writer])
+
+    def for_sample(self, number: int) -> KeyProbe:
+        """Return a probe for one of several samples. The replicas take turns, because their responses may differ."""
+        return self.through(self.writers[number % len(self.writers)])
+
+    def change(self, f: str, written: WrittenKey, replica: str) -> Attempt:
+        """Send a delete or a compare-and-set that should succeed."""
+        return self.send(f, written.key, [written.value, self.sender.new_value()] if f == "cas" else None, replica)
+
     def send(self, f: str, key: str, value: Any = None, replica: str | None = None) -> Attempt:
         return self.sender.send(replica or self.writers[0], self.http, f, key, value)
 
-    def write_key(self, key: str | None = None) -> WrittenKey:
+    def write_key(self, key: str | None = None, overwrites: bool = False) -> WrittenKey:
         """Write a new key, and wait until a replica returns its value. Raises `Unconfirmed`."""
         key = key or self.sender.new_key()
+        if overwrites:  # a response may have the version of the key
+            self.write_key(key)
         value = self.sender.new_value()
         attempt = self.send("write", key, value)
-        deadline = time.monotonic() + _EFFECT_SECONDS
-        while attempt.outcome.type == "ok" and time.monotonic() < deadline:
+        deadline = timing.monotonic() + _EFFECT_SECONDS
+        while attempt.outcome.type == "ok" and timing.monotonic() < deadline:
             for reader in dict.fromkeys([*self.writers, *self.sender.replicas]):
                 if self.send("read", key, replica=reader).outcome.result == value:
                     return WrittenKey(key, value, reader)
-            time.sleep(_POLL_SECONDS)
+            timing.sleep(_POLL_SECONDS)
         raise Unconfirmed(f"no key could be prepared for it: a write got {attempt}")
 
     def read_until(self, written: WrittenKey, is_awaited: Callable[[Attempt], bool]) -> Attempt | None:
         """Read a key until a read is as awaited. Return that read, or None if none comes soon."""
-        deadline = time.monotonic() + _EFFECT_SECONDS
+        deadline = timing.monotonic() + _EFFECT_SECONDS
         while not is_awaited(attempt := self.send("read", written.key, replica=written.reader)):
-            if time.monotonic() > deadline:
+            if timing.monotonic() > deadline:
                 return None
-            time.sleep(_POLL_SECONDS)
+            timing.sleep(_POLL_SECONDS)
         return attempt
 
     def shows(self, written: WrittenKey, value: int | None) -> bool:
@@ -91,12 +110,12 @@ class KeyProbe:
             is not None
         )
 
-    def refusals(self, f: str, argument: Callable[[WrittenKey], Any]) -> list[ObservedResponse]:
+    def refusals(self, f: str) -> list[ObservedResponse]:
         """Send a valid change to each replica that takes no writes, and return the responses after which nothing changed."""
 
         def refusal(replica: str) -> ObservedResponse | None:
             written = self.write_key()
-            attempt = self.send(f, written.key, argument(written), replica)
+            attempt = self.change(f, written, replica)
             is_ok = attempt.outcome.type == "ok"
             has_effect = is_ok and self.read_until(written, lambda read: read.outcome.result != written.value)
             return None if has_effect else attempt.response
@@ -104,23 +123,15 @@ class KeyProbe:
         others = [replica for replica in self.sender.replicas if replica not in self.writers]
         return [response for response in in_parallel(refusal, others) if response]
 
-    def learn_missing_keys(
-        self, f: str, argument: Callable[[], Any], groups: Sequence[Sequence[str]], others: Sequence[ObservedResponse]
-    ) -> LearnedKey:
-        """Send a change to each group of missing keys. Return patterns for the responses that are not understood yet.
+    def change_missing_keys(self, f: str, keys: Sequence[str], argument: Callable[[], Any]) -> list[ObservedResponse]:
+        """Send a change to keys that do not exist, and return the responses that can be trusted to say so."""
+        attempts = (self.for_sample(number).send(f, key, argument()) for number, key in enumerate(keys))
+        return list(filter(self.may_mean_missing, responses_of(attempts)))
 
-        The patterns match none of the `others`.
-        """
-        learned = LearnedKey([], "")
-        for keys in groups:
-            attempts = [self.send(f, key, argument()) for key in keys]
-            responses = [attempt.response for attempt in attempts if attempt.response and attempt.outcome.type != "ok"]
-            if len(responses) < len(keys) or not all(map(may_mean_missing, responses)):
-                continue
-            pattern = specific_pattern(responses, others)
-            if pattern and pattern not in learned.value:
-                learned = LearnedKey([*learned.value, pattern], learned.evidence or quote(responses[0]))
-        return learned
+    def may_mean_missing(self, response: ObservedResponse) -> bool:
+        """Return False for a server error, unless a read reports a missing key in the same way."""
+        is_like_read = any(map(response.matches, self.http["operations"]["read"]["missing"]))
+        return response.status < 300 or 400 <= response.status < 500 or is_like_read
 
 
 def successful_response(attempt: Attempt) -> ObservedResponse:

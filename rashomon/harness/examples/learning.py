@@ -6,15 +6,24 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from rashomon.harness.examples.changes import LearnedChanges, learn_changes
-from rashomon.harness.examples.curl import CurlExample
+from rashomon.harness.errors import BadInput
+from rashomon.harness.examples.adjustments import with_strongest_read, without_expiry
+from rashomon.harness.examples.changes import learn_changes
+from rashomon.harness.examples.credentials import Credentials
+from rashomon.harness.examples.example import CurlExample
+from rashomon.harness.examples.fault_trials import FaultTrials
+from rashomon.harness.examples.forms import LearnedOperation, quote
 from rashomon.harness.examples.key_probe import KeyProbe
-from rashomon.harness.examples.requests_search import RequestSearch, WorkingRequests
-from rashomon.harness.examples.responses import LearnedKey, LearnedResponses, learn_responses
-from rashomon.harness.examples.roles import LearnedRole, learn_role
+from rashomon.harness.examples.requests_search import RequestSearch
+from rashomon.harness.examples.responses import FaultResponses, ResponseMeanings, survey_until_settled
+from rashomon.harness.examples.roles import LearnedRole, RoleSearch
 from rashomon.harness.examples.sender import ExampleSender
+from rashomon.harness.history.response_forms import as_flow_yaml
 from rashomon.harness.history.values import visible
-from rashomon.harness.systems.http.observed import as_flow_yaml
+from rashomon.harness.systems.redact import learn_secrets, redact
+from rashomon.harness.text import shorten
+
+_MAX_QUOTED = 3
 
 
 @dataclass
@@ -31,6 +40,7 @@ class Lesson:
     """The service of each replica in a Compose project."""
     is_tls: bool
     deletions: list[CurlExample] = field(default_factory=list, kw_only=True)
+    credentials: Credentials = field(default_factory=Credentials, kw_only=True)
 
 
 @dataclass
@@ -42,97 +52,116 @@ class LearnedDescription:
     problems: list[str]
     """A sentence for each thing that could not be learned."""
     has_delete: bool = field(default=False, kw_only=True)
+    sent: str = field(default="", kw_only=True)
+    """A sentence that lists the requests of the experiments."""
 
 
 def learn(lesson: Lesson) -> LearnedDescription:
     """Start the cluster, and learn its API. Raises `BadInput` if no example works, or `ClusterError`."""
+    learn_secrets(credential.value for credential in lesson.credentials.known)
     sender = ExampleSender(lesson.draft, lesson.likely_ports, lesson.may_use_any_port)
+    sender.forms.names.update(lesson.host_names)
     with sender.started():
-        requests = RequestSearch(sender, lesson.examples).run()
-        responses = learn_responses(sender, requests)
-        role = (
-            learn_role(sender, lesson.examples, responses.writers, lesson.host_names) if sender.replicas[1:] else None
-        )
-        probe = None if responses.problems else KeyProbe(sender, _http(requests, responses), responses.writers)
-        changes = learn_changes(probe, requests, lesson.examples, lesson.deletions)
-    general = {"port": sender.port, **({"tls": True} if lesson.is_tls else {})}
-    lines = _description_lines(general, requests, responses, changes, role)
+        try:
+            return _experiment(sender, lesson)
+        except BadInput as error:
+            raise BadInput(redact(f"{error}. {_describe_sent(sender)}" if sender.sent else str(error))) from None
+
+
+def _experiment(sender: ExampleSender, lesson: Lesson) -> LearnedDescription:
+    forms = sender.forms
+    requests = without_expiry(sender, RequestSearch(sender, lesson.examples).run())
+    requests = with_strongest_read(sender, requests, lesson.examples)
+    survey = survey_until_settled(sender, requests.http)
+    meanings = ResponseMeanings(forms, requests.http, survey, FaultResponses())
+    probe = KeyProbe(sender, meanings.http, survey.writers)
+    changes = learn_changes(None if meanings.problems else probe, requests, lesson.examples, lesson.deletions)
+    for f, change in changes.by_function.items():
+        values = {"values": "strings"} if change.candidate.needs_strings and "values" not in probe.http else {}
+        probe = probe.describing(f, change.operation(forms).keys, **values)
+    roles = RoleSearch(sender, lesson.host_names)
+    if len(sender.replicas) > 1:
+        roles.examine(lesson.examples, meanings, survey.writers)
+    trials = FaultTrials(probe, survey)
+    if sender.can_inject_faults and not meanings.problems:
+        trials.crash(roles.leader or survey.writers[0], roles.examine_failover)
+        if len(sender.replicas) > 1:
+            trials.isolate()
+
+    meanings = ResponseMeanings(forms, requests.http, survey, trials.responses)
+    for change in changes.by_function.values():
+        meanings.read.lists["missing"] += forms.entries(change.deleted)
+    operations = {
+        "write": meanings.write,
+        "read": meanings.read,
+        **changes.operations(forms, meanings, trials.responses),
+    }
+    role = roles.role
+    described = operations | ({"role": role.operation} if role else {})
+    for operation in described.values():
+        operation.request = lesson.credentials.as_variables(operation.request)
+    general = {"port": sender.port, **({"tls": True} if lesson.is_tls else {}), **probe.http}
+    del general["operations"]
+    lines = [
+        *_description_lines(general, described, role),
+        *(_comment(problem).lstrip() for problem in meanings.problems),
+    ]
     return LearnedDescription(
         "".join(f"{line}\n" for line in lines),
-        [*_summary(requests, responses, changes, role)],
-        responses.problems,
-        has_delete="delete" in changes.by_function,
+        [f"{name:<13}{redact(text)}" for name, text in _summary(operations, changes.left_out, meanings, role)],
+        meanings.problems,
+        has_delete="delete" in operations,
+        sent=redact(_describe_sent(sender)),
     )
 
 
-def _http(requests: WorkingRequests, responses: LearnedResponses) -> dict[str, Any]:
-    """Return the `http` section with the write, the read and their responses."""
-    operations = {
-        f: operation | {name: key.value for name, key in responses.keys_by_operation[f].items()}
-        for f, operation in requests.http["operations"].items()
-    }
-    return {**requests.http, "refused": [refusal.value for refusal in responses.refused], "operations": operations}
+def _describe_sent(sender: ExampleSender) -> str:
+    return "Sent " + ", ".join(f"{request} ({count}x)" for request, count in sender.sent.items())
 
 
 def _description_lines(
-    general: dict[str, Any],
-    requests: WorkingRequests,
-    responses: LearnedResponses,
-    changes: LearnedChanges,
-    role: LearnedRole | None,
+    general: dict[str, Any], operations: dict[str, LearnedOperation], role: LearnedRole | None
 ) -> Iterator[str]:
     if role:
         yield _line(0, "leader_role", role.leader_role, role.evidence)
     yield "http:"
     yield from (_line(1, name, value) for name, value in general.items())
-    candidates = [requests.write, *(change.candidate for change in changes.by_function.values())]
-    if example := next((candidate.example for candidate in candidates if candidate.needs_strings), None):
-        yield _line(1, "values", "strings", f"the example in line {example.line} sends a string")
-    if responses.refused:
-        yield "  refused:  # the outcome of such an operation is unknown"
-        yield from (f"    - {as_flow_yaml(refusal.value)}{_comment(refusal.evidence)}" for refusal in responses.refused)
     yield "  operations:"
-    for f, operation in requests.http["operations"].items():
-        keys = responses.keys_by_operation[f]
-        if f == "read":
-            keys = _with_deleted_keys(keys, changes)
-        yield from _operation_lines(f, responses.evidence_by_operation.get(f, ""), operation, keys)
-    for f, change in changes.by_function.items():
-        yield from _operation_lines(f, change.evidence, change.candidate.operation, change.keys)
-    if role:
-        yield _line(2, "role", role.operation)
-    for problem in responses.problems:
-        yield _comment(problem).lstrip()
-
-
-def _operation_lines(f: str, evidence: str, request: dict[str, Any], keys: dict[str, LearnedKey]) -> Iterator[str]:
-    yield f"    {f}:{_comment(evidence)}"
-    yield from (_line(3, name, value) for name, value in request.items())
-    yield from (_line(3, name, key.value, key.evidence) for name, key in keys.items())
-
-
-def _with_deleted_keys(read_keys: dict[str, LearnedKey], changes: LearnedChanges) -> dict[str, LearnedKey]:
-    """Return the keys of the read, with the responses for deleted keys under `missing`."""
-    for deleted in (key for change in changes.by_function.values() for key in change.deleted):
-        missing = read_keys.get("missing", LearnedKey([], ""))
-        evidence = "; ".join(filter(None, [missing.evidence, f"after a delete, {deleted.evidence}"]))
-        read_keys = {**read_keys, "missing": LearnedKey([*missing.value, deleted.value], evidence)}
-    return read_keys
+    for f, operation in operations.items():
+        yield f"    {f}:"
+        yield from (_line(3, name, value) for name, value in operation.request.items())
+        for name, entries in operation.lists.items():
+            sample_by_pattern = {as_flow_yaml(entry.pattern): entry.sample for entry in entries}
+            if entries:
+                yield f"      {name}:"
+            yield from (
+                f"        - {pattern}{_comment(quote(sample))}" for pattern, sample in sample_by_pattern.items()
+            )
 
 
 def _summary(
-    requests: WorkingRequests, responses: LearnedResponses, changes: LearnedChanges, role: LearnedRole | None
-) -> Iterator[str]:
-    yield f"write        {requests.write.operation['request']}"
-    yield f"read         {requests.read.operation['request']}"
-    yield from (f"{f:<13}{change.candidate.operation['request']}" for f, change in changes.by_function.items())
-    yield from (f"{f:<13}left out: {reason}" for f, reason in changes.left_out.items())
-    read_keys = responses.keys_by_operation["read"]
-    if missing := read_keys.get("missing") or read_keys.get("results"):
-        yield f"missing key  {missing.evidence}"
-    yield from (f"deleted key  {key.evidence}" for change in changes.by_function.values() for key in change.deleted)
-    yield from (f"refusal      {refusal.evidence}" for refusal in responses.refused)
-    yield f"leader       {role.evidence if role else 'no example shows it, so faults cannot target the leader'}"
+    operations: dict[str, LearnedOperation],
+    left_out: dict[str, str],
+    meanings: ResponseMeanings,
+    role: LearnedRole | None,
+) -> Iterator[tuple[str, str]]:
+    """Yield the title and the text of each line."""
+    yield from ((f, _describe_request(operation.request)) for f, operation in operations.items())
+    yield from ((f, f"left out: {reason}") for f, reason in left_out.items())
+    yield from (("missing key", quote(entry.sample)) for entry in meanings.read.lists["missing"][:_MAX_QUOTED])
+    refusals = [entry for operation in (meanings.read, meanings.write) for entry in operation.lists["refused"]]
+    distinct = {entry.sample.form().shape: entry.sample for entry in refusals}
+    yield from (("refusal", quote(sample)) for sample in list(distinct.values())[:_MAX_QUOTED])
+    for f, responses in meanings.undecided.items():
+        yield from (("undecided", f"{quote(response)} to a {f}; runs try both meanings") for response in responses[:1])
+    yield from (("no effect", f"{quote(response)} to a write, which may be lost") for response in meanings.lost[:1])
+    yield "leader", role.evidence if role else "not found, so faults cannot target it"
+
+
+def _describe_request(request: dict[str, Any]) -> str:
+    headers = {name: text for name, text in request.get("headers", {}).items() if name != "Content-Type"}
+    parts = filter(None, [request.get("body"), request.get("form"), headers])
+    return " ".join([request["request"], *(shorten(as_flow_yaml(part), 120) for part in parts)])
 
 
 def _line(depth: int, name: str, value: Any, evidence: str = "") -> str:
@@ -140,4 +169,4 @@ def _line(depth: int, name: str, value: Any, evidence: str = "") -> str:
 
 
 def _comment(text: str) -> str:
-    return f"  # {visible(' '.join(text.split()))}" if text else ""
+    return f"  # {visible(' '.join(redact(text).split()))}" if text else ""

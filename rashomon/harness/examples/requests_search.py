@@ -2,173 +2,220 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
+from http import HTTPStatus
 from typing import Any
 
-from pydantic import ValidationError
-
+from rashomon.faults import timing
 from rashomon.faults.parallel import in_parallel
 from rashomon.harness.errors import BadInput
 from rashomon.harness.examples.candidates import Candidate, read_candidates, write_candidates
-from rashomon.harness.examples.curl import CurlExample
+from rashomon.harness.examples.example import CurlExample
 from rashomon.harness.examples.sender import Attempt, ExampleSender
+from rashomon.harness.examples.variations import Variation, variations_of
 from rashomon.harness.history.operation_errors import OperationError
-from rashomon.harness.systems.http.description import HttpOperation
+from rashomon.harness.systems.executables.http_operations import base64_of
 from rashomon.harness.systems.http.observed import ObservedResponse
 
 SEARCH_SECONDS = 40.0
 """The time that the cluster has to elect a leader, from when all replicas respond."""
 _HOPELESS_SECONDS = 10.0
-"""The time after which the search ends if the replicas only find fault with the requests."""
-_FIRST_CANDIDATES = 2
+"""The time after which a request counts as wrong if the replicas only find fault with it."""
 _ROUND_PAUSE_SECONDS = 0.3
 _REPLICATION_SECONDS = 1.5
 _POLL_SECONDS = 0.05
+_OVERWRITES_WITH_IDS = 8
+"""Random IDs pass for sequence numbers as long as they happen to increase."""
+_UNAVAILABLE = (HTTPStatus.BAD_GATEWAY, HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.GATEWAY_TIMEOUT)
 
 
-@dataclass
+@dataclass(frozen=True)
 class WorkingRequests:
     """A write and a read with which a key has returned the value that was written last."""
 
     write: Candidate
+    variation: Variation
     read: Candidate
-    location: dict[str, str]
-    """The keys `result`, and perhaps `result_text`."""
+    location: dict[str, Any] = field(default_factory=dict)
+    """The key `result`, and perhaps `result_text` or `result_base64`."""
+    writer: str = ""
+    reader: str = ""
 
     @property
     def http(self) -> dict[str, Any]:
         """The keys of the `http` section."""
-        operations = {"write": {**self.write.operation}, "read": {**self.read.operation, **self.location}}
-        return {**({"values": "strings"} if self.write.needs_strings else {}), "operations": operations}
+        variation = self.variation
+        http: dict[str, Any] = {"learned": True}
+        if variation.keys != "any":
+            http["keys"] = variation.keys
+        if variation.encodes_values or self.write.needs_strings:
+            http["values"] = "base64" if variation.encodes_values else "strings"
+        read = {**variation.apply(self.read).operation, **self.location}
+        return {**http, "operations": {"write": variation.apply(self.write).operation, "read": read}}
+
+    def problem_as_register(self, sender: ExampleSender) -> str | None:
+        """Return a problem unless a write replaces the value of its key, and leaves other keys alone."""
+        key = sender.new_key()
+        has_ids = any(str(value).startswith("{") for value in self.variation.replacements.values())
+        for keys in [*[[key]] * (_OVERWRITES_WITH_IDS if has_ids else 1), [key, sender.new_key()]]:
+            value_by_key = {written: sender.new_value() for written in keys}
+            for written, value in value_by_key.items():
+                attempt = sender.send(self.writer, self.http, "write", written, value)
+                if attempt.outcome.type != "ok":
+                    return f"a second write got {attempt}"
+            for written, value in reversed(value_by_key.items()):
+                if (read := self.await_value(sender, written, value)).outcome.result != value:
+                    return f"it does not replace the value of its key: after a write of {value}, a read got {read}"
+        return None
+
+    def await_value(self, sender: ExampleSender, key: str, value: int) -> Attempt:
+        """Return the first read that shows a value, or the last one that was tried."""
+        deadline = timing.monotonic() + _REPLICATION_SECONDS
+        while True:
+            read = sender.send(self.reader, self.http, "read", key)
+            if read.outcome.result == value or timing.monotonic() > deadline:
+                return read
+            timing.sleep(_POLL_SECONDS)
 
 
-def usable_writes(examples: Sequence[CurlExample]) -> list[Candidate]:
-    return list(filter(is_valid, write_candidates(examples)))
+@dataclass
+class _WriteTrial:
+    """A way to send a write, and what has come of it most recently."""
+
+    write: Candidate
+    variation: Variation
+    attempts: list[Attempt] = field(default_factory=list)
+    first_read: Attempt | None = None
+    problem: str = ""
+    """Why the write is of no use, although its status reported a success."""
+
+    @property
+    def is_unavailable(self) -> bool:
+        """Whether the replicas have not looked at the request, so that another would fare no better."""
+        return all(not attempt.response or attempt.response.status in _UNAVAILABLE for attempt in self.attempts)
+
+    @property
+    def is_rejected(self) -> bool:
+        return all(OperationError.parse(attempt.outcome.error or "").objects_to_request for attempt in self.attempts)
 
 
 class RequestSearch:
     def __init__(self, sender: ExampleSender, examples: Sequence[CurlExample]) -> None:
         self._sender = sender
         self._examples = examples
-        self._writes = usable_writes(examples)
-        self._deadline = time.monotonic() + SEARCH_SECONDS
-        self._attempts_by_write: dict[int, list[Attempt]] = {}
-        """The latest attempts of each candidate, by its position."""
-        self._problem_by_write: dict[int, str] = {}
-        """Why a candidate that was acknowledged is of no use."""
+        writes = write_candidates(examples)
+        self._trials = [_WriteTrial(write, variation) for write in writes for variation in variations_of(write)]
+        self._began = timing.monotonic()
+
+    @property
+    def _seconds(self) -> float:
+        return timing.monotonic() - self._began
 
     def run(self) -> WorkingRequests:
-        """Try the candidates until a pair works. The likely ones are repeated most, because the cluster may still be starting.
+        """Try the candidates until a pair works. Raises `BadInput` with the responses if none does.
 
-        Raises `BadInput` with the responses if none works.
+        The cluster may still be electing its leader, so each round begins with the likeliest write. Other examples wait until
+        that one has had its time.
         """
-        limit = _FIRST_CANDIDATES
-        began = time.monotonic()
-        while time.monotonic() < self._deadline:
+        likeliest = self._trials[0]
+        limit = 1
+        while self._seconds < SEARCH_SECONDS:
             if death := self._sender.check_replicas():
                 raise BadInput(death)
-            for position in range(min(limit, len(self._writes))):
-                if time.monotonic() < self._deadline and (found := self._try(position)):
-                    return self._most_likely(found, position)
-            if limit >= len(self._writes) and self._is_hopeless() and time.monotonic() - began > _HOPELESS_SECONDS:
-                break
-            limit *= 2
-            time.sleep(_ROUND_PAUSE_SECONDS)
+            has_waited = self._seconds > (_HOPELESS_SECONDS if likeliest.is_rejected else SEARCH_SECONDS / 2)
+            own = [trial for trial in self._trials if trial.write.example is likeliest.write.example]
+            others = [trial for trial in self._trials if trial not in own] if has_waited else []
+            trials = [likeliest, *others, *own[1:]][:limit] if likeliest.attempts else [likeliest]
+            for trial in trials:
+                if self._seconds < SEARCH_SECONDS and (found := self._try(trial)):
+                    return self._most_likely(found, trial)
+                if likeliest.is_unavailable:
+                    break
+            else:
+                if has_waited and len(trials) == len(self._trials) and self._is_hopeless():
+                    break
+                limit *= 2
+            timing.sleep(_ROUND_PAUSE_SECONDS)
         raise BadInput(self._describe_failure())
 
-    def _most_likely(self, found: WorkingRequests, position: int) -> WorkingRequests:
-        """Try the likelier candidates again, because they may only have come before the election."""
-        in_time = (earlier for earlier in range(position) if time.monotonic() < self._deadline)
-        return next(filter(None, map(self._try, in_time)), found)
+    def _most_likely(self, found: WorkingRequests, trial: _WriteTrial) -> WorkingRequests:
+        """Try the likelier ways again, because they may only have come before the election."""
+        likelier = self._trials[: self._trials.index(trial)]
+        retried = [other for other in likelier if other.write is trial.write or other is self._trials[0]]
+        found = next(filter(None, map(self._try, retried)), found)
+        if found.variation.replacements:
+            usual_keys = replace(found, variation=found.variation._replace(keys="any"))
+            return found if usual_keys.problem_as_register(self._sender) else usual_keys
+        return found
 
-    def _try(self, position: int) -> WorkingRequests | None:
+    def _try(self, trial: _WriteTrial) -> WorkingRequests | None:
         sender = self._sender
-        write = self._writes[position]
-        trial = WorkingRequests(write, write, {})
+        http = WorkingRequests(trial.write, trial.variation, trial.write).http
         key_by_replica = {replica: sender.new_key() for replica in sender.replicas}
         value = sender.new_value()
-        attempts = in_parallel(
-            lambda replica: sender.send(replica, trial.http, "write", key_by_replica[replica], value), sender.replicas
+        trial.attempts = in_parallel(
+            lambda replica: sender.send(replica, http, "write", key_by_replica[replica], value), sender.replicas
         )
-        self._attempts_by_write[position] = attempts
-        keys = {
-            attempt.replica: key_by_replica[attempt.replica] for attempt in attempts if attempt.outcome.type == "ok"
-        }
-        if not keys:
+        writers = [attempt.replica for attempt in trial.attempts if attempt.outcome.type == "ok"]
+        if not writers:
             return None
-        time.sleep(_ROUND_PAUSE_SECONDS)
-        self._problem_by_write.pop(position, None)
-        for found, writer, reader in self._reads_that_show(position, keys, value):
-            if (problem := self._problem_as_register(found, writer, reader, keys[writer])) is None:
+        # A store that applies its writes late gets more time in later rounds.
+        is_repeated = trial is self._trials[0] and trial.first_read
+        timing.sleep(_REPLICATION_SECONDS if is_repeated else _ROUND_PAUSE_SECONDS)
+        trial.first_read = None
+        for found in self._reads_that_show(trial, {writer: key_by_replica[writer] for writer in writers}, value):
+            trial.problem = found.problem_as_register(sender) or ""
+            if not trial.problem:
                 return found
-            self._problem_by_write[position] = problem
         return None
 
     def _reads_that_show(
-        self, position: int, keys: dict[str, str], value: int
-    ) -> Iterator[tuple[WorkingRequests, str, str]]:
-        """Yield each read that shows a value, with the replica that took the write and the replica that served the read."""
-        write = self._writes[position]
-        for read in filter(is_valid, read_candidates(self._examples, write)):
-            for writer, key in keys.items():
-                # A replica that forwards writes may not serve reads.
-                for reader in dict.fromkeys([writer, *self._sender.replicas]):
-                    if time.monotonic() > self._deadline:
-                        return
-                    attempt = self._sender.send(reader, WorkingRequests(write, read, {}).http, "read", key)
-                    if (
-                        attempt.outcome.type == "ok"
-                        and attempt.response
-                        and (place := _locate(attempt.response, value, write))
-                    ):
-                        yield WorkingRequests(write, read, place), writer, reader
-                        break
-                    problem = f"no read shows its value. `{read.operation['request']}` got {attempt}"
-                    self._problem_by_write.setdefault(position, problem)
-                else:
-                    continue
-                break
-
-    def _problem_as_register(self, found: WorkingRequests, writer: str, reader: str, key: str) -> str | None:
-        """Return a problem unless a second write replaces the value of its key, and leaves other keys alone."""
-        sender = self._sender
-        value_by_key = {key: sender.new_value(), sender.new_key(): sender.new_value()}
-        for written_key, value in value_by_key.items():
-            attempt = sender.send(writer, found.http, "write", written_key, value)
-            if attempt.outcome.type != "ok":
-                return f"a second write got {attempt}"
-        deadline = time.monotonic() + _REPLICATION_SECONDS
-        for written_key, value in reversed(value_by_key.items()):
-            while (attempt := sender.send(reader, found.http, "read", written_key)).outcome.result != value:
-                if time.monotonic() > deadline:
-                    return f"it does not replace the value of its key: after a write of {value}, a read got {attempt}"
-                time.sleep(_POLL_SECONDS)
-        return None
+        self, trial: _WriteTrial, key_by_writer: dict[str, str], value: int
+    ) -> Iterator[WorkingRequests]:
+        # A replica that forwards writes may not serve reads.
+        pairs = [
+            (writer, reader) for writer in key_by_writer for reader in dict.fromkeys([writer, *self._sender.replicas])
+        ]
+        for read in read_candidates(self._examples, trial.write):
+            requests = WorkingRequests(trial.write, trial.variation, read)
+            for writer, reader in pairs:
+                if self._seconds > SEARCH_SECONDS and trial.first_read:
+                    return
+                attempt = self._sender.send(reader, requests.http, "read", key_by_writer[writer])
+                trial.first_read = trial.first_read or attempt
+                if attempt.outcome.type == "ok" and (location := _locate(attempt.response, value, trial.write)):
+                    yield replace(requests, location=location, writer=writer, reader=reader)
+                    break
 
     def _is_hopeless(self) -> bool:
         """Return whether no response suggests a cluster that is still starting."""
-        attempts = self._attempts_by_write.get(0, [])
-        errors = [OperationError.parse(attempt.outcome.error or "") for attempt in attempts]
-        return all(error.objects_to_request and "leader" not in error.message.lower() for error in errors)
+        likeliest = self._trials[0]
+        return likeliest.is_rejected and not any("leader" in str(attempt).lower() for attempt in likeliest.attempts)
 
     def _describe_failure(self) -> str:
-        position = min(self._problem_by_write, default=0)
-        write = self._writes[position]
-        attempts = self._attempts_by_write.get(position, [])
-        responses = "; ".join(
-            {str(attempt).partition(": ")[2]: str(attempt) for attempt in reversed(attempts)}.values()
-        )
+        trial = next((trial for trial in self._trials if trial.problem), self._trials[0])
+        write = trial.write
+        by_response = {str(attempt).partition(": ")[2]: str(attempt) for attempt in reversed(trial.attempts)}
+        responses = "; ".join(by_response.values())
         start = (
             f"`{write.operation['request']}` (line {write.example.line}) on port {self._sender.port} got {responses}"
         )
-        if position in self._problem_by_write:
-            return f"{start}, but {self._problem_by_write[position]}. Add an example that reads the key, as plain text or JSON"
-        statuses = {attempt.response.status for attempt in attempts if attempt.response}
+        if trial.problem:
+            return f"{start}, but {trial.problem}. Add an example that overwrites a key"
+        if trial.first_read and str(trial.first_read).partition(": ")[2] not in by_response:
+            read = read_candidates(self._examples, write)[0]
+            advice = "Add an example that reads the key, as plain text or JSON"
+            if read.example is not write.example:
+                advice = f"Check that the cluster has a leader, and that line {read.example.line} reads such a key"
+            return (
+                f"{start}, but no read shows its value. `{read.operation['request']}` got {trial.first_read}. {advice}"
+            )
+        statuses = {attempt.response.status for attempt in trial.attempts if attempt.response}
         if statuses & {401, 403} and self._is_hopeless():
             return (
-                f"{start}. The store needs a login: add a valid token to the examples, or describe `http.login` by hand"
+                f"{start}. The store needs a login: send a valid token from the environment, as in "
+                '`-H "Authorization: Bearer $API_TOKEN"`, or describe `http.login` by hand'
             )
         if self._is_hopeless():
             return f"{start}. The examples may be for another version or port: correct them, or use --port"
@@ -178,20 +225,16 @@ class RequestSearch:
         )
 
 
-def is_valid(candidate: Candidate) -> bool:
-    try:
-        return HttpOperation.model_validate(candidate.operation).placeholders <= {"key", "value", "old", "new"}
-    except ValidationError:
-        return False
-
-
-def _locate(response: ObservedResponse, value: int, write: Candidate) -> dict[str, str] | None:
+def _locate(response: ObservedResponse | None, value: int, write: Candidate) -> dict[str, Any] | None:
     """Return the keys of an operation that select a value in a response, or None if the response lacks the value."""
-    paths = [path for path, content in response.fields.items() if str(value) in str(content)]
-    if not paths:
+    if response is None:
         return None
-    path = min(paths, key=lambda path: (str(response.fields[path]) != str(value), len(path)))
-    content = response.fields[path]
-    text = str(content).replace(str(value), "{value}").replace(response.key, "{key}").strip()
-    needs_text = isinstance(content, str) and not (text == "{value}" and write.needs_strings)
+    fields = response.fields
+    paths = [path for path, content in fields.items() if str(value) in str(content)]
+    if not paths:
+        encoded = (path for path, content in fields.items() if path and content == base64_of(str(value)))
+        return next(({"result": path, "result_base64": True} for path in encoded), None)
+    path = min(paths, key=lambda path: (str(fields[path]) != str(value), len(path)))
+    text = str(fields[path]).replace(str(value), "{value}").replace(response.key, "{key}").strip()
+    needs_text = isinstance(fields[path], str) and not (text == "{value}" and write.needs_strings)
     return {"result": path, "result_text": text} if needs_text else {"result": path}

@@ -1,210 +1,242 @@
-"""Finds out by experiment how the replicas report a success, a refusal and a missing key."""
+"""Decides which responses of the experiments report a success, a missing key and a refusal.
+
+Only the healthy cluster teaches successes and missing keys. Faults teach refusals. A response that may be either a refusal or
+the symptom of a bug is not listed, so that runs read it in both ways.
+"""
 
 from __future__ import annotations
 
-import re
-import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from http import HTTPStatus
 from typing import Any
 
-from rashomon.faults.parallel import in_parallel
-from rashomon.harness.examples.requests_search import WorkingRequests
-from rashomon.harness.examples.sender import Attempt, ExampleSender
-from rashomon.harness.systems.http.observed import (
-    ObservedResponse,
-    distinguishing_pattern,
-    pattern_of_missing_key,
-    strict_pattern,
+from rashomon.faults import timing
+from rashomon.harness.errors import BadInput
+from rashomon.harness.examples.forms import (
+    LearnedOperation,
+    ListedResponse,
+    StoreForms,
+    is_listed,
+    quote,
+    with_samples,
 )
+from rashomon.harness.examples.sender import ExampleSender
+from rashomon.harness.examples.survey import Survey, responses_of, take_survey
+from rashomon.harness.history.operation_errors import OperationError
+from rashomon.harness.history.response_forms import ResponseForm
+from rashomon.harness.systems.http.observed import ObservedResponse
+from rashomon.harness.systems.http.refusals import FormDifference, refusal_patterns
 
 _SETTLING_SECONDS = 15.0
 """The time that the other replicas have to join and to catch up, after one has served a write and a read."""
-_REPLICATION_SECONDS = 1.0
-_POLL_SECONDS = 0.05
-_SAYS_MISSING = re.compile(
-    r"(?i)not.?found|no.?such|exist|missing|(unknown|no|invalid).?(key|value)|empty|deleted|gone|tombstone"
-)
-_UNKNOWN_MISSING_KEY = "Cannot tell how the store says that a key does not exist"
+_PAUSE_SECONDS = 0.5
+_VERSIONS = 3
+"""Two numbers may be the codes for a creation and an overwrite. Three are a counter."""
+NOT_FOUND = (HTTPStatus.NOT_FOUND, HTTPStatus.GONE)
 
 
 @dataclass
-class LearnedKey:
-    """The value of a key of the description, and the response behind it."""
+class FaultResponses:
+    """The responses of replicas that were cut off, had lost a peer, or had just restarted."""
 
-    value: Any
-    evidence: str
-
-
-@dataclass
-class LearnedResponses:
-    refused: list[LearnedKey] = field(default_factory=list)
-    keys_by_operation: dict[str, dict[str, LearnedKey]] = field(default_factory=lambda: {"write": {}, "read": {}})
-    evidence_by_operation: dict[str, str] = field(default_factory=dict)
-    """A successful response to `write`, and one to `read`."""
-    writers: list[str] = field(default_factory=list)
-    """The replicas whose writes take effect."""
-    problems: list[str] = field(default_factory=list)
-    """A sentence for each thing that could not be learned."""
+    by_change: dict[str, list[ObservedResponse]] = field(default_factory=lambda: {"write": [], "delete": [], "cas": []})
+    failed_reads: list[ObservedResponse] = field(default_factory=list)
+    """The responses without a value for an existing key."""
+    reads_after_restart: list[ObservedResponse] = field(default_factory=list)
+    """The same from the restarted replica, which may have lost the key."""
 
 
-@dataclass
-class _Survey:
-    """The responses of all replicas in one round of writes and reads."""
+def survey_until_settled(sender: ExampleSender, http: dict[str, Any]) -> Survey:
+    """Survey the replicas until two surveys agree and leave no doubt, or the cluster has had time to settle.
 
-    acknowledgments: list[ObservedResponse] = field(default_factory=list)
-    values: list[ObservedResponse] = field(default_factory=list)
-    missing: list[Attempt] = field(default_factory=list)
-    """The reads of keys that were never written, on the replicas that serve reads."""
-    ineffective_writes: list[Attempt] = field(default_factory=list)
-    failed_reads: list[Attempt] = field(default_factory=list)
-    """The reads that did not return the value of an existing key."""
-
-
-def learn_responses(sender: ExampleSender, requests: WorkingRequests) -> LearnedResponses:
-    """Survey the replicas, until their responses can be told apart or the cluster has had time to settle."""
-    deadline = time.monotonic() + _SETTLING_SECONDS
+    Raises `BadInput` if no write takes effect any more.
+    """
+    deadline = timing.monotonic() + _SETTLING_SECONDS
+    first = previous = take_survey(sender, http, sender.replicas, _VERSIONS)
     while True:
-        learned = _interpret(_survey(sender, requests.http), requests)
-        if not learned.problems or time.monotonic() > deadline:
-            return learned
-        time.sleep(_REPLICATION_SECONDS)
+        timing.sleep(_PAUSE_SECONDS)
+        oldest = [write for write in first.effective_writes if write.version == 1]
+        latest = take_survey(sender, http, sender.replicas, _VERSIONS, oldest)
+        both = previous + latest
+        is_late = timing.monotonic() > deadline
+        if latest.effective_writes:
+            sender.forms.learn_names([*both.acknowledgments, *responses_of(both.ineffective_writes), *both.values])
+            is_stable = previous.statuses == latest.statuses
+            if is_late or (is_stable and not ResponseMeanings(sender.forms, http, both, FaultResponses()).problems):
+                return both
+        elif is_late:
+            raise BadInput(f"the store stopped accepting writes ({latest.ineffective_writes[0]}): repeat the command")
+        previous = latest
 
 
-def _survey(sender: ExampleSender, http: dict[str, Any]) -> _Survey:
-    value_by_key: dict[str, int] = {}
+class ResponseMeanings:
+    """The write and the read with their lists of responses."""
 
-    def write_to(replica: str) -> list[tuple[str, Attempt]]:
-        """Write two keys, and overwrite the second, which may get another response."""
-        attempts = []
-        first_key, second_key = sender.new_key(), sender.new_key()
-        for key in (first_key, second_key, second_key):
-            value_by_key[key] = sender.new_value()
-            attempts.append((key, sender.send(replica, http, "write", key, value_by_key[key])))
-            if attempts[-1][1].response is None:
-                break
-        return attempts
+    def __init__(self, forms: StoreForms, http: dict[str, Any], survey: Survey, faults: FaultResponses) -> None:
+        self._forms = forms
+        self._general = http
+        self._survey = survey
+        self._faults = faults
+        self._failed_reads = [*responses_of(survey.failed_reads), *faults.failed_reads]
+        self.problems: list[str] = []
+        """A sentence for each thing that must be changed before a run."""
+        self.undecided: dict[str, list[ObservedResponse]] = {}
+        """The responses to each operation whose status suggests a result, but that no list has."""
+        ineffective = responses_of(survey.ineffective_writes)
+        acknowledged = forms.entries(self._acknowledgments(), _VERSIONS)
+        self.unacknowledged = [
+            response for response in (*ineffective, *faults.by_change["write"]) if not is_listed(response, acknowledged)
+        ]
+        self.lost = [response for response in ineffective if is_listed(response, acknowledged)]
+        """The acknowledgments after which no replica returned the value."""
+        self._missing = self._learn_missing_key()
+        self.write = LearnedOperation(http["operations"]["write"], {"acknowledged": acknowledged})
+        self.add_refusals("write", self.write, ineffective)
+        values = forms.entries(survey.values)
+        self.read = LearnedOperation(http["operations"]["read"], {"acknowledged": values, "missing": self._missing})
+        self._add_refusals_of_reads()
+        self._check_cluster()
 
-    def read_from(replica: str) -> dict[str, Attempt]:
-        deadline = time.monotonic() + _REPLICATION_SECONDS
-        attempts: dict[str, Attempt] = {}
-        while True:
-            for key in acknowledged:
-                if key not in attempts or attempts[key].outcome.result != value_by_key[key]:
-                    attempts[key] = sender.send(replica, http, "read", key)
-                    if attempts[key].response is None:
-                        return attempts
-            if time.monotonic() > deadline or all(
-                attempts[key].outcome.result == value_by_key[key] for key in attempts
-            ):
-                return attempts
-            time.sleep(_POLL_SECONDS)
+    @property
+    def http(self) -> dict[str, Any]:
+        return {**self._general, "operations": {"write": self.write.keys, "read": self.read.keys}}
 
-    writes = [write for attempts in in_parallel(write_to, sender.replicas) for write in attempts]
-    acknowledged = {key for key, attempt in writes if attempt.outcome.type == "ok"}
-    reads = [read for attempts in in_parallel(read_from, sender.replicas) for read in attempts.items()]
-    existing = {key for key, attempt in reads if attempt.outcome.result == value_by_key[key]}
-    survey = _Survey()
-    for key, attempt in writes:
-        if key in existing and attempt.outcome.type == "ok" and attempt.response:
-            survey.acknowledgments.append(attempt.response)
-        else:
-            survey.ineffective_writes.append(attempt)
-    for key, attempt in reads:
-        if attempt.outcome.result == value_by_key[key] and attempt.response:
-            survey.values.append(attempt.response)
-        elif key in existing:
-            survey.failed_reads.append(attempt)
-    readers = dict.fromkeys(response.replica for response in survey.values)
-    survey.missing = [sender.send(replica, http, "read", sender.new_key()) for replica in readers for _ in range(2)]
-    return survey
+    def _acknowledgments(self) -> list[ObservedResponse]:
+        """Return the responses to effective writes, except those that deny another. A refused write can still take effect."""
+        writes = [(write.version, write.attempt.response) for write in self._survey.effective_writes]
+        forms = [(version, response, self._forms.of(response)) for version, response in writes if response]
 
+        def denies_another(version: int, form: ResponseForm) -> bool:
+            differences = (FormDifference(form, other) for alike, _, other in forms if alike == version)
+            return any(difference.negates and difference.denies(False) for difference in differences)
 
-def _interpret(survey: _Survey, requests: WorkingRequests) -> LearnedResponses:
-    learned = LearnedResponses(writers=sorted({response.replica for response in survey.acknowledgments}))
-    if not survey.acknowledgments:
-        learned.problems.append(f"The store stopped accepting writes: {survey.ineffective_writes[0]}")
-        return learned
-    path = requests.location["result"]
-    for f, responses in (("write", survey.acknowledgments), ("read", survey.values)):
-        learned.evidence_by_operation[f] = quote(responses[0])
-        pattern = strict_pattern(responses, without=path if f == "read" else None)
-        if pattern:
-            learned.keys_by_operation[f]["acknowledged"] = LearnedKey([pattern], "")
-    missing = _learn_missing_key(survey, path, learned)
-    failed_reads = [attempt for attempt in survey.failed_reads if not (attempt.response and missing(attempt.response))]
-    accepted = [*survey.acknowledgments, *survey.values, *_responses(survey.missing)]
-    for attempts in (survey.ineffective_writes, failed_reads):
-        _learn_refusals(attempts, accepted, learned)
-    return learned
+        undisputed = [response for version, response, form in forms if not denies_another(version, form)]
+        return undisputed or self._survey.acknowledgments
 
+    def _is_also_for_writes(self, read: ObservedResponse) -> bool:
+        return self._forms.of(read).shape in self._forms.shapes(self.unacknowledged)
 
-def _learn_missing_key(survey: _Survey, path: str, learned: LearnedResponses) -> Callable[[ObservedResponse], bool]:
-    """Learn how a replica says that a key does not exist. Return the test for such a response."""
-    # A replica that forwards the read may turn the leader's response into another error.
-    responses = list(filter(may_mean_missing, _responses(survey.missing)))
-    responses = [response for response in responses if response.status == responses[0].status]
-    pattern = pattern_of_missing_key(responses, path) if responses else None
-    if not pattern:
-        learned.problems.append(f"{_UNKNOWN_MISSING_KEY}: {survey.missing[0]}")
-        return lambda _: False
-    first = responses[0]
-    read_keys = learned.keys_by_operation["read"]
-    others = (*_responses(survey.failed_reads), *survey.values)
-    if alike := next((response for response in others if response.matches(pattern)), None):
-        learned.problems.append(
-            f"{_UNKNOWN_MISSING_KEY}, because a key that exists gets the same response from {quote(alike)}. The replicas "
-            "may not have formed a cluster, or only the leader may serve reads"
-        )
-    elif pattern in ({"status": first.status}, {"status": first.status, "body": {"": ""}}):
-        read_keys["results"] = LearnedKey({first.status: None}, quote(first))
-    elif "acknowledged" in read_keys or not all(map(_returns_null, survey.missing)):
-        read_keys["missing"] = LearnedKey([pattern], quote(first))
-    return lambda response: response.matches(pattern)
+    # ---- missing keys
 
-
-def may_mean_missing(response: ObservedResponse) -> bool:
-    """Return whether a response can be trusted to mean no such key. Other errors may also have other causes."""
-    return (
-        response.status < 300
-        or response.status in (HTTPStatus.NOT_FOUND, HTTPStatus.GONE)
-        or _SAYS_MISSING.search(str(response)) is not None
-    )
-
-
-def _learn_refusals(
-    attempts: Sequence[Attempt], accepted: Sequence[ObservedResponse], learned: LearnedResponses
-) -> None:
-    """Learn patterns for the responses of operations that had no effect, or that returned no value."""
-    for attempt in attempts:
-        response = attempt.response
-        if response is None:
-            if "timed out" not in str(attempt).lower():  # a follower may wait for a leader that it will never reach
-                learned.problems.append(f"A replica does not respond: {attempt}")
-                return
-            continue
-        if any(response.matches(known.value) for known in learned.refused):
-            continue
-        alike = [other for other in _responses(attempts) if other.status == response.status]
-        pattern = distinguishing_pattern(alike, accepted) or distinguishing_pattern([response], accepted)
-        if pattern is None and attempt.outcome.type == "ok":
-            learned.problems.append(
-                f"An operation had no effect, or missed a value, although its response looks like a success: "
-                f"{quote(response)}. If that is no refusal, the store loses writes, or has not formed a cluster"
+    def _learn_missing_key(self) -> list[ListedResponse]:
+        responses = responses_of(self._survey.missing)
+        # A replica that forwards the read may turn the leader's response into another error.
+        entries = self._forms.entries(list(filter(_suggests_result, responses)) or responses)
+        ambiguous = [read for read in self._failed_reads if is_listed(read, entries) and self._may_be_error(read)]
+        entries = [entry for entry in entries if not any(read.matches(entry.pattern) for read in ambiguous)]
+        if ambiguous and not entries:
+            self.problems.append(
+                "Cannot tell how the store says that a key does not exist, because a key that exists gets the same response "
+                f"from {quote(ambiguous[0])}. Make the store respond differently to a missing key, or check that its "
+                "replicas have formed a cluster"
             )
-            return
-        if pattern is not None:
-            learned.refused.append(LearnedKey(pattern, quote(response)))
+        elif not entries:
+            self.problems.append(
+                f"The read of a missing key got {self._survey.missing[0]}. Make the store respond to it"
+            )
+        return entries
+
+    def _may_be_error(self, read: ObservedResponse) -> bool:
+        """Return whether the response for a missing key, which an existing key has got, may also stand for an error."""
+        if not _suggests_result(read) or self._is_also_for_writes(read):
+            return True
+        is_explicit = read.status in NOT_FOUND and bool(read.body)
+        never_serves = read.replica not in self._survey.readers and read not in self._faults.failed_reads
+        return never_serves and not is_explicit
+
+    # ---- refusals
+
+    def add_refusals(self, f: str, operation: LearnedOperation, ineffective: Sequence[ObservedResponse]) -> None:
+        """Add `refused` to a change. `ineffective` has its responses on the healthy cluster after which nothing changed."""
+        listed = [entry for entries in operation.lists.values() for entry in entries]
+        successes = [ResponseForm(**entry.pattern) for entry in operation.lists["acknowledged"]]
+        under_faults = [response for response in self._faults.by_change[f] if _suggests_result(response)]
+        unlisted = [response for response in (*ineffective, *under_faults) if not is_listed(response, listed)]
+        refusals = [response for response in unlisted if self._refuses(response, successes, response in ineffective)]
+        patterns = refusal_patterns(
+            list(map(self._forms.of, refusals)),
+            successes[0],
+            [*(entry.sample for entry in listed), *self._resembling(unlisted, refusals, successes)],
+        )
+        operation.lists["refused"] = with_samples(patterns, refusals)
+        self.undecided[f] = [response for response in unlisted if not is_listed(response, operation.lists["refused"])]
+
+    def _resembling(
+        self, responses: Sequence[ObservedResponse], refusals: Sequence[ObservedResponse], successes: list[ResponseForm]
+    ) -> list[ObservedResponse]:
+        """Return the responses that would be no refusals even on a healthy cluster. No pattern may match them."""
+        others = (response for response in responses if response not in refusals)
+        return [response for response in others if not self._refuses(response, successes, is_healthy=True)]
+
+    def _refuses(self, response: ObservedResponse, successes: Sequence[ResponseForm], is_healthy: bool) -> bool:
+        if response.status >= 300:
+            return True
+        form = self._forms.of(response)
+        differences = [FormDifference(form, success) for success in successes]
+        reads = [*self._failed_reads, *self._faults.reads_after_restart]
+        is_also_for_reads = form.shape in self._forms.shapes(reads) or any(
+            self._marks_missing_keys(condition) for condition in differences[0].conditions()
+        )
+        return all(difference.denies(is_healthy, is_also_for_reads) for difference in differences)
+
+    def _marks_missing_keys(self, condition: dict[str, Any]) -> bool:
+        """Return whether a field with some value tells all missing keys from all existing ones, as `status: error` may."""
+        missing = responses_of(self._survey.missing)
+        is_in_values = any(response.matches(condition) for response in self._survey.values)
+        return bool(missing) and all(response.matches(condition) for response in missing) and not is_in_values
+
+    def _add_refusals_of_reads(self) -> None:
+        missing = responses_of(self._survey.missing)
+        telling = {*NOT_FOUND, *range(200, 300), *(response.status for response in missing if response.status < 500)}
+        healthy = responses_of(self._survey.failed_reads)
+        failed = [read for read in self._failed_reads if read.status in telling or read in healthy]
+        unlisted = [read for read in failed if not is_listed(read, self._missing)]
+        errors = [read for read in unlisted if read.status not in telling]
+        refusals = [read for read in unlisted if read.status in telling and self._refuses_read(read)]
+        accepted = [*self._survey.values, *missing]
+        # A wider pattern would also match the new response of a replica that has lost its data.
+        patterns = refusal_patterns(list(map(self._forms.of, refusals)), None, accepted)
+        patterns += refusal_patterns(list(map(self._forms.of, errors)), self._forms.of(accepted[0]), accepted)
+        refused = self.read.lists["refused"] = with_samples(patterns, unlisted)
+        self.undecided["read"] = [
+            read
+            for read in (*unlisted, *self._faults.reads_after_restart)
+            if read.status in telling and not is_listed(read, [*refused, *self._missing])
+        ]
+
+    def _refuses_read(self, read: ObservedResponse) -> bool:
+        if self._is_also_for_writes(read) and is_listed(read, self.write.lists["refused"]):
+            return True
+        form = self._forms.of(read)
+        never_serves = read.replica not in self._survey.readers and read not in self._faults.failed_reads
+        for missing in (ResponseForm(**entry.pattern) for entry in self._missing if entry.sample.status == read.status):
+            difference = FormDifference(form, missing)
+            if difference.only_adds:
+                return never_serves
+            if difference.keeps_wording or (form.shape == missing.shape and not difference.has_other_code):
+                return False
+        values = self._forms.merged(self._survey.values)
+        return read.status >= 300 or all(FormDifference(form, value).denies(True) for value in values)
+
+    # ---- the cluster
+
+    def _check_cluster(self) -> None:
+        survey = self._survey
+        for attempt in (*survey.ineffective_writes, *survey.failed_reads):
+            # A follower may wait for a leader that it will never reach.
+            is_silent = attempt.response is None and not OperationError.parse(attempt.outcome.error or "").is_timeout
+            if is_silent and attempt.replica not in (*survey.readers, *survey.writers):
+                self.problems.append(f"A replica does not respond: {attempt}. Check its port and its log")
+                return
+        is_replicated = any(reader != write.attempt.replica for reader, write in survey.served)
+        lacking = [read for read in responses_of(survey.failed_reads) if is_listed(read, self._missing)]
+        if lacking and not is_replicated:
+            self.problems.append(
+                f"No replica returned a value that was written through another: {quote(lacking[0])}. Check that the "
+                "replicas have formed a cluster. If they have, a run will report this as a violation"
+            )
 
 
-def _returns_null(attempt: Attempt) -> bool:
-    return attempt.outcome.type == "ok" and attempt.outcome.result is None
-
-
-def _responses(attempts: Sequence[Attempt]) -> list[ObservedResponse]:
-    return [attempt.response for attempt in attempts if attempt.response]
-
-
-def quote(response: ObservedResponse) -> str:
-    return f"{response.replica}: {response}"
+def _suggests_result(response: ObservedResponse) -> bool:
+    return response.status < 300 or response.status in NOT_FOUND

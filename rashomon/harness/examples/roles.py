@@ -1,62 +1,180 @@
-"""Finds out whether the response to an example shows which replica is the leader."""
+"""Finds out which replica is the leader, and a request that shows it."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from statistics import median
+from typing import Any, NamedTuple
 
+from rashomon.faults import timing
 from rashomon.faults.parallel import in_parallel
-from rashomon.harness.examples.candidates import Candidate, status_candidates
-from rashomon.harness.examples.curl import CurlExample
-from rashomon.harness.examples.requests_search import is_valid
-from rashomon.harness.examples.sender import ExampleSender
+from rashomon.harness.examples.candidates import status_candidates
+from rashomon.harness.examples.example import CurlExample
+from rashomon.harness.examples.forms import LearnedOperation, ListedResponse, is_listed, quote
+from rashomon.harness.examples.responses import ResponseMeanings
+from rashomon.harness.examples.sender import Attempt, ExampleSender
+from rashomon.harness.examples.survey import responses_of
+from rashomon.harness.history.response_forms import ResponseForm
 from rashomon.harness.systems.http.observed import ObservedResponse
+from rashomon.harness.systems.place import PING_SECONDS
 
-_LEADER = re.compile(r"(?i)(state)?_?(leader|master|primary)")
 _ABOUT_LEADER = re.compile(r"(?i)lead|master|primary")
+"""Matches the fields that are tried first, and that are trusted where no experiment can decide."""
 _IP_ADDRESS = re.compile(r"(?!127\.|0\.)\b\d+\.\d+\.\d+\.\d+")
+_ROUNDS = 7
+"""The number of keys that only the leader must take. In a sharded store, each key has another owner."""
+_RESULT_KEYS = ("result", "result_text", "result_base64")
 
 
 @dataclass
 class LearnedRole:
-    operation: dict[str, Any]
+    operation: LearnedOperation
     leader_role: Any
     evidence: str
 
 
-@dataclass
-class _RoleField:
+class _RoleField(NamedTuple):
+    """A field that singles out one replica."""
+
     path: str
     leader: str
     leader_role: Any
 
+    @property
+    def is_named_so(self) -> bool:
+        is_own_role = isinstance(self.leader_role, str) and "$ME" not in self.leader_role
+        return _ABOUT_LEADER.search(self.leader_role if is_own_role else self.path or "leader") is not None
 
-def learn_role(
-    sender: ExampleSender, examples: Sequence[CurlExample], writers: Sequence[str], host_names: Sequence[str]
-) -> LearnedRole | None:
-    """Return the first request that singles out one of the `writers` as the leader, or None.
+    def marks(self, response: ObservedResponse) -> bool:
+        role = self.leader_role
+        expected = role[int(response.replica[1:]) - 1] if isinstance(role, list) else role
+        reported = str(response.fields.get(self.path)).strip()
+        return reported.lower() == str(expected).replace("$ME", response.replica).lower()
 
-    `host_names` has the names by which the replicas know each other, unless these are `n1`, `n2`, and so on.
-    """
-    for candidate in filter(is_valid, status_candidates(examples)):
-        responses = _ask_all(sender, candidate)
-        if len(responses) < len(sender.replicas):
-            continue
+
+@dataclass
+class _RoleGuess:
+    request: dict[str, Any]
+    field: _RoleField
+    response: ObservedResponse
+    is_trusted: bool
+
+    @property
+    def role(self) -> LearnedRole:
+        text = {"result_text": "{value}"} if isinstance(self.response.body, str) else {}
+        operation = LearnedOperation({**self.request, "result": self.field.path, **text})
+        evidence = f"{self.field.leader}: {self.response.about(self.field.path)}"
+        return LearnedRole(operation, self.field.leader_role, evidence)
+
+
+class RoleSearch:
+    """Looks for a field that singles out the replica that takes writes, or else for a request that the others turn down."""
+
+    def __init__(self, sender: ExampleSender, host_names: Sequence[str]) -> None:
+        """`host_names` has the names by which the replicas know each other, unless these are `n1`, `n2`, and so on."""
+        self._sender = sender
+        self._host_names = host_names
+        self._guesses: list[_RoleGuess] = []
+        self._by_acceptance: LearnedRole | None = None
+        self.leader: str | None = None
+        """The replica that is most likely to be the leader."""
+
+    def examine(self, examples: Sequence[CurlExample], meanings: ResponseMeanings, writers: Sequence[str]) -> None:
+        """Examine the healthy cluster."""
+        requests = [candidate.operation for candidate in status_candidates(examples)]
+        earlier = [guess.field for request in requests for guess in self._guesses_from(request)]
+        self._find_sole_acceptor(meanings, meanings.write, "acknowledged")
+        if self.leader:  # a read disturbs the store less than a write
+            self._find_sole_acceptor(meanings, meanings.read, "missing")
+        leaders = [self.leader] if self.leader else writers
+        # The writes in between have changed the fields that only count them.
+        guesses = [guess for request in requests for guess in self._guesses_from(request) if guess.field in earlier]
+        self._guesses = [guess for guess in guesses if guess.field.leader in leaders]
+        self._guesses.sort(key=lambda guess: (not guess.field.is_named_so, not guess.is_trusted))
+        if self._guesses:
+            self.leader = self._guesses[0].field.leader
+
+    def examine_failover(self, writers: Sequence[str]) -> None:
+        """Examine the cluster while `leader` is down. If the others take writes, the role must have moved to one of them."""
+        for guess in self._guesses:
+            if guess.field.leader != self.leader or guess.field.is_named_so:
+                continue
+            if writers:
+                responses = _ask_all(self._sender, guess.request).values()
+                marked = [response.replica for response in responses if guess.field.marks(response)]
+                guess.is_trusted = len(marked) == 1 and marked[0] in writers
+            else:
+                guess.is_trusted = not _is_number(guess.field.leader_role)
+
+    @property
+    def role(self) -> LearnedRole | None:
+        return next((guess.role for guess in self._guesses if guess.is_trusted), self._by_acceptance)
+
+    def _guesses_from(self, request: dict[str, Any]) -> Iterator[_RoleGuess]:
+        responses = _ask_all(self._sender, request)
+        if len(responses) < len(self._sender.replicas):
+            return
         fields = {replica: response.fields for replica, response in responses.items()}
-        for found in (*_own_roles(fields), *_leader_names(fields, host_names)):
-            if found.leader in writers:
-                response = responses[found.leader]
-                # The body may be plain text.
-                text = {"result_text": "{value}"} if isinstance(response.body, str) else {}
-                operation = {**candidate.operation, "result": found.path, **text}
-                return LearnedRole(operation, found.leader_role, f"{found.leader}: {response.about(found.path)}")
-    return None
+        for found in (*_own_roles(fields), *_leader_names(fields, self._host_names)):
+            is_trusted = found.is_named_so or (found.leader == self.leader and not _is_number(found.leader_role))
+            yield _RoleGuess(request, found, responses[found.leader], is_trusted)
+
+    def _find_sole_acceptor(self, meanings: ResponseMeanings, operation: LearnedOperation, success: str) -> None:
+        """Send an operation as `role`, which follows no redirects. Note the replica that alone serves it, if there is one."""
+        entries = operation.lists[success]
+        request = {name: part for name, part in operation.request.items() if name not in _RESULT_KEYS}
+        http = {**meanings.http, "operations": {"role": LearnedOperation(request, {"acknowledged": entries}).keys}}
+        leader = self.leader
+        seconds = []
+        for _ in range(_ROUNDS):
+            began = timing.monotonic()
+            attempts = self._send_to_all(http)
+            seconds.append(timing.monotonic() - began)
+            accepting = [attempt.replica for attempt in attempts if attempt.outcome.result is True]
+            refusals = responses_of(attempt for attempt in attempts if attempt.outcome.result is False)
+            refusals = [
+                other for other in refusals if other.status >= 300 or is_listed(other, operation.lists["refused"])
+            ]
+            if len(accepting) != 1 or len(refusals) < len(attempts) - 1 or leader not in (None, *accepting):
+                return
+            leader = accepting[0]
+        self.leader = leader
+        if median(seconds) < PING_SECONDS / 2:
+            role = LearnedOperation(request, {"acknowledged": [_widest(entry, refusals) for entry in entries]})
+            self._by_acceptance = LearnedRole(
+                role, True, f"only {leader} serves {request['request']}; {quote(refusals[0])}"
+            )
+
+    def _send_to_all(self, http: dict[str, Any]) -> list[Attempt]:
+        sender = self._sender
+        key = sender.new_key()
+        return in_parallel(lambda replica: sender.send(replica, http, "role", key, sender.new_value()), sender.replicas)
 
 
-def _ask_all(sender: ExampleSender, candidate: Candidate) -> dict[str, ObservedResponse]:
-    http = {"operations": {"role": candidate.operation}}
+def _widest(entry: ListedResponse, refusals: Sequence[ObservedResponse]) -> ListedResponse:
+    """Return an entry that also fits another leader, because a run cannot begin until it has found one."""
+    form = ResponseForm(**entry.pattern)
+    for path in form.numbers:
+        wider = form.varying_at([path])
+        if not any(refusal.matches(wider.pattern) for refusal in refusals):
+            form = wider
+    by_status = entry._replace(pattern={"status": form.status})
+    return (
+        entry._replace(pattern=form.pattern)
+        if any(is_listed(refusal, [by_status]) for refusal in refusals)
+        else by_status
+    )
+
+
+def _is_number(role: Any) -> bool:
+    """Return whether a role may instead be a count, such as that of the votes."""
+    return isinstance(role, str) and role.isdecimal()
+
+
+def _ask_all(sender: ExampleSender, request: dict[str, Any]) -> dict[str, ObservedResponse]:
+    http = {"learned": True, "operations": {"role": request}}
     attempts = in_parallel(lambda replica: sender.send(replica, http, "role"), sender.replicas)
     return {
         attempt.replica: attempt.response for attempt in attempts if attempt.response and attempt.outcome.type == "ok"
@@ -75,15 +193,15 @@ def _columns(fields: Mapping[str, Mapping[str, Any]]) -> Iterator[tuple[str, dic
 
 
 def _own_roles(fields: Mapping[str, Mapping[str, Any]]) -> Iterator[_RoleField]:
-    """Yield the fields in which exactly one replica says that it leads."""
+    """Yield the fields in which one replica has a word, a flag or a digit of its own, and the others agree."""
     for path, values in _columns(fields):
-        leaders = [
-            replica
-            for replica, value in values.items()
-            if _LEADER.fullmatch(str(value)) or (value is True and (not path or _ABOUT_LEADER.search(path)))
-        ]
-        if len(leaders) == 1:
-            yield _RoleField(path, leaders[0], values[leaders[0]])
+        for replica, value in values.items():
+            others = {other for name, other in values.items() if name != replica}
+            if value is None or value in others or not re.fullmatch(r"\d|[^\d$]+", str(value)):
+                continue
+            found = _RoleField(path, replica, value if value is True or isinstance(value, str) else str(value).lower())
+            if len(others) == 1 or found.is_named_so:
+                yield found
 
 
 def _leader_names(fields: Mapping[str, Mapping[str, Any]], host_names: Sequence[str]) -> Iterator[_RoleField]:
@@ -92,7 +210,8 @@ def _leader_names(fields: Mapping[str, Mapping[str, Any]], host_names: Sequence[
     columns = dict(_columns(fields))
     for path, values in columns.items():
         named = values[replicas[0]]
-        if (path and not _ABOUT_LEADER.search(path)) or any(value != named for value in values.values()):
+        may_be_counter = str(named).isdecimal() and path and not _ABOUT_LEADER.search(path)
+        if may_be_counter or any(value != named for value in values.values()):
             continue
         if type(named) not in (str, int) or _IP_ADDRESS.search(str(named)):  # the next cluster has other addresses
             continue

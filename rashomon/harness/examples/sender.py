@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import secrets
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from itertools import count
 from typing import Any, NamedTuple
 
+from rashomon.faults.cluster import CLEAR, CLIENT, ClusterError, Condition, Mode, all_links
 from rashomon.faults.parallel import in_parallel
 from rashomon.harness.clusters.kinds import make_cluster
+from rashomon.harness.examples.forms import StoreForms
 from rashomon.harness.systems.client import RequestId
-from rashomon.harness.systems.executables.http_operations import LAST_RESPONSE
+from rashomon.harness.systems.executables.http_operations import LAST_RESPONSE, base64_of
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.external_client import ExternalClient
 from rashomon.harness.systems.external_loader import load_external_system
@@ -60,13 +63,42 @@ class ExampleSender:
         self._may_use_any_port = may_use_any_port
         self._port_by_replica = {replica: ports[0] for replica, ports in self._likely_ports.items()}
         self._numbers = count(_FIRST_VALUE)
+        self._run = secrets.token_hex(8)
+        self._sent: list[str] = []
+        self.forms = StoreForms()
 
     @contextmanager
     def started(self) -> Iterator[None]:
         """Start the cluster, and wait until each replica responds to HTTP. Raises `ClusterError`."""
         with self._cluster:
-            self._cluster.begin_run(secrets.token_hex(8), seed=0)
+            self._cluster.begin_run(self._run, seed=0)
             yield
+
+    @property
+    def can_inject_faults(self) -> bool:
+        return not self._system.is_attached
+
+    @contextmanager
+    def cut_off(self, replicas: Sequence[str], mode: Mode) -> Iterator[None]:
+        """Cut each of the replicas off from all others, but not from the clients."""
+        links = [link for link in all_links(self.replicas) if link.source != CLIENT and set(link) & set(replicas)]
+        self._cluster.network.apply(dict.fromkeys(links, Condition(mode)))
+        yield
+        self._cluster.network.apply(dict.fromkeys(links, CLEAR))
+
+    @contextmanager
+    def killed(self, replica: str) -> Iterator[None]:
+        """Kill a replica, and restart it afterwards without waiting for it."""
+        self._cluster.kill(replica)
+        yield
+        self._system.has_port = lambda _: True
+        with suppress(ClusterError):  # a run will report that the replica cannot start
+            self._cluster.restart(replica)
+
+    @property
+    def sent(self) -> Counter[str]:
+        """How often each request was sent, by its method and path."""
+        return Counter(self._sent)
 
     @property
     def port(self) -> int | list[int]:
@@ -77,8 +109,15 @@ class ExampleSender:
         """Return an unused key of the form that workloads use."""
         return f"{self._system.key_prefix}k{next(self._numbers) % 100_000}.0"
 
-    def new_value(self) -> int:
-        return next(self._numbers)
+    def new_value(self, extra_digits: int = 0) -> int:
+        value = str(next(self._numbers)).ljust(len(str(_FIRST_VALUE)) + extra_digits, "0")
+        self.forms.values.append(value)
+        self.forms.names.add(base64_of(value))
+        return int(value)
+
+    def has_value(self, read: Attempt) -> bool:
+        """Return whether a read has returned any value that was written, even an old one."""
+        return str(read.outcome.result) in self.forms.values
 
     def check_replicas(self) -> str | None:
         """Look for the ports again, because a replica may open them in any order. Return why a replica has ended, or None."""
@@ -87,6 +126,7 @@ class ExampleSender:
 
     def send(self, replica: str, http: Mapping[str, Any], f: str, key: str = "", value: Any = None) -> Attempt:
         """Send the operation `f` of an `http` section, whose `port` is filled in."""
+        self._sent.append(http["operations"][f]["request"])
         request = RequestId("examples", next(self._numbers))
         with closing(self._client({**http, "port": self.port})) as client:
             try:
@@ -118,4 +158,4 @@ class ExampleSender:
     def _client(self, http: Mapping[str, Any]) -> ExternalClient:
         assert self._system.http and self._system.socket_path
         options = HttpDescription.model_validate({"tls": self._system.http.tls, **http}).for_client()
-        return ExternalClient(self._system.socket_path, options=options)
+        return ExternalClient(self._system.socket_path, options=options, run=self._run)

@@ -2,39 +2,36 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from functools import partial
 from http import HTTPStatus
 
 from rashomon.harness.examples.candidates import Candidate
+from rashomon.harness.examples.forms import is_listed, quote
 from rashomon.harness.examples.key_probe import SAMPLES, KeyProbe, LearnedChange, Unconfirmed, successful_response
-from rashomon.harness.examples.responses import LearnedKey, quote
-from rashomon.harness.systems.http.observed import ObservedResponse, specific_pattern
+from rashomon.harness.history.new_responses import PresumedOutcome
+from rashomon.harness.systems.http.observed import ObservedResponse
 
-_MISMATCH_STATUSES = (HTTPStatus.CONFLICT, HTTPStatus.PRECONDITION_FAILED)
+MISMATCH_STATUSES = (HTTPStatus.CONFLICT, HTTPStatus.PRECONDITION_FAILED)
 """The statuses that need no body to mean a mismatch."""
 
 
 def learn_cas(probe: KeyProbe, candidate: Candidate) -> LearnedChange:
     """Return the description of a compare-and-set. Raises `Unconfirmed`."""
-    values = {"values": "strings"} if candidate.needs_strings else {}
+    values = {"values": "strings"} if candidate.needs_strings and "values" not in probe.http else {}
     probe = probe.describing("cas", {**candidate.operation, "mismatch": [{"status": 412}]}, **values)
     mismatches, acknowledgments = _swap_values(probe)
-    refusals = probe.refusals("cas", lambda written: [written.value, probe.sender.new_value()])
-    mismatch = specific_pattern(mismatches, [*acknowledgments, *refusals])
-    acknowledged = specific_pattern(acknowledgments, [*mismatches, *refusals], with_status=False)
-    if not mismatch or (mismatch.keys() == {"status"} and mismatch["status"] not in _MISMATCH_STATUSES):
+    forms = probe.sender.forms
+    missing_keys = [key for group in _groups_of_missing_keys(probe) for key in group]
+    of_missing_keys = probe.change_missing_keys("cas", missing_keys, partial(_unused_values, probe))
+    mismatches += [response for response in of_missing_keys if not is_listed(response, forms.entries(acknowledgments))]
+    learned = LearnedChange(candidate, {"acknowledged": acknowledgments, "mismatch": mismatches}, probe.refusals("cas"))
+    operation = learned.operation(forms)
+    is_bare_error = mismatches[0].status not in MISMATCH_STATUSES and mismatches[0].body == ""
+    others = [*acknowledgments, *learned.ineffective]
+    if is_bare_error or any(is_listed(response, operation.lists["mismatch"]) for response in others):
         raise Unconfirmed(f"a mismatch cannot be told from other outcomes: it got {quote(mismatches[0])}")
-    keys = {"acknowledged": LearnedKey([acknowledged], "")} if acknowledged else {}
-    keys["mismatch"] = LearnedKey([mismatch], quote(mismatches[0]))
-    learned = LearnedChange(candidate, quote(acknowledgments[0]), keys)
-    probe = probe.describing("cas", learned.operation)
-    missing = probe.learn_missing_keys(
-        "cas", partial(_unused_values, probe), _groups_of_missing_keys(probe), [*acknowledgments, *refusals]
-    )
-    keys["mismatch"] = replace(keys["mismatch"], value=[mismatch, *missing.value])
-    if not _compares_null(probe.describing("cas", learned.operation)):
-        keys["compares_null"] = LearnedKey(False, "null does not stand for a missing key")
+    if not _compares_null(probe.describing("cas", operation.keys)):
+        learned.candidate = candidate._replace(operation={**candidate.operation, "compares_null": False})
     return learned
 
 
@@ -46,11 +43,12 @@ def _swap_values(probe: KeyProbe) -> tuple[list[ObservedResponse], list[Observed
     """Expect a wrong value of a key, and then the right one. Return the responses to each kind of request."""
     mismatches = []
     acknowledgments = []
-    for _ in range(SAMPLES):
-        written = probe.write_key()
-        wrong = probe.send("cas", written.key, _unused_values(probe))
+    for number in range(SAMPLES):
+        sample = probe.for_sample(number)
+        written = sample.write_key(overwrites=number == 1)
+        wrong = sample.send("cas", written.key, _unused_values(probe))
         new = probe.sender.new_value()
-        right = successful_response(probe.send("cas", written.key, [written.value, new]))
+        right = successful_response(sample.send("cas", written.key, [written.value, new]))
         if wrong.response is None:
             raise Unconfirmed(f"a mismatch got {wrong}")
         if str(wrong.response) == str(right):
@@ -76,7 +74,8 @@ def _compares_null(probe: KeyProbe) -> bool:
     """Return whether a compare-and-set that expects null succeeds exactly if the key is missing."""
 
     def swaps(key: str) -> object:
-        return probe.send("cas", key, [None, probe.sender.new_value()]).outcome.result
+        outcome = probe.send("cas", key, [None, probe.sender.new_value()]).outcome
+        return None if isinstance(outcome, PresumedOutcome) else outcome.result
 
     missing = [group[0] for group in _groups_of_missing_keys(probe)]
     return all(swaps(key) is True for key in missing) and swaps(probe.write_key().key) is False

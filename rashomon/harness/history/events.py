@@ -16,6 +16,7 @@ of the harness loses nothing. A client operation consists of two events, an invo
 | `replica` | the replica that received the request, or the last one if the operation was retried |
 | `attempts` | how many times the operation was sent, if more than once |
 | `resent_without_id` | true if a change was sent again after an unknown outcome, and its request has no request ID |
+| `new_response` | in an `ok` event: the response, if a learned description does not list its form |
 
 A nemesis event has the process `nemesis`, and its `f` is `inject` or `heal`. All events of one fault have the same `number`::
 

@@ -7,11 +7,22 @@ work in older versions of Python.
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 KEY = "{key}"
 """The part of a path that stands for the key of the operation."""
+ANY = "<any>"
+ID = "<id>"
+ITEMS = "<items>"
+NUMBER = "<number>"
+VALUE = "<value>"
+WORD = "<word>"
+TOKEN = r"[\w.:/@+=-]"
+"""Matches a character of a name, an address or a time."""
+WILDCARD = re.compile(f"({'|'.join(map(re.escape, (KEY, ANY, ID, ITEMS, NUMBER, VALUE, WORD)))})")
+_REGEX_BY_WILDCARD = {ANY: ".*", VALUE: ".+", WORD: r"\S+", NUMBER: r"[\d.]+", ID: rf"(?={TOKEN}*\d){TOKEN}+"}
 
 
 def as_text(body: Any) -> str:
@@ -46,4 +57,37 @@ def matches(pattern: Mapping[str, Any], status: int, body: Any, location: str, k
         and pattern["location"] in location
         and (not pattern["text"] or pattern["text"] in as_text(body))
         and all(value in values_of(path) for path, value in pattern["body"].items())
+        and is_like(pattern.get("like", ANY), body, key or "")
     )
+
+
+def is_like(like: Any, body: Any, key: str) -> bool:
+    """Return whether a body has exactly the fields of `like`, and the same values except where `like` has a wildcard."""
+    if isinstance(like, dict):
+        fields = {key if name == KEY else str(name): part for name, part in like.items()}
+        has_same_fields = isinstance(body, dict) and fields.keys() == body.keys()
+        return has_same_fields and all(is_like(part, body[name], key) for name, part in fields.items())
+    if isinstance(like, list):
+        has_same_length = isinstance(body, list) and len(like) == len(body)
+        return has_same_length and all(is_like(part, body[index], key) for index, part in enumerate(like))
+    if not isinstance(like, str):
+        return bool(like == body) and isinstance(like, bool) == isinstance(body, bool)
+    if like == ANY:
+        return True
+    if like == NUMBER:
+        return is_count(body)
+    if like == ITEMS:
+        return isinstance(body, (dict, list)) and bool(body)
+    if like == VALUE:
+        return may_be_value(body, key)
+    parts = (_REGEX_BY_WILDCARD.get(part) or re.escape(part.replace(KEY, key)) for part in WILDCARD.split(like.strip()))
+    return isinstance(body, str) and re.fullmatch("".join(parts), body.strip(), re.DOTALL) is not None
+
+
+def is_count(value: Any) -> bool:
+    return type(value) in (int, float) and value >= 0
+
+
+def may_be_value(result: Any, key: str) -> bool:
+    """Return whether a workload may have written a value. Its strings contain a long number, unlike an error message."""
+    return re.search(r"^\s*[1-9]\d*\s*$|\d{7}", as_text(result).replace(key, "")) is not None

@@ -24,7 +24,9 @@ _SINGLE_REPLICA_HINT = (
     "This check starts a single replica, with $COUNT = 1 and $REPLICAS = n1. If your replica waits for peers, make its scripts "
     "handle this case: `if [ $COUNT = 1 ]; then exec my-server --single; fi`"
 )
-_REJECTED_HINT = "Keys contain dots, as in `k5.0`: if the system does not allow that, encode them in a client class."
+_REJECTED_HINT = (
+    "Keys contain dots, as in `k5.0`: if the system forbids that, set `http.keys`, or encode them in a client class."
+)
 _SLOW_START_HINT = "If the cluster only needs more time to elect a leader, add a `leader_role` or a `ready` script."
 
 

@@ -19,18 +19,16 @@ from rashomon.faults.parallel import in_parallel
 from rashomon.harness.campaign.defaults import functions_of
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.engine.monitor import role_of
+from rashomon.harness.history.new_responses import PresumedOutcome
 from rashomon.harness.history.operation_errors import OperationError
+from rashomon.harness.history.response_forms import as_flow_yaml, merge_forms
 from rashomon.harness.runs.client_probes import REPLICATION_TIMEOUT_SECONDS, write_and_read_among
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.client import Connections, RequestId
 from rashomon.harness.systems.executables.clients import PROBE_KEY
 from rashomon.harness.systems.executables.http_operations import LAST_RESPONSE
-from rashomon.harness.systems.http.observed import (
-    ObservedResponse,
-    as_flow_yaml,
-    distinguishing_pattern,
-    pattern_of_missing_key,
-)
+from rashomon.harness.systems.http.observed import ObservedResponse
+from rashomon.harness.systems.http.refusals import FormDifference, refusal_patterns
 from rashomon.harness.text import join_names
 from rashomon.harness.workloads import WORKLOADS, workloads_with_operation
 from rashomon.node.protocol import Outcome
@@ -69,7 +67,7 @@ def find_misunderstanding(cluster: RealCluster, spec: RunSpec, interrupt: thread
         probe.read_back(writes, replicas)
         if any(write.results for write in writes) or time.monotonic() > deadline or interrupt.wait(_PAUSE_SECONDS):
             break
-    problem = _describe_refusals(writes)
+    problem = _describe_refusals(writes, functions[0])
     if functions[0] == "write":  # other reads return collections or sums
         problem = problem or _describe_strings(writes) or probe.describe_missing_key(writes)
     return problem
@@ -130,8 +128,7 @@ class _MeaningProbe:
     def describe_missing_key(self, writes: Sequence[_ProbeWrite]) -> str | None:
         """Return a message if a read over HTTP finds a value under a key that was never written."""
         replica = next((write.replica for write in writes if write.results and write.response), None)
-        http = self._cluster.system.http
-        if replica is None or http is None:
+        if replica is None:
             return None
         key = f"{PROBE_KEY}-0"
         with closing(self._cluster.connect(self._timeout_seconds)) as connections:
@@ -141,15 +138,14 @@ class _MeaningProbe:
             response = self._last_response(connections, replica, key)
         if response is None or any(str(write.value) in str(response) for write in writes):
             return None  # the store mixes up keys
-        pattern = pattern_of_missing_key([response], http.operations[self._read].result or "")
         problem = f"a read of a key that was never written returned {json.dumps(outcome.result):.60}, from `{response}`"
-        if not pattern:
-            return f"{problem}. `result` must select null for a missing key"
-        return f"{problem}. If that means no such key, add this to `read`: missing: {as_flow_yaml([pattern])}"
+        return f"{problem}. If that means no such key, add this to `read`: missing: {as_flow_yaml([response.form().pattern])}"
 
     def _send(self, connections: Connections, replica: str, f: str, key: str, value: int | None = None) -> Outcome:
         request = RequestId("meaning", next(self._numbers))
-        return connections.send(replica, {"f": f, "key": key, "value": value}, request)
+        outcome = connections.send(replica, {"f": f, "key": key, "value": value}, request)
+        # A run reads such a response in both ways, so it cannot be misunderstood.
+        return Outcome.info("a response of a new form") if isinstance(outcome, PresumedOutcome) else outcome
 
     def _last_response(self, connections: Connections, replica: str, key: str) -> ObservedResponse | None:
         if self._cluster.system.http is None:
@@ -158,22 +154,27 @@ class _MeaningProbe:
         return ObservedResponse(replica, **response) if response else None
 
 
-def _describe_refusals(writes: Sequence[_ProbeWrite]) -> str | None:
+def _describe_refusals(writes: Sequence[_ProbeWrite], f: str) -> str | None:
     """Return a message if the writes through some replicas have no effect, and get another response than those that do."""
     effective = [write.response for write in writes if write.response and write.results]
     working = {response.replica for response in effective}
     ineffective = [write.response for write in writes if write.response and write.replica not in working]
     if not (effective and ineffective):
         return None
-    first_replica = [response for response in ineffective if response.replica == ineffective[0].replica]
-    pattern = distinguishing_pattern(ineffective, effective) or distinguishing_pattern(first_replica, effective)
-    if pattern is None:
+    values = [str(write.value) for write in writes]
+    successes = merge_forms([response.form(values) for response in effective])
+    forms = [response.form(values) for response in ineffective]
+    shapes = {success.shape for success in successes}
+    forms = [form for form in forms if form.shape not in shapes or FormDifference(form, successes[0]).denies(True)]
+    patterns = refusal_patterns(forms, successes[0], effective)
+    ineffective = [response for response in ineffective if any(map(response.matches, patterns))]
+    if not ineffective:
         return None
-    refusing = sorted({response.replica for response in ineffective if response.matches(pattern)})
+    refusing = sorted({response.replica for response in ineffective})
     return (
         f"writes to {join_names(refusing)} count as acknowledged, but never take effect. {refusing[0]} responded "
         f"`{ineffective[0]}`, whereas {effective[0].replica} responded `{effective[0]}`. If the first response is a refusal, "
-        f"add this to `http`: refused: {as_flow_yaml([pattern])}"
+        f"add this to `{f}`: refused: {as_flow_yaml(patterns)}"
     )
 
 

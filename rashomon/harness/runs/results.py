@@ -23,7 +23,7 @@ from rashomon.harness.campaign.unsent_operations import describe_unsent_operatio
 from rashomon.harness.checkers.checker import run_checker
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.availability import Availability
-from rashomon.harness.checkers.run.conditions import UNDECLARED_MODEL, Circumstances, decide
+from rashomon.harness.checkers.run.conditions import RESPONSES_UNDERSTOOD, UNDECLARED_MODEL, Circumstances, decide
 from rashomon.harness.checkers.run.error_counts import ErrorCount, count_errors
 from rashomon.harness.checkers.run.liveness import Liveness
 from rashomon.harness.checkers.run.operation_evidence import has_declarations
@@ -155,6 +155,7 @@ class RunRecord:
         anomalies = anomalies_of(self.checks, spec.expected_anomalies) if verdict == "violation" else []
         statistics = {check.checker: check.statistics for check in self.checks}
         liveness, availability = statistics.get(Liveness.name, {}), statistics.get(Availability.name, self.availability)
+        doubts = [check.sentence for check in self.checks if check.unmet == RESPONSES_UNDERSTOOD]
         return RunResult(
             directory=self.directory,
             campaign=spec.campaign,
@@ -197,7 +198,7 @@ class RunRecord:
             findings_total=sum(len(check.findings) for check in self.checks),
             faults=count_faults(self.injections),
             audit=self.audit,
-            notes=self.notes,
+            notes=[*self.notes, *(doubts if verdict == "violation" else ())],
             replay=shlex.join(["rashomon", "check" if spec.interactive else "replay", str(self.directory)]),
             replayable=self.replayable,
             divergence=self.divergence,

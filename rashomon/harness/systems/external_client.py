@@ -11,10 +11,13 @@ from pathlib import Path
 from typing import Any, Literal
 
 from rashomon.harness.files import short_socket_path
+from rashomon.harness.history.new_responses import NEW_RESPONSE, PresumedOutcome
 from rashomon.harness.history.operation_errors import BACKLOG_FULL, ENDED, OVERRUN
 from rashomon.harness.history.operations import TRANSACTION
+from rashomon.harness.history.response_patterns import as_text, may_be_value
 from rashomon.harness.systems.client import Client, RequestId
-from rashomon.harness.systems.executables.http_operations import STEP
+from rashomon.harness.systems.executables.http_operations import STEP, base64_of
+from rashomon.harness.systems.http.observed import ObservedResponse
 from rashomon.harness.systems.redact import learn_secrets, redact
 from rashomon.harness.workloads import workloads_with_operation
 from rashomon.harness.workloads.workload import Workload
@@ -60,8 +63,22 @@ class OperationFormat:
             result = response["ok"]
             for workload in _workloads_of(operation):
                 result = workload.without_run_suffix(operation, result, self._run_suffix)
-            return Outcome.ok(result)
+            return (
+                _presumed(operation, result, **response[NEW_RESPONSE])
+                if NEW_RESPONSE in response
+                else Outcome.ok(result)
+            )
         return Outcome.fail(response["fail"]) if "fail" in response else Outcome.info(response["info"])
+
+
+def _presumed(operation: Operation, result: Any, read_as: str, **fields: Any) -> PresumedOutcome:
+    response = ObservedResponse("", **fields)
+    arguments = operation["value"] if operation["f"] == "cas" else [operation.get("value")]
+    values = [as_text(value) for value in (*arguments, result) if may_be_value(value, response.key)]
+    form = response.form(values, [base64_of(value) for value in values])
+    outcome = PresumedOutcome("ok", result)
+    outcome.response = {"text": str(response), "status": form.status, "like": form.like, "read_as": read_as}
+    return outcome
 
 
 def _workloads_of(operation: Operation) -> Sequence[type[Workload]]:
@@ -163,4 +180,7 @@ def parse_response(line: bytes) -> dict[str, Any]:
     """Parse a response of the client process. An error message is redacted and truncated."""
     response = json.loads(line)
     learn_secrets(response.pop("secrets", ()))
-    return {key: value if key == "ok" else redact(value)[:_MAX_ERROR_LENGTH] for key, value in response.items()}
+    return {
+        key: value if key in ("ok", NEW_RESPONSE) else redact(value)[:_MAX_ERROR_LENGTH]
+        for key, value in response.items()
+    }

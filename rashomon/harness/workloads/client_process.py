@@ -33,6 +33,7 @@ from typing import Any, NamedTuple, TypeVar
 
 from rashomon.faults.randomness import rng_for
 from rashomon.harness.history.events import RESENT_WITHOUT_ID, Event
+from rashomon.harness.history.new_responses import NEW_RESPONSE, PresumedOutcome
 from rashomon.harness.history.operation_errors import is_connect_failure
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.spec.run import ClientsSpec
@@ -422,6 +423,8 @@ class ClientProcess(ABC):
             completion["error"] = outcome.error
         elif outcome.result is not None or operation["f"] == "read":
             completion["result"] = outcome.result
+        if isinstance(result.outcome, PresumedOutcome):
+            completion[NEW_RESPONSE] = result.outcome.response
         if result.attempts > 1:
             completion["attempts"] = result.attempts
         lacks_id = result.was_resent and operation["f"] in context.functions_without_request_id

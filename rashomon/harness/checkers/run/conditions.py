@@ -10,6 +10,7 @@ evidence. Every entry point gets its verdict through this module.
     WAITED_FOR_DATA      the run did not stop waiting for missing data                      `unconfirmed_losses.py`
     FIX_EXERCISED        in a replay, the operations that proved the finding succeeded      `engine/required_operations.py`
     STAYED_INSIDE        no connection to an outside server was blocked; findings need it too    `runs/real.py`
+    RESPONSES_UNDERSTOOD the verdict does not depend on a response of a new form            `readings.py`
     TEST_SOUND           the run was complete, a fault took effect, and the client passed its check
 
 A history that does not come from a run needs only the first condition.
@@ -45,6 +46,7 @@ CAUGHT_UP: Final = "the replicas caught up"
 WAITED_FOR_DATA: Final = "missing data was awaited"
 FIX_EXERCISED: Final = "the replay exercised the fix"
 STAYED_INSIDE: Final = "the project needed no outside server"
+RESPONSES_UNDERSTOOD: Final = "the responses were understood"
 TEST_SOUND: Final = "the test itself was sound"
 
 UNREADABLE_KEY, REPLICA_BEHIND, LOST_WRITE = "unreadable key", "replica behind", "lost write"
@@ -206,9 +208,9 @@ class RunVerdict(NamedTuple):
     """The condition that is not met, or None if the checkers alone decide the verdict."""
 
 
-def causes_first(check: CheckResult) -> tuple[bool, bool]:
+def causes_first(check: CheckResult) -> tuple[bool, ...]:
     """The sort key for `unknown` results. If the operations did not work, or did not resume, that causes the other doubts."""
-    return check.unmet != OPERATIONS_WORKED, check.checker != _LIVENESS
+    return check.unmet != RESPONSES_UNDERSTOOD, check.unmet != OPERATIONS_WORKED, check.checker != _LIVENESS
 
 
 def decide(checks: Sequence[CheckResult], circumstances: Circumstances) -> RunVerdict:

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.checkers.run.conditions import STAYED_INSIDE, Circumstances, decide
+from rashomon.harness.checkers.run.conditions import RESPONSES_UNDERSTOOD, STAYED_INSIDE, Circumstances, decide
 from rashomon.harness.history.values import single_line
 
 
@@ -25,11 +25,11 @@ def stored_circumstances(directory: Path) -> Circumstances:
 def with_stored_conditions(result: CheckResult, directory: Path) -> CheckResult:
     """Return the result of checking a run's history with any model. It is not `valid` if the run missed a condition."""
     stored = _stored_results(directory)
-    is_blocked = stored.get("unmet") == STAYED_INSIDE
-    if result.verdict != "valid" and not is_blocked:
+    doubts_findings = stored.get("unmet") in (STAYED_INSIDE, RESPONSES_UNDERSTOOD)
+    if result.verdict != "valid" and not doubts_findings:
         return result
     verdict, reason, unmet = decide([result], stored_circumstances(directory))
-    if (verdict == "valid" or is_blocked) and isinstance(unmet := stored.get("unmet"), str):
+    if (verdict == "valid" or doubts_findings) and isinstance(unmet := stored.get("unmet"), str):
         reason = single_line(str(stored.get("reason")))
     return (
         replace(result, verdict="unknown", sentence=reason, findings=[], unmet=unmet)

@@ -15,14 +15,16 @@ from rashomon.harness.cli.new_system.clients import NewClient
 from rashomon.harness.cli.new_system.replicas import ReplicaSetup
 from rashomon.harness.cli.new_system.templates import DELETES, as_yaml
 from rashomon.harness.errors import BadInput
-from rashomon.harness.examples.candidates import write_candidates
-from rashomon.harness.examples.curl import CurlExample, FoundExamples, find_examples
+from rashomon.harness.examples.candidates import admit_ordinary_keys, write_candidates
+from rashomon.harness.examples.curl import FoundExamples, find_examples
+from rashomon.harness.examples.example import CurlExample
 from rashomon.harness.examples.learning import LearnedDescription, Lesson, learn
 from rashomon.harness.history.formats.text import open_text
 from rashomon.harness.history.values import visible
 from rashomon.harness.runner.choice import runner_for_systems
 from rashomon.harness.systems.compose.file import published_ports
 from rashomon.harness.systems.compose.format import ComposeService
+from rashomon.harness.systems.redact import learn_secrets, redact
 from rashomon.harness.text import counted
 
 _MAX_CHARACTERS = 2_000_000
@@ -46,13 +48,12 @@ def suggest_examples(start: ReplicaSetup, directory: Path) -> str | None:
 def client_from_examples(path: Path, start: ReplicaSetup, port: int | None) -> NewClient:
     """Learn the requests of a store from the examples in a file. Raises `BadInput` or `ClusterError`."""
     found = _find_in_file(path, start)
-    if found.left_out:
-        _say(f"Left out of {path}:", *(f"  {phrase}" for phrase in found.left_out[:_MAX_LISTED]))
-    if len(found.left_out) > _MAX_LISTED:
-        _say(f"  and {len(found.left_out) - _MAX_LISTED} more")
+    learn_secrets(credential.value for credential in found.credentials.known)
+    _list(f"Left out of {path}:", found.left_out)
+    _list("Not sent as written:", found.remarks)
     if not write_candidates(found.usable):
         lack = "`curl` command for this machine or project"
-        lack = "command that seems to write a key and a value" if found.usable else f"usable {lack}"
+        lack = "command that seems to write a key that another command reads" if found.usable else f"usable {lack}"
         raise BadInput(f"{path} has no {lack}: name a file with a write and a read, such as `{_TWO_LINES}`")
     commands = counted(len(found.usable) + len(found.deletions), "command")
     if "addresses" in start.keys:
@@ -64,9 +65,12 @@ def client_from_examples(path: Path, start: ReplicaSetup, port: int | None) -> N
         ]
         _ask_before_writing(addresses, commands)
     else:
-        _say(f"Starting the cluster to try {commands} of {path} ...")
+        _say(f"Starting the cluster to try {commands} of {path}, also during a restart and a partition ...")
     learned = _learn(start, found, port)
-    remarks = ["Learned:", *(f"  {visible(line)}" for line in learned.summary)]
+    remarks = [f"{visible(learned.sent)}.", "Learned:", *(f"  {visible(line)}" for line in learned.summary)]
+    for credential in found.credentials.known:
+        if re.search(rf"\${credential.variable}\b", learned.text) and not credential.is_set:
+            remarks.append(f"Before a run, set the environment variable {credential.variable} to {credential.origin}.")
     missing = [f"{visible(problem)}." for problem in learned.problems]
     return NewClient(learned.text, remarks=remarks, missing=missing, workloads=DELETES if learned.has_delete else "")
 
@@ -81,7 +85,16 @@ def _find_in_file(path: Path, start: ReplicaSetup) -> FoundExamples:
         raise BadInput(
             f"{path} has more than {_MAX_CHARACTERS:,} characters: copy its `curl` commands to a smaller file"
         )
-    return find_examples(text, path.parent, partial(_is_own_host, start))
+    found = find_examples(text, path.parent, partial(_is_own_host, start))
+    admit_ordinary_keys(found)
+    return found
+
+
+def _list(title: str, phrases: Sequence[str]) -> None:
+    if phrases:
+        _say(title, *(f"  {redact(phrase)}" for phrase in phrases[:_MAX_LISTED]))
+    if len(phrases) > _MAX_LISTED:
+        _say(f"  and {len(phrases) - _MAX_LISTED} more")
 
 
 def _is_own_host(start: ReplicaSetup, host: str) -> bool:
@@ -123,7 +136,16 @@ def _learn(start: ReplicaSetup, found: FoundExamples, port: int | None) -> Learn
         draft.flush()
         name = str(Path(draft.name).resolve())
         hosts = [service.name for service in instances]
-        lesson = Lesson(name, examples, likely_ports, not port, hosts, is_tls, deletions=found.deletions)
+        lesson = Lesson(
+            name,
+            examples,
+            likely_ports,
+            not port,
+            hosts,
+            is_tls,
+            deletions=found.deletions,
+            credentials=found.credentials,
+        )
         if runner := runner_for_systems([name], [], _say):
             from rashomon.harness.runner.calls import call  # the Docker SDK is slow to import
 

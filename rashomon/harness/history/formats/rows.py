@@ -84,6 +84,7 @@ _IGNORED_COLUMNS = _REMARKS | {
     "duration",
     "attempts",
     "resent_without_id",
+    "new_response",
 }
 """The names of columns that are ignored, because they do not affect the meaning of an operation."""
 _OUTCOMES = {

@@ -19,7 +19,7 @@ Each line on a connection is a request, and gets a one-line response:
     {"transaction": "by turns"}                       a transaction that waits for each step; see `interactive_steps`
 
 An operation also has a `request_id`, which is the same for all its attempts. The client finds it in `self.request_id`.
-A response of the built-in HTTP client may also list `secrets`, which the harness then redacts.
+A response of the built-in HTTP client may also list `secrets`, which the harness then redacts, and a `new_response`.
 
 If a method raises an exception, the outcome of the operation is unknown, unless the class lists the exception in
 `not_done`. A bug in the client, such as an `IndexError`, says nothing about the system, so its outcome is unknown even
@@ -250,8 +250,8 @@ class Session:
             return self._response("fail" if is_listed and not is_client_bug else "info", text)
 
     def _response(self, outcome: str, content: Any) -> str:
-        secrets = self.client.take_secrets() if self._is_http and self.client is not None else []
-        return json.dumps({outcome: content, "secrets": secrets} if secrets else {outcome: content})
+        remarks = self.client.take_remarks() if self._is_http and self.client is not None else {}
+        return json.dumps({outcome: content, **remarks})
 
     def _perform(self, function: str, named: dict[str, Any]) -> Any:
         return self.call("perform", function, named) if self._is_http else self.call(function, *named.values())

@@ -6,10 +6,12 @@ standard library and its neighbors.
 
 from __future__ import annotations
 
+import binascii
 import json
+import re
 import runpy
 import time
-from collections.abc import Callable
+import uuid
 from contextlib import closing, suppress
 from functools import cache
 from http.client import HTTPException
@@ -38,6 +40,9 @@ LAST_RESPONSE = "http last response"
 """The function of an operation that sends nothing, and returns the response to the previous operation or None."""
 _OF_MISSING_KEY = (*range(200, 300), 404)
 _VALUE_ARGUMENTS = ("value", "old", "new")
+_GONE = (404, 410)
+_ROLE_ARGUMENTS = {"key": "rashomon-role", "value": 4_710_000}
+_LETTER_BY_SEPARATOR = {".": "x", "-": "y", "_": "z"}
 _responsive_hosts: set[str] = set()
 """The replicas that have passed a health check."""
 
@@ -51,6 +56,7 @@ class HttpOperations:
     def connect(self, host: str, timeout: float) -> None:
         self._timeout = timeout
         self._last_response: ServiceResponse | None = None
+        self._new_response: dict[str, Any] | None = None
         self._users: dict[str, http_requests.HttpUser] = {}
         self.sender = http_requests.UserRequests(self.options, host)
         try:
@@ -61,10 +67,12 @@ class HttpOperations:
     def close(self) -> None:
         self.sender.close()
 
-    def take_secrets(self) -> list[str]:
-        """Return the tokens and cookies that have arrived since the last call."""
-        secrets, self.sender.secrets = self.sender.secrets, set()
-        return sorted(secrets)
+    def take_remarks(self) -> dict[str, Any]:
+        """Return the tokens, the cookies and the response of a new form that have arrived since the last call."""
+        remarks = {"secrets": sorted(self.sender.secrets), "new_response": self._new_response}
+        self.sender.secrets = set()
+        self._new_response = None
+        return {name: remark for name, remark in remarks.items() if remark}
 
     def role(self) -> Any:
         """Return the replica's role if the description has a `role` operation.
@@ -82,6 +90,9 @@ class HttpOperations:
         return role
 
     def _request_role(self) -> Any:
+        if self._is_role_by_acceptance("role"):
+            self.request_id = str(uuid.uuid4())
+            return self.perform("role", _ROLE_ARGUMENTS)
         if "role" in self.options["operations"]:
             return self.perform("role", {})
         try:
@@ -95,10 +106,15 @@ class HttpOperations:
             ) from error
         return None
 
+    def _is_role_by_acceptance(self, function: str) -> bool:
+        """Return whether an operation finds the leader by a request that only the leader acknowledges."""
+        role = self.options["operations"].get("role") if function == "role" and self.options["learned"] else None
+        return bool(role and role["acknowledged"] and role["result"] is None and not role["results"])
+
     def perform(self, function: str, arguments: dict[str, Any]) -> Any:
         """Send the request of an operation, and return its result."""
         self.sender.deadline = time.monotonic() + self._timeout
-        values = {"request_id": self.request_id, "unique": http_requests.unique_text(self.request_id)}
+        values: dict[str, Any] = {"request_id": self.request_id, "unique": http_requests.unique_text(self.request_id)}
         if function == STEP:
             with closing(self.sender):  # an idle connection would block a server with one thread
                 return self._send_step(values, **arguments["value"])
@@ -106,8 +122,11 @@ class HttpOperations:
             with closing(self.sender):
                 return self._send_literal(**arguments["value"])
         last, self._last_response = self._last_response, None
+        if "key" in arguments:
+            arguments = {**arguments, "key": _spelled(arguments["key"], self.options["keys"])}
+        key = str(arguments.get("key", ""))
         if function == LAST_RESPONSE:
-            return last and _as_plain_data(last, arguments["key"])
+            return last and _as_plain_data(last, key)
         operation: OperationTemplate = self.options["operations"][function]
         if operation["takes_value"]:
             arguments = {**arguments, **arguments["value"]}
@@ -116,12 +135,20 @@ class HttpOperations:
         operation = {**operation, "arguments": list(arguments)}
         user = self._users.setdefault(operation["user"], http_requests.HttpUser({}, {}))
         values.update(arguments)
-        if self.options["values"] == "strings":
-            values.update({name: _as_string(arguments[name]) for name in _VALUE_ARGUMENTS if name in arguments})
+        if self.options["learned"]:
+            values["request_number"] = _as_number(self.request_id)
+        values.update({name: self._encoded(arguments[name]) for name in _VALUE_ARGUMENTS if name in arguments})
         response = self._last_response = self.sender.send_logged_in(operation, user, values)
-        if _matches_any(operation["mismatch"], response, arguments.get("key", "")):
+        if self._is_role_by_acceptance(function):
+            return _matches_any(operation["acknowledged"], response, key)
+        if _matches_any(operation["mismatch"], response, key):
             return False
         return self._interpret(function, operation, user, values, response)
+
+    def _encoded(self, value: Any) -> Any:
+        if self.options["values"] == "json" or value is None:
+            return value
+        return base64_of(_as_string(value)) if self.options["values"] == "base64" else _as_string(value)
 
     def _interpret(
         self,
@@ -132,7 +159,7 @@ class HttpOperations:
         response: ServiceResponse,
     ) -> Any:
         """Return the result that a response stands for, or raise an exception."""
-        key = values.get("key", "")
+        key = str(values.get("key", ""))
         self._check_refusal(function, response, key)
         needs_login = response.status != 401 and self.sender.asks_for_login(operation, response)
         # An error has no result either, so a pattern must name any other status.
@@ -143,6 +170,8 @@ class HttpOperations:
             return None
         has_fixed_result = str(response.status) in operation["results"] and not needs_login
         if not has_fixed_result:
+            if not needs_login and (meaning := self._meaning_of_new_form(function, response, key)):
+                return self._presume(function, meaning, response, key)
             if 300 <= response.status < 500 and response.status not in (429, *operation["final"]):
                 self.sender.distrust_login(operation["user"], user)  # a lost session must not look like a stall
             self._check_status(function, response)
@@ -158,6 +187,31 @@ class HttpOperations:
         if operation["result"] is None:
             return True if operation["mismatch"] else None
         return self._result(function, response, key)
+
+    def _meaning_of_new_form(self, function: str, response: ServiceResponse, key: str) -> str | None:
+        """Return the list in which a response belongs by its status, if a learned description does not list its form."""
+        operation: OperationTemplate = self.options["operations"][function]
+        lists_forms = self.options["learned"] and operation["acknowledged"] and function != "role"
+        if not lists_forms or response.status in self.options["not_done"]:
+            return None
+        if 200 <= response.status < 300:
+            return None if _matches_any(operation["acknowledged"], response, key) else "acknowledged"
+        if response.status < 500 and any(pattern["status"] == response.status for pattern in operation["mismatch"]):
+            return "mismatch"
+        is_like_missing = any(pattern["status"] == response.status < 500 for pattern in operation["missing"])
+        return "missing" if is_like_missing or (response.status in _GONE and function in ("read", "delete")) else None
+
+    def _presume(self, function: str, meaning: str, response: ServiceResponse, key: str) -> Any:
+        """Return the result that the status of a response suggests, and tell the harness that its form is new."""
+        operation: OperationTemplate = self.options["operations"][function]
+        result = meaning == "acknowledged" if operation["mismatch"] else None
+        if meaning == "acknowledged" and operation["result"] is not None:
+            with suppress(UnusableResponse):
+                result = self._result(function, response, key)
+            if function == "read" and not _patterns()["may_be_value"](result, key):
+                meaning = "missing"
+        self._new_response = {**_as_plain_data(response, key), "read_as": meaning}
+        return result
 
     def _read_pages(
         self,
@@ -195,7 +249,7 @@ class HttpOperations:
         refused = self.options["refused"]
         if str(response.status) in operation["results"]:  # the status alone has another meaning for this operation
             refused = [pattern for pattern in refused if pattern["body"] or pattern["text"] or pattern["location"]]
-        if _matches_any(refused, response, key):
+        if _matches_any([*refused, *operation["refused"]], response, key):
             raise _refusal(response, operation)
 
     def _result(self, function: str, response: ServiceResponse, key: str) -> Any:
@@ -209,7 +263,12 @@ class HttpOperations:
         except (ValueError, LookupError) as error:
             problem = f"has no `{path}`" if isinstance(error, LookupError) else "is not JSON"
             raise _unusable(response, operation, problem) from None
-        if not text and (self.options["values"] != "strings" or function == "role"):
+        if operation["result_base64"] and isinstance(result, str):
+            try:
+                result = binascii.a2b_base64(result).decode()
+            except ValueError:
+                raise _unusable(response, operation, "has a result that is not Base64") from None
+        elif not text and (self.options["values"] == "json" or function == "role"):
             return result
         try:
             return _from_string(result, text or "{value}", key)
@@ -300,6 +359,24 @@ def _as_plain_data(response: ServiceResponse, key: str) -> dict[str, Any]:
     return {"key": key, "status": response.status, "body": _parsed_body(response), "location": location}
 
 
+def _spelled(key: str, style: str) -> str | int:
+    """Return a key in the style that the description's `keys` names."""
+    if style == "alphanumeric":
+        return re.sub(r"[^A-Za-z0-9]", lambda match: _LETTER_BY_SEPARATOR.get(match[0], f"q{ord(match[0])}q"), key)
+    if style == "numbers":
+        return _as_number(key)
+    return base64_of(key) if style == "base64" else key
+
+
+def _as_number(text: str) -> int:
+    """Return a hash that a 64-bit float represents exactly."""
+    return uuid.uuid5(uuid.NAMESPACE_OID, text).int % 2**52
+
+
+def base64_of(text: str) -> str:
+    return binascii.b2a_base64(text.encode(), newline=False).decode()
+
+
 def _as_string(value: Any) -> Any:
     """Return a value as a string from which `_from_string` restores it. Null, which stands for no value, stays null."""
     if isinstance(value, str):
@@ -330,13 +407,10 @@ def _matches_any(patterns: list[dict[str, Any]], response: ServiceResponse, key:
         return False
     body = _parsed_body(response)
     location = response.headers.get("Location", "")
-    return any(_matcher()(pattern, response.status, body, location, key) for pattern in patterns)
+    return any(_patterns()["matches"](pattern, response.status, body, location, key) for pattern in patterns)
 
 
 @cache
-def _matcher() -> Callable[..., bool]:
-    """Load the function that matches a pattern. An import at the top would add system calls to stored runs in virtual time."""
-    matches: Callable[..., bool] = runpy.run_path(str(Path(__file__).parents[2] / "history/response_patterns.py"))[
-        "matches"
-    ]
-    return matches
+def _patterns() -> dict[str, Any]:
+    """Load the functions that match patterns. An import at the top would add system calls to stored runs in virtual time."""
+    return runpy.run_path(str(Path(__file__).parents[2] / "history/response_patterns.py"))

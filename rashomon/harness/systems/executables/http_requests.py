@@ -231,7 +231,7 @@ class UserRequests:
     def path_of(self, request: RequestTemplate, user: HttpUser, values: Mapping[str, Any]) -> str:
         options = self._options["options"].keys() - request["arguments"]
         return templates.fill_path(
-            request["path"], self._all_values(request, user, values), options, request["is_login"]
+            request["path"], self._all_values(request, user, values), options, request["has_variables"]
         )
 
     def _all_values(self, request: RequestTemplate, user: HttpUser, values: Mapping[str, Any]) -> dict[str, Any]:
@@ -289,7 +289,7 @@ class UserRequests:
             return urlencode(templates.fill_form(request["form"], values)).encode()
         if request["body"] is None:
             return None
-        body = templates.fill_body(request["body"], values, request["in_strings"], request["is_login"])
+        body = templates.fill_body(request["body"], values, request["in_strings"], request["has_variables"])
         return (templates.as_text(body) if request["is_text"] else json.dumps(body)).encode()
 
     def _form_parts(self, request: RequestTemplate, values: Mapping[str, Any]) -> Iterator[bytes]:

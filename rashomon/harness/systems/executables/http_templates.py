@@ -55,7 +55,9 @@ class RequestTemplate(TypedDict):
     needs_body: bool
     """Whether the outcome depends on the response's body. Only then may a GET follow a redirect to a different page."""
     is_login: bool
-    """Whether the request is a step of `login`, whose path and body may contain environment variables."""
+    """Whether the request is a step of `login`."""
+    has_variables: bool
+    """Whether the path and the body may contain environment variables."""
     is_operation: bool
     logs_in_first: bool
     """Whether a user who is not logged in does so before the request."""
@@ -69,6 +71,9 @@ class OperationTemplate(RequestTemplate):
     """The dotted path of the result in the JSON response, or None if the body holds no result."""
     result_text: str
     """The string in which the result is embedded as `{value}`, or ""."""
+    result_base64: bool
+    refused: list[dict[str, Any]]
+    """The patterns of the responses after which the outcome is unknown, in addition to those of all operations."""
     missing: list[dict[str, Any]]
     """The patterns of the responses for a key that does not exist."""
     acknowledged: list[dict[str, Any]]

@@ -7,16 +7,15 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import cached_property
 from typing import Any, Literal
-from urllib.parse import unquote
 
-from pydantic import BaseModel, ConfigDict, Field, field_validator, model_validator
+from pydantic import BaseModel, ConfigDict, Field, field_validator
 
 from rashomon.harness.history.functions import DELETE
-from rashomon.harness.systems.executables.http_pages import MAX_PAGES
 from rashomon.harness.systems.executables.http_templates import OperationTemplate, RequestTemplate
 from rashomon.harness.systems.executables.templates import placeholders_in
 from rashomon.harness.systems.http.flow_verdicts import RefusedResponse
 from rashomon.harness.systems.http.flows import CommandStep, Flow
+from rashomon.harness.systems.http.operation import HttpOperation
 from rashomon.harness.systems.http.recording import RecordingSettings
 from rashomon.harness.systems.http.request import Headers, HttpRequest, media_type_of, stated_type
 from rashomon.harness.systems.redact import is_secret_name
@@ -28,145 +27,6 @@ HTTP_ARGUMENTS = ("key", "value", "old", "new", "request_id")
 _GENERATED = ("request_id", "unique")
 """The placeholders that have a value in every request."""
 _CREDENTIAL_HEADER = re.compile(r"auth(?!or(?!iz))|cookie|token|api-?key|[cx]srf|session", re.IGNORECASE)
-
-
-class NextPage(BaseModel):
-    """How to find the next page of a list. `executables/http_pages.py` follows it."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
-
-    link: str = ""
-    header: str = ""
-    cursor: str = ""
-    parameter: str = ""
-    page: str = ""
-
-    @model_validator(mode="before")
-    @classmethod
-    def _is_mapping(cls, value: Any) -> Any:
-        return value if isinstance(value, dict) else {}  # the message of `_has_one_way` lists the choices
-
-    @model_validator(mode="after")
-    def _has_one_way(self) -> NextPage:
-        keys = self.model_dump(exclude_defaults=True).keys()
-        if keys not in ({"link"}, {"header"}, {"page"}, {"cursor", "parameter"}, {"header", "parameter"}):
-            raise validation_error(
-                "write `next` as {link: PATH}, {header: Link}, {cursor: PATH, parameter: NAME} or {page: NAME}"
-            )
-        return self
-
-
-class HttpOperation(HttpRequest):
-    """Describes how to send one operation as an HTTP request.
-
-    The placeholders `{key}` and `{value}`, or `{key}`, `{old}` and `{new}` for `cas`, are replaced by the arguments of
-    the operation.
-
-    ```yaml
-    write: {request: "PUT /kv/{key}", body: {value: "{value}"}}
-    read: {request: "GET /kv/{key}", result: value, results: {404: null}}
-    ```
-    """
-
-    result: str | None = Field(
-        default=None,
-        description="The location of the operation's result in the JSON response, as a dotted path such as `data.value`. "
-        "A number selects an element of an array, and `*` every element, so `orders.*.item` is the array of the orders' items. "
-        'An empty string (`""`) selects the whole response, and `{key}` a field that is named after the key. '
-        "By default, the operation has no result. Operations that "
-        "return a value, such as `read` and `cas`, need `result` or `results`.",
-    )
-    results: dict[int, Any] = Field(
-        default={},
-        description="Maps HTTP status codes to fixed results. With `{404: null}`, a missing key reads as null. With "
-        "`{200: true, 412: false}`, the status says whether a `cas` succeeded. A response with a listed status counts as "
-        "a successful operation, and its body is ignored.",
-    )
-    result_text: str = Field(
-        default="",
-        pattern=r"^$|\{value\}",
-        description='The string in which the result is embedded, such as `"v{value}"` or `"{key} = {value}"`. With '
-        '`result: ""`, the response may then be plain text.',
-    )
-    missing: list[RefusedResponse] = Field(
-        default=[],
-        description="The [responses](#responses) which say that the key does not exist, such as "
-        "`[{body: {error: not found}}]`. The result is then null. An entry without `status` matches only 2xx "
-        "and 404.",
-    )
-    acknowledged: list[RefusedResponse] = Field(
-        default=[],
-        description="The [responses](#responses) that report success, such as `[{body: {ok: true}}]`. After any other "
-        "response that is not in `missing` or `results`, the outcome is unknown. By default, a status below 300 is enough.",
-    )
-    mismatch: list[RefusedResponse] = Field(
-        default=[],
-        description="The [responses](#responses) which say that a `cas` has found another value, such as "
-        "`[{body: {error: mismatch}}]`. The result is then false. Without `result`, that of a successful response is true.",
-    )
-    compares_null: bool = Field(
-        default=True,
-        description="Whether a `cas` can expect a missing key, with null as `{old}`. If false, such a `cas` is not sent, "
-        "and is recorded as failed.",
-    )
-    next: NextPage | None = Field(
-        default=None,
-        description="Follows the pages of a list. `{link: links.next}` takes a URL from the response, and `{header: Link}` "
-        "from a header. `{cursor: meta.next, parameter: after}` sets a query parameter, also with `header` instead of "
-        "`cursor`. `{page: page}` counts up the parameter in `GET /orders?page=1` until a page is empty. Up to "
-        f"{MAX_PAGES:,} pages are read, all within `clients.timeout_seconds`.",
-    )
-
-    @model_validator(mode="after")
-    def _is_complete(self) -> HttpOperation:
-        if self.next is not None and self.result is None:
-            raise validation_error("`next` needs `result`, which selects the array of each page", "next")
-        if self.result_text and self.result is None:
-            raise validation_error('`result_text` needs `result`, which may be `""`', "result_text")
-        if not self.compares_null and "old" not in self.placeholders | placeholders_in(self.body):
-            raise validation_error("`compares_null` is only for a request with {old}: remove it", "compares_null")
-        page = self.next.page if self.next else ""
-        if page and not re.search(rf"[?&]{re.escape(page)}=[0-9]+(&|$)", unquote(self.request)):
-            raise validation_error(f"add the number of the first page to `request`, as in `?{page}=1`", "request")
-        return self
-
-    @property
-    def placeholders(self) -> set[str]:
-        # `HttpDescription` decides whether arguments within longer strings of the body are filled in.
-        return self.certain_placeholders | self._placeholders_in_files
-
-    @property
-    def _arguments_outside_strings(self) -> set[str]:
-        in_headers = placeholders_in(self.headers) & {"old"}  # as in `If-Match`
-        return self._sent_arguments | self._placeholders_in_files | in_headers
-
-    def sends_outside_strings(self, needs: OperationNeeds) -> bool:
-        """Return whether the request sends all needed arguments, even without those within longer strings of the body."""
-        return self._arguments_outside_strings.issuperset(needs.arguments)
-
-    def unmet_need(self, needs: OperationNeeds) -> str | None:
-        """Return what this request lacks for an operation with these needs, or None."""
-        for argument in needs.arguments:
-            if argument not in self._arguments_outside_strings | placeholders_in(self.body):
-                return f"{{{argument}}}: add it to `request` or `body`"
-        if needs.has_result and self.result is None and not (self.results or self.mismatch):
-            return '`result`: give its path in the response, or `result: ""` for the whole response'
-        return None
-
-    @field_validator("results", mode="before")
-    @classmethod
-    def _has_statuses(cls, results: Any) -> Any:
-        """Convert status codes written as strings, such as `"404"`, to integers, and validate them."""
-        if not isinstance(results, dict):
-            return results
-        statuses = {int(key) if str(key).isdecimal() else key: value for key, value in results.items()}
-        if wrong := [key for key in statuses if key not in range(100, 600)]:
-            raise validation_error(
-                f"{wrong[0]!r} is not an HTTP status code: use a number, as in `results: {{404: null}}`", wrong[0]
-            )
-        if len(statuses) < len(results):
-            raise validation_error("a status code is listed twice: remove the duplicate")
-        return statuses
 
 
 class HttpDescription(BaseModel):
@@ -214,10 +74,22 @@ class HttpDescription(BaseModel):
         "`[{body: {ok: false}}, {location: /error}]`. The outcome of a refused operation is unknown, because a leader that "
         "steps down may refuse a write that still takes effect. A refused action of a flow must have no effect.",
     )
-    values: Literal["json", "strings"] = Field(
+    learned: bool = Field(
+        default=False,
+        description="Whether `init` has learned the operations. A response that an operation with `acknowledged` does not "
+        "list is then [read in both ways](../how-to/learn-from-examples.md#responses-of-a-new-form). Their paths and bodies "
+        "can have environment variables, and `{request_number}`, a numeric request ID. A `role` with `acknowledged` and "
+        "without a result returns whether it was acknowledged.",
+    )
+    keys: Literal["any", "alphanumeric", "numbers", "base64"] = Field(
+        default="any",
+        description="The keys that the store accepts. With `alphanumeric`, the key `k5.0` is sent as `k5x0`, with `numbers` "
+        "as a hash of up to 16 digits, and with `base64` in that encoding.",
+    )
+    values: Literal["json", "strings", "base64"] = Field(
         default="json",
         description='With `strings`, operations send the value 5 as `"5"`, and the result `"5"` counts as 5. Use it for a '
-        "store that accepts or returns only strings.",
+        "store that accepts or returns only strings. `base64` also encodes the strings that are sent.",
     )
     not_done: list[int] = Field(
         default=[],
@@ -282,13 +154,13 @@ class HttpDescription(BaseModel):
         return self.credential_names | cookies | named | (self.saved_names & placeholders_in(headers))
 
     def uses_request_id(self, request: HttpRequest) -> bool:
-        return "request_id" in request.placeholders | placeholders_in(self.headers)
+        return not {"request_id", "request_number"}.isdisjoint(request.placeholders | placeholders_in(self.headers))
 
     def for_client(self) -> dict[str, Any]:
         """Return the options of `executables/http_operations.py`, except for those of the system."""
-        login = [{**self.request_for_client(step), "is_login": True} for step in self.login]
+        login = [{**self.request_for_client(step), "is_login": True, "has_variables": True} for step in self.login]
         return {
-            **self.model_dump(include={"port", "tls", "headers", "not_done", "refused", "values"}),
+            **self.model_dump(include={"port", "tls", "headers", "not_done", "refused", "values", "keys", "learned"}),
             "login": {user: [step for step in login if step["user"] == user] for user in self.users_with_login},
             "operations": {name: self._operation_for_client(name) for name in self.operations},
             "secret_names": sorted(self.secret_names),
@@ -321,6 +193,7 @@ class HttpDescription(BaseModel):
             "final": self.not_done,
             "needs_body": True,
             "is_login": False,
+            "has_variables": False,
             "is_operation": False,
             "logs_in_first": True,
             "sends_cookies": True,
@@ -345,11 +218,14 @@ class HttpDescription(BaseModel):
         request = self.request_for_client(operation)
         embedded = self._embedded_arguments(name)
         # Otherwise a read could not return the value that was written with its type.
-        may_be_text = self.values == "strings" or bool(embedded)
+        may_be_text = self.values != "json" or bool(embedded)
         return {
             **request,
             "result": operation.result,
             "result_text": operation.result_text,
+            "result_base64": operation.result_base64,
+            "has_variables": self.learned,
+            "refused": [pattern.model_dump() for pattern in operation.refused],
             "missing": [pattern.model_dump() for pattern in operation.missing],
             "acknowledged": [pattern.model_dump() for pattern in operation.acknowledged],
             "mismatch": [pattern.model_dump() for pattern in operation.mismatch],
@@ -375,7 +251,8 @@ class HttpDescription(BaseModel):
         """
         operation = self.operations[name]
         needs = _needs_of(name, self.operations)
-        if not needs or any(map(operation.sends_outside_strings, needs)):
+        is_complete = not needs or any(map(operation.sends_outside_strings, needs))
+        if is_complete and not self.learned:
             return set()
         return placeholders_in(operation.body).intersection(HTTP_ARGUMENTS).difference(_GENERATED)
 
@@ -406,7 +283,8 @@ class HttpDescription(BaseModel):
                     f"`login` has no step with `as: {operation.user}`: add one", "http", *place, "as"
                 )
             saved = _saved_by(step for step in (*self.login, *self.operations.values()) if step.user == operation.user)
-            _check_names(operation, options, [*HTTP_ARGUMENTS, *sorted(saved)], place, HTTP_ARGUMENTS)
+            numbered = ["request_number"] if self.learned else []
+            _check_names(operation, options, [*HTTP_ARGUMENTS, *numbered, *sorted(saved)], place, HTTP_ARGUMENTS)
             if name != DELETE and (problem := self._problem_of_needs(name)):
                 raise validation_error(problem, "http", *place)
             for function in (function for function, names in self._taken_from(name).items() if not names):

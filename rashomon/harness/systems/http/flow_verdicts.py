@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from pydantic import BaseModel, ConfigDict, Field, model_validator
+from pydantic import BaseModel, ConfigDict, Field, JsonValue, model_validator
 
+from rashomon.harness.history.response_patterns import ANY
 from rashomon.harness.yaml_document import validation_error
 
 
@@ -25,9 +26,21 @@ class RefusedResponse(BaseModel):
 
     @model_validator(mode="after")
     def _has_condition(self) -> RefusedResponse:
-        if not (self.status or self.body or self.text or self.location):
+        if not self.model_dump(exclude_defaults=True):
             raise validation_error("a response needs `status`, `body`, `text` or `location`, as in {body: {ok: false}}")
         return self
+
+
+class OperationResponse(RefusedResponse):
+    """A pattern for HTTP responses, such as a refusal. All keys that are given must match."""
+
+    like: JsonValue = Field(
+        default=ANY,
+        description="The whole body, such as `{ok: true, index: <number>}`, in the lists of an operation. The response must "
+        "have exactly these fields. `<number>` stands for a number that is not negative, `<id>` for a word with a digit, "
+        "`<word>` for any word, `<value>` for a value that a workload writes, `<items>` for an array or object that is not "
+        "empty, `<any>` for anything, and `{key}` for the key. Wildcards also work within a string.",
+    )
 
 
 class KnownFinding(BaseModel):

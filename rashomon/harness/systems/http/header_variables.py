@@ -27,7 +27,8 @@ def problem_of_headers(description: Description) -> str | None:
                 if problem := _problem_of_variable(name, is_secret=True):
                     return f"the header {header} needs the environment variable {name}, which {problem}"
     for request in http.requests():
-        templates = [request.form, *([request.request, request.body] if request in http.login else [])]
+        has_variables = request in http.login or (http.learned and request in http.operations.values())
+        templates = [request.form, *([request.request, request.body] if has_variables else [])]
         for field, text in (pair for template in templates for pair in strings_in(template)):
             for name in variables_in(text):
                 if problem := _problem_of_variable(name, bool(_CREDENTIAL.search(f"{field} {name}"))):

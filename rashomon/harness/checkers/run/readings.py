@@ -1,0 +1,123 @@
+"""Decides the verdict of a run with responses of a form that its learned description does not list.
+
+The history records such a response as its status suggests. In the second reading, the outcome of its operation is unknown. A
+finding counts only if it holds under both readings, and so does `valid`.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator, Sequence
+from dataclasses import replace
+from typing import Any
+
+from rashomon.harness.checkers.guarantees import guarantee_of
+from rashomon.harness.checkers.result import CheckResult, Finding, worst
+from rashomon.harness.checkers.run.conditions import RESPONSES_UNDERSTOOD, Conditions
+from rashomon.harness.history.events import Event
+from rashomon.harness.history.new_responses import NEW_RESPONSE
+from rashomon.harness.history.operation_errors import LISTED_REFUSAL, OperationError, unexpected_status
+from rashomon.harness.history.response_forms import ResponseForm, as_flow_yaml, merge_forms
+from rashomon.harness.text import counted, join_names
+
+_MAX_QUOTED = 2
+_MAX_MERGED = 50
+_MEANINGS = {"acknowledged": "a success", "missing": "that the key does not exist", "mismatch": "a mismatch"}
+
+
+def under_both_readings(
+    history: Sequence[Event], check: Callable[[Sequence[Event]], list[CheckResult]]
+) -> list[CheckResult]:
+    """Return the results of `check` that do not depend on the meaning of a new response."""
+    presumed = check(history)
+    doubtful = [event for event in history if NEW_RESPONSE in event]
+    verdict = worst(result.verdict for result in presumed)
+    if not doubtful or verdict == "unknown":
+        return presumed
+    # The findings of `Conditions` were recorded under the first reading, in which other findings may hide them.
+    violated = {Conditions.name, *(result.checker for result in presumed if result.verdict == "violation")}
+    cautious = check([_with_unknown_outcome(event, doubtful) for event in history])
+    if verdict == "valid" and all(result.verdict == "valid" for result in cautious):
+        return presumed
+    proved = [result for result in cautious if result.verdict == "violation" and result.checker in violated]
+    guarantees = {guarantee_of(finding.anomaly) for finding in _findings(proved)}
+    unproved = [finding for finding in _findings(presumed) if guarantee_of(finding.anomaly) not in guarantees]
+    question = CheckResult(Conditions.name, "unknown", _describe(doubtful, unproved), unmet=RESPONSES_UNDERSTOOD)
+    proved_by_checker = {result.checker: result for result in proved}
+    results = [proved_by_checker.pop(result.checker, _without_violation(result)) for result in presumed]
+    results += proved_by_checker.values()
+    return results if proved and not unproved else [*results, question]
+
+
+def _findings(results: Sequence[CheckResult]) -> Iterator[Finding]:
+    return (finding for result in results if result.verdict == "violation" for finding in result.findings)
+
+
+def _without_violation(result: CheckResult) -> CheckResult:
+    if result.verdict != "violation":
+        return result
+    sentence = "the verdict depends on a response that the description does not list"
+    return replace(result, verdict="unknown", sentence=sentence, findings=[], statistics={}, gone="", unmet=None)
+
+
+def _with_unknown_outcome(event: Event, doubtful: Sequence[Event]) -> Event:
+    """Return an event as the second reading has it."""
+    if response := event.get(NEW_RESPONSE):
+        error = OperationError("RuntimeError", f"{unexpected_status(response['status'])}: {LISTED_REFUSAL}")
+        return {**_without(event, "result"), "type": "info", "error": str(error)}
+    if "of_key" not in event:
+        return event
+    proofs = [proof for proof in (event, *event.get("others", ())) if not _rests_on_any(proof, doubtful)]
+    return {**event, **proofs[0], "others": proofs[1:]} if proofs else _without(event, "anomaly")
+
+
+def _without(event: Event, field: str) -> Event:
+    return {name: value for name, value in event.items() if name != field}
+
+
+def _rests_on_any(proof: Event, doubtful: Sequence[Event]) -> bool:
+    """Return whether a finding of the final reads has a doubtful operation, or a doubtful change may have come after it."""
+    completions = _completions(proof["operations"])
+    return any(
+        (event["process"], event["time"]) in completions or (event["key"] == proof["of_key"] and event["f"] != "read")
+        for event in doubtful
+    )
+
+
+def _completions(operations: Collection[dict[str, Any]]) -> set[tuple[Any, Any]]:
+    return {(operation.get("process"), operation.get("return")) for operation in operations}
+
+
+def _describe(doubtful: Sequence[Event], unproved: Sequence[Finding]) -> str:
+    """Quote the responses that matter most, each with the entry that settles its meaning."""
+    in_proofs = _completions([operation for finding in unproved for operation in finding.operations])
+    events_by_kind: dict[tuple[str, str], list[Event]] = {}
+    uses: Counter[tuple[str, str]] = Counter()
+    for event in doubtful:
+        kind = event["f"], _form_of(event).shape
+        events_by_kind.setdefault(kind, []).append(event)
+        uses[kind] += (event["process"], event["time"]) in in_proofs
+    kinds = sorted(events_by_kind, key=lambda kind: (-uses[kind], -len(events_by_kind[kind])))
+    anomalies = list(dict.fromkeys(finding.anomaly for finding in unproved))
+    subject = f"a possible {join_names(anomalies)} would rest" if anomalies else "`valid` would rest"
+    sentences = [f"{subject} on responses that the description does not list"]
+    sentences += [_describe_kind(events_by_kind[kind]) for kind in kinds[:_MAX_QUOTED]]
+    if others := kinds[_MAX_QUOTED:]:
+        sentences.append(f"history.jsonl has {counted(len(others), 'more form')}, under `{NEW_RESPONSE}`")
+    return ". ".join(sentences)
+
+
+def _describe_kind(events: Sequence[Event]) -> str:
+    first = events[0]
+    response = first[NEW_RESPONSE]
+    samples = events[:: len(events) // _MAX_MERGED + 1]
+    entry = as_flow_yaml(merge_forms(list(map(_form_of, samples)))[0].pattern)
+    return (
+        f"{first['replica']} responded `{response['text']}` to a {first['f']}. "
+        f"If that means {_MEANINGS[response['read_as']]}, add `{entry}` to the list `{response['read_as']}` of "
+        f"`{first['f']}`. Otherwise add it to its list `refused`"
+    )
+
+
+def _form_of(event: Event) -> ResponseForm:
+    return ResponseForm(event[NEW_RESPONSE]["status"], event[NEW_RESPONSE]["like"])

@@ -1,0 +1,82 @@
+"""Adjusts a working write and read so that they ask for what runs check: values that last, and current reads."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any
+
+from rashomon.faults import timing
+from rashomon.faults.cluster import Mode
+from rashomon.faults.parallel import in_parallel
+from rashomon.harness.examples.candidates import read_candidates
+from rashomon.harness.examples.example import CurlExample
+from rashomon.harness.examples.requests_search import WorkingRequests
+from rashomon.harness.examples.sender import ExampleSender
+from rashomon.harness.examples.variations import OMITTED, amount_of, other_fields, with_amount
+
+_EXPIRY_SECONDS = 2.5
+_LONG_TIMES = (100_000_000, 86_400, 3_600)
+_MAX_READS = 4
+
+
+def without_expiry(sender: ExampleSender, requests: WorkingRequests) -> WorkingRequests:
+    """Make each number of the write large if a small one lets the value expire.
+
+    A store may remove expired keys too slowly for that test, so other numbers are omitted, unless they may be a quorum.
+    A number that the read has too selects the data.
+    """
+    in_read = other_fields(requests.read)
+    for name, value in other_fields(requests.variation.apply(requests.write)).items():
+        amount = amount_of(value)
+        if not amount or name in in_read:
+            continue
+        long_times = [with_amount(value, time) for time in _LONG_TIMES if time > amount]
+        if _expires(sender, _with_field(requests, name, with_amount(value, 1))):
+            replacements = [*long_times, OMITTED]  # the store may have an upper limit, and a default
+        elif str(value).isdecimal() and amount <= len(sender.replicas):
+            continue
+        else:
+            replacements = [OMITTED, *long_times[-1:]]
+        trials = (_with_field(requests, name, replacement) for replacement in replacements)
+        requests = next((trial for trial in trials if not trial.problem_as_register(sender)), requests)
+    return requests
+
+
+def _with_field(requests: WorkingRequests, name: str, value: Any) -> WorkingRequests:
+    return replace(requests, variation=requests.variation.replacing(name, value))
+
+
+def _expires(sender: ExampleSender, requests: WorkingRequests) -> bool:
+    key = sender.new_key()
+    value = sender.new_value()
+    if sender.send(requests.writer, requests.http, "write", key, value).outcome.type != "ok":
+        return False
+    timing.sleep(_EXPIRY_SECONDS)
+    return bool(sender.send(requests.reader, requests.http, "read", key).outcome.result != value)
+
+
+def with_strongest_read(
+    sender: ExampleSender, requests: WorkingRequests, examples: Sequence[CurlExample]
+) -> WorkingRequests:
+    """Of several working reads, prefer one that a replica does not serve while it is cut off."""
+    reads = [read for read in read_candidates(examples, requests.write) if read.example is not requests.write.example]
+    best_by_line = {read.example.line: read for read in reversed(reads)}
+    choices = [replace(requests, read=read) for read in reads if read in (requests.read, *best_by_line.values())]
+    others = [replica for replica in sender.replicas if replica != requests.writer]
+    if len(choices) < 2 or not others or not sender.can_inject_faults:
+        return requests
+    key = sender.new_key()
+    value = sender.new_value()
+    sender.send(requests.writer, requests.http, "write", key, value)
+    replace(requests, reader=others[-1]).await_value(sender, key, value)
+
+    def serves(replica: str, choice: WorkingRequests) -> bool:
+        return bool(sender.send(replica, choice.http, "read", key).outcome.result == value)
+
+    choices = [choice for choice in choices if serves(requests.writer, choice)][:_MAX_READS]
+    if len(choices) < 2:
+        return requests
+    with sender.cut_off(others[-1:], Mode.REFUSE):
+        are_local = in_parallel(lambda choice: serves(others[-1], choice), choices)
+    return choices[are_local.index(min(are_local))]

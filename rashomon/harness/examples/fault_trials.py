@@ -1,0 +1,113 @@
+"""Sends the learned requests while a replica is down, after its restart, and while the replicas are cut off from each other.
+
+These experiments come last, because a store with a bug may not recover from them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Sequence
+from functools import partial
+from itertools import product
+
+from rashomon.faults import timing
+from rashomon.faults.cluster import Mode
+from rashomon.faults.parallel import in_parallel
+from rashomon.harness.examples.key_probe import KeyProbe, Unconfirmed, WrittenKey
+from rashomon.harness.examples.responses import FaultResponses
+from rashomon.harness.examples.survey import Survey, responses_of, take_survey
+
+_FAILOVER_SECONDS = 5.0
+_RESTART_SECONDS = 5.0
+_ISOLATION_SECONDS = 2.0
+_PAUSE_SECONDS = 0.2
+
+
+class FaultTrials:
+    def __init__(self, probe: KeyProbe, healthy: Survey) -> None:
+        self._probe = probe
+        self._sender = probe.sender
+        self._healthy = healthy
+        self._latest = healthy
+        """The survey whose keys are known to exist."""
+        self._may_lack_data: Collection[str] = ()
+        self.responses = FaultResponses()
+
+    def crash(self, victim: str, while_down: Callable[[Sequence[str]], None]) -> None:
+        """Kill a replica and restart it. `while_down` gets the replicas that take writes without it."""
+        sender = self._sender
+        survivors = [replica for replica in sender.replicas if replica != victim]
+        with sender.killed(victim):
+            if survivors:
+                degraded = self._await_service(survivors, _FAILOVER_SECONDS)
+                self._learn_varying(degraded, only_counts=set(degraded.writers) <= set(self._healthy.writers))
+                while_down(degraded.writers)
+        self._may_lack_data = [victim]
+        self._latest = self._await_service(sender.replicas, _RESTART_SECONDS)
+        self._learn_varying(self._latest, only_counts=False)
+        self._may_lack_data = {victim} - set(self._latest.readers)
+
+    def isolate(self) -> None:
+        """Cut all links between the replicas: first so that their requests fail at once, and then so that they time out."""
+        replicas = self._sender.replicas
+        jobs = self._prepare_changes()
+        jobs.append(partial(self._send_round, replicas))
+        with self._sender.cut_off(replicas, Mode.REFUSE):
+            deadline = timing.monotonic() + _ISOLATION_SECONDS
+            in_parallel(lambda send: send(), jobs)
+            while timing.monotonic() < deadline:
+                timing.sleep(_PAUSE_SECONDS)
+                self._send_round(replicas)
+        with self._sender.cut_off(replicas, Mode.DROP):
+            self._send_round(replicas)
+
+    def _prepare_changes(self) -> list[Callable[[], object]]:
+        """Return a function for each delete and compare-and-set to send. Each has a key on which it should succeed."""
+        functions = [f for f in ("delete", "cas") if f in self._probe.http["operations"]]
+        pairs = list(product(functions, self._sender.replicas))
+        if not self._latest.writers:
+            return []
+        probe = self._probe.through(self._latest.writers[0])
+        try:
+            return in_parallel(lambda pair: partial(self._change, *pair, probe.write_key()), pairs)
+        except Unconfirmed:
+            return []
+
+    def _change(self, f: str, replica: str, written: WrittenKey) -> None:
+        attempt = self._probe.change(f, written, replica)
+        self.responses.by_change[f] += responses_of([attempt])
+
+    def _await_service(self, replicas: Sequence[str], seconds: float) -> Survey:
+        """Send requests until the replicas serve them again. Return a survey of that state, which is empty after a timeout."""
+        deadline = timing.monotonic() + seconds
+        while timing.monotonic() < deadline:
+            if self._send_round(replicas):
+                survey = take_survey(self._sender, self._probe.http, replicas, versions=1)
+                if survey.effective_writes:
+                    return survey
+            timing.sleep(_PAUSE_SECONDS)
+        return Survey()
+
+    def _send_round(self, replicas: Sequence[str]) -> bool:
+        """Send a write and a read to each replica. Return whether all are running, and one has taken its write."""
+        sender = self._sender
+        jobs = [partial(self._probe.send, "write", sender.new_key(), sender.new_value(), name) for name in replicas]
+        key_by_reader = {reader: write.key for reader, write in self._latest.served}
+        for any_key in list(key_by_reader.values())[:1]:
+            jobs += [
+                partial(self._probe.send, "read", key_by_reader.get(name, any_key), None, name) for name in replicas
+            ]
+        attempts = in_parallel(lambda send: send(), jobs)
+        writes = attempts[: len(replicas)]
+        self.responses.by_change["write"] += responses_of(writes)
+        for read in responses_of(read for read in attempts[len(replicas) :] if not sender.has_value(read)):
+            is_suspect = read.replica in self._may_lack_data
+            (self.responses.reads_after_restart if is_suspect else self.responses.failed_reads).append(read)
+        are_running = all(write.response for write in writes if write.replica in self._may_lack_data)
+        return are_running and any(write.outcome.type == "ok" for write in writes)
+
+    def _learn_varying(self, later: Survey, only_counts: bool) -> None:
+        forms = self._sender.forms
+        usual = [forms.of(response).fields.keys() for response in self._healthy.acknowledgments]
+        acknowledgments = [response for response in later.acknowledgments if forms.of(response).fields.keys() in usual]
+        forms.learn_varying(self._healthy.acknowledgments, acknowledgments, only_counts)
+        forms.learn_varying(self._healthy.values, later.values, only_counts)

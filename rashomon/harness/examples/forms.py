@@ -1,0 +1,89 @@
+"""Keeps what is known to vary in the responses of one store, and turns responses into entries of a description."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from rashomon.harness.history.response_forms import FieldPath, ResponseForm, ResponsePattern, merge_forms
+from rashomon.harness.systems.http.observed import ObservedResponse
+
+_MIN_REPLICAS = 3
+
+
+class ListedResponse(NamedTuple):
+    """An entry of a list such as `refused`, and a response behind it."""
+
+    pattern: ResponsePattern
+    sample: ObservedResponse
+
+
+@dataclass
+class LearnedOperation:
+    request: dict[str, Any]
+    """The keys of an `HttpOperation`, other than its lists of responses."""
+    lists: dict[str, list[ListedResponse]] = field(default_factory=dict)
+
+    @property
+    def keys(self) -> dict[str, Any]:
+        return self.request | {name: [entry.pattern for entry in entries] for name, entries in self.lists.items()}
+
+
+@dataclass
+class StoreForms:
+    values: list[str] = field(default_factory=list)
+    """The values that were written."""
+    names: set[str] = field(default_factory=set)
+    varying: set[FieldPath] = field(default_factory=set)
+    """The fields whose numbers are constant on a healthy cluster, but change with its leader or its members."""
+
+    def of(self, response: ObservedResponse) -> ResponseForm:
+        return response.form(self.values, self.names).varying_at(self.varying)
+
+    def shapes(self, responses: Iterable[ObservedResponse]) -> set[str]:
+        return {self.of(response).shape for response in responses}
+
+    def merged(self, responses: Iterable[ObservedResponse], min_distinct: int = 2) -> list[ResponseForm]:
+        return merge_forms(list(map(self.of, responses)), min_distinct)
+
+    def entries(self, responses: Sequence[ObservedResponse], min_distinct: int = 2) -> list[ListedResponse]:
+        return with_samples([form.pattern for form in self.merged(responses, min_distinct)], responses)
+
+    def learn_names(self, responses: Sequence[ObservedResponse]) -> None:
+        """Note the words by which replicas name themselves: each replica has its own, in all of its responses."""
+        replicas = {response.replica for response in responses}
+        for path in responses[0].fields if len(replicas) >= _MIN_REPLICAS else ():
+            pairs = {(response.replica, response.fields.get(path)) for response in responses}
+            words = {word for _, word in pairs if isinstance(word, str) and len(word.split()) == 1}
+            if len(pairs) == len(words) == len(replicas):
+                self.names |= words
+
+    def learn_varying(
+        self, healthy: Sequence[ObservedResponse], later: Sequence[ObservedResponse], only_counts: bool = False
+    ) -> None:
+        """Note the numbers in which the `later` successes differ from all `healthy` ones.
+
+        With `only_counts`, a number must have decreased like a count of replicas. Another may report a partial failure.
+        """
+        known = list(map(self.of, healthy))
+        for form in list(map(self.of, later)):
+            for path, numbers in form.numbers.items():
+                usual = [
+                    other.numbers[path] for other in known if path in other.numbers and other.status == form.status
+                ]
+                if usual and numbers not in usual and (not only_counts or (0 not in numbers and numbers < min(usual))):
+                    self.varying.add(path)
+
+
+def with_samples(patterns: Iterable[ResponsePattern], responses: Sequence[ObservedResponse]) -> list[ListedResponse]:
+    samples = ((pattern, [response for response in responses if response.matches(pattern)]) for pattern in patterns)
+    return [ListedResponse(pattern, matching[0]) for pattern, matching in samples if matching]
+
+
+def is_listed(response: ObservedResponse, entries: Iterable[ListedResponse]) -> bool:
+    return any(response.matches(entry.pattern) for entry in entries)
+
+
+def quote(response: ObservedResponse) -> str:
+    return f"{response.replica}: {response}"

@@ -1,0 +1,140 @@
+"""Splits the request of an example into words, and replaces some of them."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Any, NamedTuple
+from urllib.parse import parse_qsl
+
+from rashomon.harness.examples.example import CurlExample
+
+USUAL_HEADERS = ("Accept", "Authorization", "Content-Type")
+_MAX_WORDS = 40
+_IN_URL = re.compile(r"[^/?&=]+")
+_IN_JSON = re.compile(r'"((?:\\.|[^"\\])*)"|-?\d[\d.eE+-]*|true|false')
+_IN_STRING = re.compile(r"""\\u\w{4}|\\.|([^\s=:,;/'"()\\]+)""")
+"""Matches a word, which is its group, or an escape."""
+_FORM = re.compile(r"[^\s={]+=[^&]*(&[^\s=]+=[^&]*)*")
+MARK_BY_PLACEHOLDER = {"key": "\ue000", "value": "\ue001", "old": "\ue002", "new": "\ue003"}
+
+
+class RequestWord(NamedTuple):
+    """A part of an example that may be the key or the value."""
+
+    in_body: bool
+    start: int
+    end: int
+    text: str
+    field: str = ""
+    """The name of the field or parameter that has this word as its value."""
+    is_name: bool = False
+    """Whether the word is itself the name of a field or parameter."""
+    is_last: bool = False
+    """Whether the word ends the path, or the body."""
+    is_literal: bool = False
+    """Whether the word is a number or a boolean in JSON."""
+    header: str = ""
+    """The name of the header that has the word, if it is in neither the path nor the body."""
+
+
+def overlap(first: RequestWord, second: RequestWord) -> bool:
+    is_same_text = (first.in_body, first.header) == (second.in_body, second.header)
+    return first == second or (is_same_text and first.start < second.end and second.start < first.end)
+
+
+def words_in(example: CurlExample) -> list[RequestWord]:
+    words = list(_words_in_url(example.path, in_body=False))
+    body = example.body or ""
+    if has_json(example):
+        words += _words_in_json(body)
+    elif _FORM.fullmatch(body):
+        words += _words_in_url(body, in_body=True)
+    elif body:
+        words += _words_in_string(RequestWord(True, 0, len(body), body, is_last=True))
+    return words[:_MAX_WORDS]
+
+
+def words_in_headers(example: CurlExample) -> Iterator[RequestWord]:
+    for name, text in example.headers.items():
+        if name not in USUAL_HEADERS and (match := re.search(r'[^"]+(?="?$)', text)):
+            yield RequestWord(False, match.start(), match.end(), match[0], name, header=name)
+
+
+def _words_in_url(text: str, in_body: bool) -> Iterator[RequestWord]:
+    end = len(text.partition("?")[0].rstrip("/"))
+    previous = ""
+    for match in _IN_URL.finditer(text):
+        field = previous if text.endswith("=", 0, match.start()) else ""
+        previous = match[0]
+        is_name = text.startswith("=", match.end())
+        is_last = match.end() in (end, len(text))
+        yield RequestWord(in_body, match.start(), match.end(), match[0], field, is_name, is_last)
+
+
+def _words_in_json(body: str) -> Iterator[RequestWord]:
+    field = ""
+    for match in _IN_JSON.finditer(body):
+        rest = body[match.end() :].lstrip()
+        is_last = not rest.strip("]} \n\t")
+        if match[1] is None:
+            yield RequestWord(True, match.start(), match.end(), match[0], field, is_last=is_last, is_literal=True)
+        elif rest.startswith(":"):
+            field = match[1]
+            yield RequestWord(True, match.start(1), match.end(1), match[1], is_name=True)
+        else:
+            yield from _words_in_string(
+                RequestWord(True, match.start(1), match.end(1), match[1], field, is_last=is_last)
+            )
+
+
+def _words_in_string(whole: RequestWord) -> Iterator[RequestWord]:
+    """Yield a string, and then its words if it has several, as `SET foo bar` does."""
+    yield whole
+    parts = [part for part in _IN_STRING.finditer(whole.text) if part[1]]
+    for part in parts if len(parts) > 1 else ():
+        yield RequestWord(
+            True, whole.start + part.start(), whole.start + part.end(), part[0], is_last=part is parts[-1]
+        )
+
+
+def has_json(example: CurlExample) -> bool:
+    """Return whether the body is a JSON object, array or string. A bare number is sent like any other text."""
+    try:
+        return isinstance(json.loads(example.body or ""), dict | list | str)
+    except (ValueError, RecursionError):
+        return False
+
+
+def with_mark(example: CurlExample, word: RequestWord, mark: str) -> CurlExample:
+    def marked(text: str) -> str:
+        return text[: word.start] + (f'"{mark}"' if word.is_literal else mark) + text[word.end :]
+
+    if word.header:
+        return replace(example, headers={**example.headers, word.header: marked(example.headers[word.header])})
+    return (
+        replace(example, body=marked(example.body or ""))
+        if word.in_body
+        else replace(example, path=marked(example.path))
+    )
+
+
+def body_keys(example: CurlExample, is_json: bool) -> dict[str, Any]:
+    """Return the keys of a request that send the body and the headers of an example."""
+    headers = dict(example.headers)
+    media_type = headers.pop("Content-Type", "")
+    keys: dict[str, Any] = {}
+    if example.body is None:
+        pass
+    elif is_json:
+        keys["body"] = json.loads(example.body)
+        headers |= {"Content-Type": media_type} if "+json" in media_type else {}
+    elif _FORM.fullmatch(example.body) and (not media_type or "form" in media_type):
+        keys["form"] = dict(parse_qsl(example.body, keep_blank_values=True))
+        headers |= {"Content-Type": media_type} if media_type.startswith("multipart/") else {}
+    else:
+        keys["body"] = example.body
+        headers["Content-Type"] = media_type or "application/x-www-form-urlencoded"  # the default of curl
+    return {**keys, "headers": headers} if headers else keys

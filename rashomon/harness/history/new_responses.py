@@ -1,0 +1,26 @@
+"""Records the responses whose form a learned description does not list. `checkers/run/readings.py` decides what they prove."""
+
+from __future__ import annotations
+
+from typing import Any, TypedDict
+
+from rashomon.node.protocol import Outcome
+
+NEW_RESPONSE = "new_response"
+"""The field of an `ok` event that holds a `NewResponse`."""
+
+
+class NewResponse(TypedDict):
+    text: str
+    """The status and the beginning of the body."""
+    status: int
+    like: Any
+    """The form of the body."""
+    read_as: str
+    """The list of the description to which the response belongs by its status: `acknowledged`, `missing` or `mismatch`."""
+
+
+class PresumedOutcome(Outcome):
+    """A success that rests only on the status of its response."""
+
+    response: NewResponse

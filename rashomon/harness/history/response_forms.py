@@ -1,0 +1,180 @@
+"""Derives the form of an HTTP response: its body, with wildcards for the values that vary. A pattern states it as `like`.
+
+No rule here depends on the name of a field.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Collection, Iterator, Sequence
+from typing import Any, NamedTuple
+
+import yaml
+
+from rashomon.harness.history.response_patterns import ANY, ID, ITEMS, KEY, NUMBER, TOKEN, VALUE, WORD, is_count
+
+FieldPath = tuple[str | int, ...]
+ResponsePattern = dict[str, Any]
+"""The keys of an `OperationResponse`, as a description writes them."""
+
+_MAX_DEPTH = 8
+_MAX_ITEMS = 40
+_MAX_TEXT_LENGTH = 120
+_MAX_CODE = 99_999
+_MIN_RANDOM_SAMPLES = 4
+_CODE = re.compile(r"(?<![\w-])(\d{1,5}|[A-Z_]+\d{3,5})(?!\w)")
+"""Matches a word that may be a status code. Unlike other words with digits, it is constant until it is seen to vary."""
+_DATE = re.compile(r"(?:[A-Z][a-z]{2},? +|\d{1,4} +){2,4}\d\d:\d\d:\d\d(?: [A-Z]{3,4}\b)?")
+
+
+class ResponseForm(NamedTuple):
+    status: int
+    like: Any
+
+    @property
+    def pattern(self) -> ResponsePattern:
+        return self._asdict()
+
+    @property
+    def fields(self) -> dict[FieldPath, Any]:
+        """The scalars and the empty collections of the body."""
+        return dict(_leaves(self.like, ()))
+
+    @property
+    def shape(self) -> str:
+        """A text that is equal for forms that differ only in their numbers."""
+        fields = ((path, without_numbers(value)) for path, value in self.fields.items())
+        return repr((self.status, sorted(map(repr, fields))))
+
+    @property
+    def numbers(self) -> dict[FieldPath, list[int]]:
+        """The constant numbers of each field that has any."""
+        return {
+            path: [int(digits) for digits in re.findall(r"\d+", str(value))]
+            for path, value in self.fields.items()
+            if without_numbers(value) != value
+        }
+
+    def varying_at(self, paths: Collection[FieldPath]) -> ResponseForm:
+        """Return the form with wildcards for the numbers in some fields."""
+
+        def replaced(like: Any, path: FieldPath) -> Any:
+            if isinstance(like, dict):
+                return {name: replaced(part, (*path, name)) for name, part in like.items()}
+            if isinstance(like, list):
+                return [replaced(part, (*path, index)) for index, part in enumerate(like)]
+            return without_numbers(like) if path in paths else like
+
+        return ResponseForm(self.status, replaced(self.like, ()))
+
+
+class KnownWords(NamedTuple):
+    """The words of a response that are known to be data."""
+
+    key: str
+    values: Collection[str] = ()
+    names: Collection[str] = ()
+    """Other words that vary although they may lack a digit, such as the names of hosts."""
+
+    def generalize(self, body: Any, depth: int = 0) -> Any:
+        """Return a body with wildcards for everything that varies by its nature, such as keys, times and addresses."""
+        if isinstance(body, str):
+            return self._generalize_text(body.strip())
+        if isinstance(body, dict | list):
+            return self._generalize_collection(body, depth)
+        if not is_count(body):
+            return body
+        if str(body) in self.values:
+            return VALUE
+        return NUMBER if isinstance(body, float) or body > _MAX_CODE else body
+
+    def _generalize_collection(self, body: dict[str, Any] | list[Any], depth: int) -> Any:
+        if body and (depth >= _MAX_DEPTH or len(body) > _MAX_ITEMS or (depth and self._lists_names(body))):
+            return ITEMS
+        if isinstance(body, list):
+            return [self.generalize(part, depth + 1) for part in body]
+        return {KEY if name == self.key else name: self.generalize(part, depth + 1) for name, part in body.items()}
+
+    def _lists_names(self, body: dict[str, Any] | list[Any]) -> bool:
+        """Return whether a collection has an entry for each of some replicas, as a vector clock does."""
+        if not all(
+            isinstance(name, str) and without_numbers(self._generalize_text(name)) in (ID, WORD) for name in body
+        ):
+            return False
+        return isinstance(body, list) or all(without_numbers(self.generalize(part)) == NUMBER for part in body.values())
+
+    def _generalize_text(self, text: str) -> str:
+        for value in sorted((value for value in self.values if value in text), key=len, reverse=True):
+            text = text.replace(value, VALUE)
+        if self.key:
+            text = text.replace(self.key, KEY)
+        if text in self.names:
+            return WORD
+        if len(text) > _MAX_TEXT_LENGTH and " " in text:
+            text = f"{text[:_MAX_TEXT_LENGTH].rpartition(' ')[0]}{ANY}"
+        text = re.sub(f"{TOKEN}+", lambda token: self._generalize_token(token[0]), _DATE.sub(ANY, text))
+        return text if len(text) < 2 * _MAX_TEXT_LENGTH else WORD
+
+    def _generalize_token(self, token: str) -> str:
+        if re.search(r"\d", token):
+            return token if _CODE.fullmatch(token.strip("-.:")) else ID
+        return WORD if any(part in self.names for part in re.split(r"[.:/@]", token)) else token
+
+
+def without_numbers(value: Any) -> Any:
+    if isinstance(value, str):
+        return _CODE.sub(ID, value)
+    return NUMBER if is_count(value) else value
+
+
+def merge_forms(forms: Sequence[ResponseForm], min_distinct: int = 2) -> list[ResponseForm]:
+    """Return the distinct forms of responses with one meaning. A number varies if it has `min_distinct` values among them."""
+    merged: dict[str, ResponseForm] = {}
+    for status in dict.fromkeys(form.status for form in forms):
+        for like in _mark_varying([form.like for form in forms if form.status == status], min_distinct):
+            merged.setdefault(json.dumps([status, like], sort_keys=True), ResponseForm(status, like))
+    return list(merged.values())
+
+
+def _mark_varying(samples: list[Any], min_distinct: int) -> list[Any]:
+    """Return the values that one field has in several responses, with wildcards for the parts that vary."""
+    samples = [sample.copy() if isinstance(sample, dict | list) else sample for sample in samples]
+    if len({len(sample) for sample in samples if isinstance(sample, list)}) > 2:
+        return [ITEMS if isinstance(sample, list) and sample else sample for sample in samples]
+    for name in dict.fromkeys(name for sample in samples for name in _children(sample)):
+        parents = [sample for sample in samples if name in _children(sample)]
+        children = _mark_varying([parent[name] for parent in parents], min_distinct)
+        for parent, child in zip(parents, children, strict=True):
+            parent[name] = child
+    texts = {without_numbers(sample) for sample in samples if isinstance(sample, str)}
+    if len(texts - {ID}) >= _MIN_RANDOM_SAMPLES and not any(" " in text for text in texts):
+        return [WORD if isinstance(sample, str) else sample for sample in samples]
+    masked = [without_numbers(sample) for sample in samples]
+
+    def varies(mask: Any) -> bool:
+        values = {repr(sample) for sample, other in zip(samples, masked, strict=True) if other == mask}
+        return len(values) >= min_distinct or repr(mask) in values
+
+    return [mask if varies(mask) else sample for sample, mask in zip(samples, masked, strict=True)]
+
+
+def _children(like: Any) -> dict[Any, Any]:
+    if isinstance(like, list):
+        return dict(enumerate(like))
+    return like if isinstance(like, dict) else {}
+
+
+def _leaves(like: Any, path: FieldPath) -> Iterator[tuple[FieldPath, Any]]:
+    if not _children(like):
+        yield path, like
+    for name, child in _children(like).items():
+        yield from _leaves(child, (*path, name))
+
+
+def as_flow_yaml(value: Any) -> str:
+    """Format a value as YAML on one line."""
+    text: str = yaml.safe_dump([value], default_flow_style=True, sort_keys=False, allow_unicode=True, width=10_000)
+    line = text.strip()[1:-1]
+    is_awkward = "\n" in line or "? '' :" in line  # PyYAML writes an empty key like that
+    return json.dumps(value, ensure_ascii=False) if is_awkward else line

@@ -1,0 +1,127 @@
+"""The experiments teach refusals, but never teach that a bug is normal. The names of fields play no part."""
+
+from __future__ import annotations
+
+import pytest
+import yaml
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from rashomon.harness.examples.forms import StoreForms, is_listed
+from rashomon.harness.examples.responses import FaultResponses, ResponseMeanings
+from rashomon.harness.examples.sender import Attempt
+from rashomon.harness.examples.survey import Survey, SurveyWrite
+from rashomon.harness.history.response_forms import as_flow_yaml
+from rashomon.harness.systems.http.observed import ObservedResponse
+from rashomon.node.protocol import Outcome
+
+HTTP = {"operations": {"write": {}, "read": {}}}
+NOT_FOUND = (404, {"detail": "key not found"})
+
+
+def response(content, replica="n1"):
+    status, body = content if isinstance(content, tuple) else (200, content)
+    return ObservedResponse(replica, "k5.0", status, body)
+
+
+def attempt(content, replica="n1"):
+    return Attempt(replica, Outcome.ok(None), response(content, replica))
+
+
+def meanings(acknowledgment="OK", missing=NOT_FOUND, faults=None, **healthy):
+    write = SurveyWrite("k5.0", 4711001, 1, attempt(acknowledgment))
+    survey = Survey([write], values=[response({"value": 4711001})], missing=[attempt(missing)], **healthy)
+    return ResponseMeanings(StoreForms(["4711001"]), HTTP, survey, faults or FaultResponses())
+
+
+def lists_with(operation, content):
+    return [name for name, entries in operation.lists.items() if is_listed(response(content), entries)]
+
+
+def renamed(body):
+    return {name[::-1]: value for name, value in body.items()} if isinstance(body, dict) else body
+
+
+@pytest.mark.parametrize("rename", [lambda body: body, renamed], ids=["usual names", "other names"])
+@pytest.mark.parametrize(
+    ("acknowledgment", "other", "is_refusal_when_healthy", "is_refusal_under_fault"),
+    [
+        ({"committed": True}, {"committed": False, "error": "no leader"}, True, True),
+        ({"op": "put", "ok": True}, {"op": "put", "ok": False, "why": "no"}, True, True),
+        ({"code": 0}, {"code": 7}, True, True),
+        ({"index": 7}, {"index": -1}, True, True),
+        ({"error": ""}, {"error": "no leader"}, True, True),
+        ({"ok": True}, {"error": "no leader"}, True, True),
+        ("done", "n2 is not the leader", True, False),
+        ({"ok": True}, {"ok": True, "forwarded": True}, False, False),
+        ({"ok": True}, {"forwarded": True}, False, False),
+        ({"ok": True}, (202, {"ok": True}), False, False),
+        ({}, {"via": "proxy"}, False, False),
+        ({"ok": True, "message": "replicated"}, {"ok": True, "message": "stored"}, False, False),
+        ({"code": 0, "message": "replicated"}, {"code": 0, "message": "stored"}, False, False),
+        ({"status": "ok", "local": True}, {"status": "ok", "local": False}, False, False),
+        ({"copies": 3}, {"copies": 1}, False, False),
+    ],
+)
+def test_a_refusal_gives_up_what_marks_an_acknowledgment(
+    rename, acknowledgment, other, is_refusal_when_healthy, is_refusal_under_fault
+):
+    other = (other[0], rename(other[1])) if isinstance(other, tuple) else rename(other)
+    healthy = meanings(rename(acknowledgment), ineffective_writes=[attempt(other, "n2")])
+    faulty = meanings(rename(acknowledgment), faults=FaultResponses({"write": [response(other, "n2")]}))
+    assert lists_with(healthy.write, other) == (["refused"] if is_refusal_when_healthy else [])
+    assert lists_with(faulty.write, other) == (["refused"] if is_refusal_under_fault else [])
+
+
+@pytest.mark.parametrize(
+    ("content", "situation", "lists"),
+    [
+        ((404, {"detail": "no leader"}), "failed_reads", ["refused"]),
+        ((404, {"detail": "no such bucket"}), "reads_after_restart", []),
+        ((404, {"detail": "key not found", "degraded": True}), "failed_reads", []),
+        ({"value": None}, "failed_reads", []),
+        (NOT_FOUND, "failed_reads", ["missing"]),
+        (NOT_FOUND, "reads_after_restart", ["missing"]),
+    ],
+)
+def test_a_response_for_a_lost_key_is_no_refusal(content, situation, lists):
+    learned = meanings(faults=FaultResponses(**{situation: [response(content, "n2")]}))
+    assert lists_with(learned.read, content) == lists
+
+
+def test_a_follower_that_refuses_all_reads_does_not_hide_the_missing_key():
+    hint = {"code": "fail", "message": "http://n1:8000"}
+    learned = meanings(missing={"code": "fail"}, failed_reads=[attempt(hint, "n2")])
+    assert (lists_with(learned.read, {"code": "fail"}), lists_with(learned.read, hint)) == (["missing"], ["refused"])
+    assert not learned.problems
+
+
+def test_an_error_that_a_fault_causes_too_is_no_missing_key():
+    learned = meanings(missing=(500, "error"), faults=FaultResponses(failed_reads=[response((500, "error"), "n2")]))
+    assert learned.problems and not learned.read.lists["missing"]
+
+
+def test_the_value_of_a_varying_field_is_ignored_but_not_its_presence():
+    def body(number):
+        return {"code": 0, "at": number, "by": f"node{number}", "on": f"Thu, {number} Dec 2026 10:00:00 GMT"}
+
+    entries = StoreForms().entries([response(body(number)) for number in (1, 2, 3)])
+    assert is_listed(response({**body(9), "on": "Fri, 1 Jan 2027 11:00:00 GMT"}), entries)
+    for other in ({**body(9), "code": 1}, {**body(9), "at": -1}, {**body(9), "more": 1}, {"code": 0}):
+        assert not is_listed(response(other), entries)
+
+
+TEXTS = st.text("ab 19.:-/$*\n\"'é", max_size=150)
+BODIES = st.recursive(
+    st.none() | st.booleans() | st.integers() | TEXTS | st.sampled_from(["k5.0", "at k5.0: 4711001", "no", "~"]),
+    lambda parts: st.lists(parts, max_size=3) | st.dictionaries(st.sampled_from(["a", "n1", "k5.0", "1", ""]), parts),
+    max_leaves=5,
+)
+
+
+@settings(derandomize=True, max_examples=100, deadline=None)
+@given(st.lists(BODIES, min_size=1, max_size=4))
+def test_every_response_matches_a_form_that_was_written_for_it(bodies):
+    responses = list(map(response, bodies))
+    patterns = [yaml.safe_load(as_flow_yaml(form.pattern)) for form in StoreForms(["4711001"]).merged(responses)]
+    assert all(any(map(observed.matches, patterns)) for observed in responses)
