@@ -9,6 +9,7 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.examples.candidates import (
     admit_ordinary_keys,
+    cas_candidates,
     delete_candidates,
     read_candidates,
     status_candidates,
@@ -247,6 +248,7 @@ def test_a_request_without_a_matching_read_is_not_varied(path):
     others = f'curl localhost{path} -d \'{{"id": "n2", "seconds": 30}}\'\ncurl localhost/cluster/status\n'
     examples = found_in(f"{others}curl -XPUT localhost/kv/a -d b\ncurl localhost/kv/a").usable
     assert {write.example.line for write in write_candidates(examples)} == {3}
+    assert not cas_candidates(examples[:2], write_candidates(examples)[:1])
     assert not write_candidates(found_in(others).usable)
 
 

@@ -31,6 +31,7 @@ _MAX_WRITES = 40
 _MAX_READS = 12
 _MAX_PER_EXAMPLE = 6
 _MAX_CHANGES = 6
+_MAX_SCORE_GAP = 7
 
 _WRITING = {"set", "put", "write", "insert", "update", "upsert", "propose", "create"}
 _READING = {"get", "read", "query", "fetch", "lookup"}
@@ -84,6 +85,11 @@ class _KeyPlace(NamedTuple):
         return self.subject == other.subject or (self.key.text == other.key.text and is_likely)
 
 
+def _place_of(write: Candidate) -> _KeyPlace:
+    word_by_text = {word.text: word for word in sorted(words_in(write.example), key=_key_score)}
+    return _KeyPlace.of(write.example, word_by_text[write.sample_key], word_by_text[write.sample_value])
+
+
 def write_candidates(examples: Sequence[CurlExample]) -> list[Candidate]:
     """Return the possible writes, with the most likely one first.
 
@@ -131,7 +137,8 @@ def _writes(examples: Sequence[CurlExample], needs_read: bool) -> list[Candidate
         pairs.sort(key=lambda pair: -pair[0])
         for score, key, value in pairs[:_MAX_PER_EXAMPLE]:
             place = _KeyPlace.of(example, key, value)
-            if not needs_read or any(map(place.matches, read_places)):
+            is_plausible = score >= pairs[0][0] - _MAX_SCORE_GAP
+            if is_plausible and (not needs_read or any(map(place.matches, read_places))):
                 scored.append((score, _candidate(example, key=key, value=value)))
     return _plainest_first(_best(scored, _MAX_WRITES))
 
@@ -169,8 +176,7 @@ def _sends_only_key(example: CurlExample) -> bool:
 
 def read_candidates(examples: Sequence[CurlExample], write: Candidate) -> list[Candidate]:
     """Return the reads that match a write, with the most likely one first. Without any, they are derived from the write."""
-    word_by_text = {word.text: word for word in sorted(words_in(write.example), key=_key_score)}
-    place = _KeyPlace.of(write.example, word_by_text[write.sample_key], word_by_text[write.sample_value])
+    place = _place_of(write)
     scored = []
     for example, key in _possible_reads(examples):
         read_place = _KeyPlace.of(example, key)
@@ -256,11 +262,17 @@ def cas_candidates(examples: Sequence[CurlExample], known: Sequence[Candidate]) 
     for example in examples:
         is_likely = mentions_cas(example)
         key = max(_key_words(example, known), key=_key_score, default=None)
-        if key is None or (_may_read(example) and not is_likely):
+        if key is None:
             continue
+        is_like_write = _KeyPlace.of(example, key).subject == _place_of(known[0]).subject and not _may_read(example)
+        if not (is_likely or is_like_write):
+            continue
+        # The route stays as it is, except for the parts that follow its key.
+        route_end = len(example.route) if key.in_body else min(key.start, len(example.route))
+        words = [word for word in words_in(example) if word.in_body or word.start >= route_end]
         values = [
             word
-            for word in (*words_in(example), *words_in_headers(example))
+            for word in (*words, *words_in_headers(example))
             if not (word.is_name or overlap(word, key) or _ROUTE.fullmatch(word.text) or _is_verb(word))
         ]
         for old, new in permutations(values, 2):
