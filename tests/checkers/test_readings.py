@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 from inline_snapshot import snapshot
 
+import rashomon
 from rashomon.harness.campaign.checks import run_checkers
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.linearizable import Linearizable
@@ -52,6 +55,13 @@ def check(history, checkers=(Linearizable,), **options):
 def test_only_what_holds_under_both_readings_counts(operations, verdict, keys):
     result, found = check(history_of(("write", "x", 1), ("read", "x", 1), *operations))
     assert (result.verdict, found) == (verdict, keys)
+
+
+@pytest.mark.parametrize(("new", "verdict"), [([GONE], "unknown"), ([], "violation")])
+def test_a_copied_history_proves_no_more_than_its_run(tmp_path, new, verdict):
+    events = history_of(("write", "x", 1), ("read", "x", None, *new))
+    (tmp_path / "copy.jsonl").write_text("".join(json.dumps(event, separators=(",", ":")) + "\n" for event in events))
+    assert rashomon.check(tmp_path / "copy.jsonl", model="register").verdict == verdict
 
 
 def test_valid_needs_evidence_under_both_readings():

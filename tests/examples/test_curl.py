@@ -148,6 +148,9 @@ def test_a_deletion_is_tried_only_with_another_key_and_without_unknown_words(arg
             "localhost/get?key=c",
             ("GET /set?key={key}&val={value}", None, "GET /get?key={key}"),
         ),
+        ("localhost/kv/foo -d bar", "localhost/get?key=abc", ("POST /kv/{key}", "{value}", "GET /get?key={key}")),
+        ("localhost/set?key=role&v=1", "localhost/kv/role", ("GET /set?key={key}&v={value}", None, "GET /kv/{key}")),
+        ("localhost/put?key=name&v=1", "localhost/kv/city", ("GET /put?key={key}&v={value}", None, "GET /kv/{key}")),
         ("localhost/set/name/ann", "localhost/get/name", ("GET /set/{key}/{value}", None, "GET /get/{key}")),
         ("-XPUT localhost/<key>/<value>", "localhost/$KEY", ("PUT /{key}/{value}", None, "GET /{key}")),
         (

@@ -7,7 +7,7 @@ import yaml
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from rashomon.harness.examples.forms import StoreForms, is_listed
+from rashomon.harness.examples.forms import StoreForms, is_listed, without_zeros
 from rashomon.harness.examples.responses import FaultResponses, ResponseMeanings
 from rashomon.harness.examples.sender import Attempt
 from rashomon.harness.examples.survey import Survey, SurveyWrite
@@ -52,7 +52,10 @@ def renamed(body):
         ({"index": 7}, {"index": -1}, True, True),
         ({"error": ""}, {"error": "no leader"}, True, True),
         ({"ok": True}, {"error": "no leader"}, True, True),
-        ("done", "n2 is not the leader", True, False),
+        ({"status": "ok"}, {"status": "redirect", "to": "n1"}, True, False),
+        ({"status": "ok"}, {"status": "forwarded"}, False, False),
+        ("OK", "OK (forwarded to n1)", False, False),
+        ({"on": ["oak", "elm"]}, {"on": []}, False, False),
         ({"ok": True}, {"ok": True, "forwarded": True}, False, False),
         ({"ok": True}, {"forwarded": True}, False, False),
         ({"ok": True}, (202, {"ok": True}), False, False),
@@ -87,6 +90,22 @@ def test_a_refusal_gives_up_what_marks_an_acknowledgment(
 def test_a_response_for_a_lost_key_is_no_refusal(content, situation, lists):
     learned = meanings(faults=FaultResponses(**{situation: [response(content, "n2")]}))
     assert lists_with(learned.read, content) == lists
+
+
+def test_a_write_that_has_taken_effect_was_not_refused():
+    degraded = response({"written": 1, "failed": 2}, "n2")
+    faults = FaultResponses({"write": [degraded]}, stored=[degraded])
+    assert not meanings({"written": 3, "failed": 0}, faults=faults).write.lists["refused"]
+    faults = FaultResponses({"write": [response({"is_leader": False}, "n2")]})
+    writes = [SurveyWrite("k5.0", 4711001, 1, attempt({"is_leader": name == "n1"}, name)) for name in ("n1", "n2")]
+    survey = Survey(writes, values=[response(4711001)], missing=[attempt(NOT_FOUND)])
+    assert not ResponseMeanings(StoreForms(), HTTP, survey, faults).write.lists["refused"]
+
+
+def test_a_count_of_zero_is_no_known_acknowledgment():
+    responses = [response({"acks": count}) for count in (2, 3)]
+    entries = [without_zeros(entry, responses) for entry in StoreForms().entries(responses)]
+    assert [is_listed(response({"acks": count}), entries) for count in (0, 1)] == [False, True]
 
 
 def test_a_follower_that_refuses_all_reads_does_not_hide_the_missing_key():

@@ -50,7 +50,7 @@ from rashomon.harness.checkers.result import NEEDS_WHOLE_HISTORY, CheckResult, F
 from rashomon.harness.checkers.rule_checker import check_by_rules
 from rashomon.harness.checkers.run.conditions import require_operations
 from rashomon.harness.checkers.run.operation_evidence import collect_evidence, operations_of_record
-from rashomon.harness.checkers.run.stored_outcome import with_stored_conditions
+from rashomon.harness.checkers.run.stored_outcome import with_stored_conditions, without_presumed_violation
 from rashomon.harness.checkers.text.maelstrom_remarks import add_maelstrom_remarks
 from rashomon.harness.checkers.text.other_keys import with_other_keys
 from rashomon.harness.checkers.text.reading_notes import add_reading_notes, name_positions
@@ -215,7 +215,9 @@ class _HistoryCheck:
     def _of_operation_file(self, reader: HistoryReader, progress: _ReadingProgress) -> Result:
         read_and_check = partial(self._read_and_check_operations, reader, progress)
         result = check_truncated_file(reader, read_and_check) if reader.may_be_truncated else read_and_check(True)
-        return with_stored_conditions(result, reader.path.parent) if is_history_of_run(reader.path) else result
+        if is_history_of_run(reader.path):
+            return with_stored_conditions(result, reader.path.parent)
+        return without_presumed_violation(result, reader.path)
 
     def _read_and_check_operations(self, reader: HistoryReader, progress: _ReadingProgress, whole: bool) -> Result:
         record = reader.read(progress.report_operations, whole)

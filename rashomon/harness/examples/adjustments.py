@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import replace
+from itertools import compress
 from typing import Any
 
 from rashomon.faults import timing
 from rashomon.faults.cluster import Mode
 from rashomon.faults.parallel import in_parallel
-from rashomon.harness.examples.candidates import read_candidates
+from rashomon.harness.examples.candidates import matching_reads
 from rashomon.harness.examples.example import CurlExample
 from rashomon.harness.examples.requests_search import WorkingRequests
 from rashomon.harness.examples.sender import ExampleSender
@@ -18,26 +20,25 @@ from rashomon.harness.examples.variations import OMITTED, amount_of, other_field
 _EXPIRY_SECONDS = 2.5
 _LONG_TIMES = (100_000_000, 86_400, 3_600)
 _MAX_READS = 4
+_TIME_TO_LIVE = re.compile(r"(?i)ttl|expir|max.?age")
+"""Matches the usual names, because a store may remove expired keys too slowly for an experiment."""
 
 
 def without_expiry(sender: ExampleSender, requests: WorkingRequests) -> WorkingRequests:
-    """Make each number of the write large if a small one lets the value expire.
-
-    A store may remove expired keys too slowly for that test, so other numbers are omitted, unless they may be a quorum.
-    A number that the read has too selects the data.
-    """
+    """Make each time to live of the write large, or else omit it. A number that the read has too selects the data."""
     in_read = other_fields(requests.read)
-    for name, value in other_fields(requests.variation.apply(requests.write)).items():
-        amount = amount_of(value)
-        if not amount or name in in_read:
-            continue
-        long_times = [with_amount(value, time) for time in _LONG_TIMES if time > amount]
-        if _expires(sender, _with_field(requests, name, with_amount(value, 1))):
-            replacements = [*long_times, OMITTED]  # the store may have an upper limit, and a default
-        elif str(value).isdecimal() and amount <= len(sender.replicas):
-            continue
-        else:
-            replacements = [OMITTED, *long_times[-1:]]
+    fields = other_fields(requests.variation.apply(requests.write))
+    numbers = {name: value for name, value in fields.items() if amount_of(value) and name not in in_read}
+
+    def is_time_to_live(name: str) -> bool:
+        is_named_so = _TIME_TO_LIVE.search(f"{name} {numbers[name]}") is not None
+        return is_named_so or _expires(sender, _with_field(requests, name, with_amount(numbers[name], 1)))
+
+    for name in compress(numbers, in_parallel(is_time_to_live, list(numbers))):
+        long_times = [
+            with_amount(numbers[name], time) for time in _LONG_TIMES if time > (amount_of(numbers[name]) or 0)
+        ]
+        replacements = [*long_times, OMITTED]  # the store may have an upper limit, and a default
         trials = (_with_field(requests, name, replacement) for replacement in replacements)
         requests = next((trial for trial in trials if not trial.problem_as_register(sender)), requests)
     return requests
@@ -60,7 +61,7 @@ def with_strongest_read(
     sender: ExampleSender, requests: WorkingRequests, examples: Sequence[CurlExample]
 ) -> WorkingRequests:
     """Of several working reads, prefer one that a replica does not serve while it is cut off."""
-    reads = [read for read in read_candidates(examples, requests.write) if read.example is not requests.write.example]
+    reads = matching_reads(examples, requests.write)
     best_by_line = {read.example.line: read for read in reversed(reads)}
     choices = [replace(requests, read=read) for read in reads if read in (requests.read, *best_by_line.values())]
     others = [replica for replica in sender.replicas if replica != requests.writer]

@@ -37,7 +37,8 @@ _WRITING = {"set", "put", "write", "insert", "update", "upsert", "propose", "cre
 _READING = {"get", "read", "query", "fetch", "lookup"}
 _STRONG = re.compile(r"consistent|lineari[sz]able|strong|quorum")
 _WEAK = {"stale", "local", "weak", "eventual", "relaxed", "none", "watch", "wait"}
-_ROUTE = re.compile(rf"(?i)api|v\d+|kvs?|store|keys?|data|db|raft|true|false|{'|'.join(sorted(_WRITING | _READING))}")
+_DATA = re.compile(r"kvs?|store|keys?|data|db")
+_ROUTE = re.compile(rf"(?i)api|v\d+|{_DATA.pattern}|raft|true|false|{'|'.join(sorted(_WRITING | _READING))}")
 _STATUS = re.compile(
     r"stat(us|s|e)|(is)?leader|master|role|info|health\w*|raft|cluster|metrics|nodes?|self|whoami|debug"
 )
@@ -49,6 +50,7 @@ _OLD_FIELD = re.compile(r"(?i).*(old|prev|expect|match|compare|current).*|from")
 _NEW_FIELD = re.compile(r"(?i).*new.*|to")
 _SWAPPING = re.compile(r"cas|swap|compare\w*|expect\w*|prev\w*|old\w*|match")
 _NAME_OF_COMMAND = re.compile(r"op|operation|action|cmd|command|method|type|k|name|id")
+_LARGE_NUMBER = re.compile(r"[4-9]|\d\d")
 _TERM = re.compile(r"""[^\W_]+|[^\w\s/?&=:,"'{}\[\].-]""")
 """Matches a word of a request, or a character that is more than a separator."""
 
@@ -93,22 +95,32 @@ def _place_of(write: Candidate) -> _KeyPlace:
 def write_candidates(examples: Sequence[CurlExample]) -> list[Candidate]:
     """Return the possible writes, with the most likely one first.
 
-    A write needs a matching read. If there is no such pair, only the likeliest request that calls itself a write is tried.
+    A write needs a read of its key or its route, unless it is the likeliest of all and calls itself a write.
     """
-    if matched := _writes(examples, needs_read=True):
-        return matched
-    named = [
-        example for example in examples if example.method == "PUT" or _verbs(example) & _WRITING or _has_pair(example)
-    ]
-    return _writes([example for example in named if not is_administration(example)], needs_read=False)[:1]
+    writes = _writes(examples)
+    chosen = _with_matching_read(writes, examples)
+    chosen += [write for write in writes[:1] if _calls_itself_write(write.example)]
+    return _plainest_first([write for write in writes if any(write.example is other.example for other in chosen)])
+
+
+def _with_matching_read(writes: Sequence[Candidate], examples: Sequence[CurlExample]) -> list[Candidate]:
+    read_places = {_KeyPlace.of(example, key) for example, key in _possible_reads(examples)}
+    return [write for write in writes if any(map(_place_of(write).matches, read_places))]
+
+
+def _calls_itself_write(example: CurlExample) -> bool:
+    is_about_data = any(map(_DATA.fullmatch, words_of(example.route)))
+    return example.method == "PUT" or is_about_data or bool(_verbs(example) & _WRITING) or _has_pair(example)
 
 
 def admit_ordinary_keys(found: FoundExamples) -> None:
-    """Admit a write and its read that look like administration only by their key or value, if there is no other pair."""
-    if _writes(found.usable, needs_read=True):
+    """Admit a write and its read that look like administration only by their key or value, if there is no other write."""
+    if any(_calls_itself_write(write.example) for write in write_candidates(found.usable)):
         return
     suspects = [example for example in found.administration.values() if not is_deletion(example)]
-    for write in _writes([*found.usable, *suspects], needs_read=True)[:1]:
+    examples = [*found.usable, *suspects]
+    writes = [write for write in _writes(examples) if _calls_itself_write(write.example)]
+    for write in _with_matching_read(writes[:1], examples):
         for phrase, example in found.administration.items():
             keys = (word for word in words_in(example) if word.text == write.sample_key)
             if example is write.example or any(_candidate(example, key=key) for key in keys):
@@ -120,9 +132,8 @@ def _has_pair(example: CurlExample) -> bool:
     return any(_VALUE_FIELD.fullmatch(word.field) for word in words_in(example))
 
 
-def _writes(examples: Sequence[CurlExample], needs_read: bool) -> list[Candidate]:
-    read_places = {_KeyPlace.of(example, key) for example, key in _possible_reads(examples)}
-    read_keys = {place.key.text for place in read_places}
+def _writes(examples: Sequence[CurlExample]) -> list[Candidate]:
+    read_keys = {key.text for _, key in _possible_reads(examples)}
     scored = []
     for example in examples:
         verbs = _verbs(example)
@@ -136,30 +147,34 @@ def _writes(examples: Sequence[CurlExample], needs_read: bool) -> list[Candidate
         ]
         pairs.sort(key=lambda pair: -pair[0])
         for score, key, value in pairs[:_MAX_PER_EXAMPLE]:
-            place = _KeyPlace.of(example, key, value)
-            is_plausible = score >= pairs[0][0] - _MAX_SCORE_GAP
-            if is_plausible and (not needs_read or any(map(place.matches, read_places))):
+            if score >= pairs[0][0] - _MAX_SCORE_GAP:
                 scored.append((score, _candidate(example, key=key, value=value)))
-    return _plainest_first(_best(scored, _MAX_WRITES))
+    return _best(scored, _MAX_WRITES)
 
 
 def _plainest_first(writes: list[Candidate]) -> list[Candidate]:
-    """Of the examples of the likeliest write, put first the one that promises most, and then has the fewest options."""
+    """Of the examples of the likeliest write, prefer one that asks for consistency, and then one without a time to live."""
     best_by_line = {write.example.line: write for write in reversed(writes)}
     alike = [
         write
         for write in writes
         if write is best_by_line[write.example.line] and _method_and_route(write) == _method_and_route(writes[0])
     ]
-    alike.sort(key=lambda write: (-_strength(write), not _terms(write) <= _terms(writes[0]), len(_terms(write))))
+    alike.sort(key=lambda write: (_strength(write) < 1, any(map(_LARGE_NUMBER.match, _terms(write)))))
     return [*alike[:1], *(write for write in writes if write is not alike[0])]
 
 
 def _possible_reads(examples: Sequence[CurlExample]) -> Iterator[tuple[CurlExample, RequestWord]]:
     """Yield each example that may read a key, with each of its likeliest keys."""
-    written_routes = {example.route for example in examples if example.method != "GET"}
-    reads = [example for example in examples if _may_read(example)]
-    reads = [read for read in reads if read.route in written_routes or "=" in read.path or not _is_about_status(read)]
+    changes = [example for example in examples if not _may_read(example)]
+    written_routes = {example.route for example in changes}
+    written_keys = {word.text for example in changes for word in words_in(example) if _KEY_FIELD.fullmatch(word.field)}
+
+    def has_key(read: CurlExample) -> bool:
+        is_written = read.route in written_routes or read.route.rpartition("/")[2] in written_keys
+        return is_written or "=" in read.path or not _is_about_status(read)
+
+    reads = [example for example in examples if _may_read(example) and has_key(example)]
     # Some stores take every request as a POST. Such a read has only a key.
     posts = [example for example in examples if example.method == "POST" and _sends_only_key(example)]
     for example in (
@@ -175,20 +190,29 @@ def _sends_only_key(example: CurlExample) -> bool:
 
 
 def read_candidates(examples: Sequence[CurlExample], write: Candidate) -> list[Candidate]:
-    """Return the reads that match a write, with the most likely one first. Without any, they are derived from the write."""
+    """Return the possible reads for a write: the matching examples, others that read data, and derived ones."""
+    matching = matching_reads(examples, write)
+    others = [
+        (_key_score(key), _candidate(example, key=key))
+        for example, key in _possible_reads(examples)
+        if example.method == "GET"
+        and any(word in _READING or _DATA.fullmatch(word) for word in words_of(example.route))
+    ]
+    likely = [(score, read) for score, read in others if score > 0]
+    reads = [*matching, *_best(likely, _MAX_PER_EXAMPLE // 2), *_derived_reads(write)]
+    return _best([(0, read) for read in reads], len(reads))
+
+
+def matching_reads(examples: Sequence[CurlExample], write: Candidate) -> list[Candidate]:
+    """Return the reads of the key or the route of a write, with the most likely one first."""
     place = _place_of(write)
     scored = []
     for example, key in _possible_reads(examples):
         read_place = _KeyPlace.of(example, key)
-        is_plain_read = example.method == "GET" and _key_score(key) > 2
-        if (place.matches(read_place) or is_plain_read) and (read := _candidate(example, key=key)):
+        if place.matches(read_place) and (read := _candidate(example, key=key)):
             closeness = 2 * (key.text == write.sample_key) + 4 * (read_place.subject == place.subject)
             scored.append((_key_score(key) + closeness + 6 * _strength(read), read))
-    reads = _best(scored, _MAX_READS)
-    return [
-        *reads,
-        *(read for read in _derived_reads(write) if read.operation not in (other.operation for other in reads)),
-    ]
+    return _best(scored, _MAX_READS)
 
 
 def _strength(candidate: Candidate) -> int:
@@ -196,13 +220,17 @@ def _strength(candidate: Candidate) -> int:
     for text in (json.dumps(candidate.operation), candidate.example.caption):
         words = words_of(text)
         for word, following in zip(words, [*words[1:], ""], strict=False):
-            if word in _WEAK or _STRONG.fullmatch(word):
-                return 1 if (word in _WEAK) == (following == "false") else -1
+            if _STRONG.fullmatch(word):
+                return -1 if following == "false" else 1
+            if word in _WEAK and following != "false":
+                return -1
     return 0
 
 
 def _is_about_status(example: CurlExample) -> bool:
-    return example.path == "/" or any(map(_STATUS.fullmatch, words_of(example.route)[-1:]))
+    words = words_of(example.route.rstrip("/0123456789").rpartition("/")[2])
+    nouns = [word for word in words if word not in ("get", "is", "who", "show", "current")]
+    return example.path == "/" or (bool(nouns) and all(map(_STATUS.fullmatch, nouns)))
 
 
 def status_candidates(examples: Sequence[CurlExample]) -> list[Candidate]:
@@ -395,7 +423,13 @@ def _repetitions(
     """Yield the other places of a key that stands both in the path and in the body."""
     for word in words_in(example) if key else ():
         is_same = key and word.text == key.text and word.in_body != key.in_body and not word.is_name
-        if is_same and not _ROUTE.fullmatch(word.text) and not any(overlap(word, other) for other in taken):
+        may_be_option = word.text.isdecimal() and word.field and not _KEY_FIELD.fullmatch(word.field)
+        if (
+            is_same
+            and not may_be_option
+            and not _ROUTE.fullmatch(word.text)
+            and not any(overlap(word, other) for other in taken)
+        ):
             yield word
 
 

@@ -6,10 +6,13 @@ import os
 import re
 from dataclasses import dataclass, field
 from typing import Any
+from urllib.parse import quote
 
 from rashomon.harness.systems.redact import MIN_SECRET_LENGTH, is_secret_name
 
-CREDENTIAL = re.compile(r"(?i)auth(?!or(?!iz))|cookie|token|passw|secret|credential|(api|access)[-_]?key")
+CREDENTIAL = re.compile(
+    r"(?i)auth(?!or(?!iz))|cookie|token|jwt|pass(w|$)|._pwd|^pwd$|secret|credential|(api|access|admin|master)[-_]?key"
+)
 """Matches the name of a header, a parameter or a variable with a credential."""
 
 
@@ -24,6 +27,12 @@ class Credential:
     def is_set(self) -> bool:
         return os.environ.get(self.variable) == self.value
 
+    @property
+    def pattern(self) -> re.Pattern[str]:
+        """Matches the credential in a request of a description."""
+        spellings = (escape_variables(self.value), quote(self.value, ""))
+        return re.compile(rf"(?<!\w)({'|'.join(map(re.escape, spellings))})(?!\w)")
+
 
 @dataclass
 class Credentials:
@@ -31,7 +40,7 @@ class Credentials:
 
     def add(self, name: str, value: str, origin: str) -> bool:
         """Note a credential, with a name for its variable. Return False if it is too short to be told from other text."""
-        if any(credential.value in value for credential in self.known):
+        if any(credential.pattern.search(escape_variables(value)) for credential in self.known):
             return True
         if len(value) < MIN_SECRET_LENGTH:
             return False
@@ -41,16 +50,22 @@ class Credentials:
         self.known.append(Credential(variable, value, origin))
         return True
 
-    def as_variables(self, request: Any) -> Any:
-        """Return a part of a request with a variable in place of each credential."""
-        if isinstance(request, dict):
-            return {name: self.as_variables(part) for name, part in request.items()}
-        if isinstance(request, list):
-            return list(map(self.as_variables, request))
-        for credential in self.known if isinstance(request, str) else ():
-            pattern = rf"(?<!\w){re.escape(escape_variables(credential.value))}(?!\w)"
-            request = re.sub(pattern, f"${credential.variable}", request)
-        return request
+    def as_variables(self, operation: dict[str, Any]) -> dict[str, Any]:
+        """Return an operation that sends a variable in place of each credential."""
+        route, mark, query = operation["request"].partition("?")
+        sent: dict[str, Any] = {
+            name: self._replaced(operation[name]) for name in ("body", "form", "headers") if name in operation
+        }
+        return {**operation, **sent, "request": route + mark + self._replaced(query)}
+
+    def _replaced(self, part: Any) -> Any:
+        if isinstance(part, dict):
+            return {name: self._replaced(child) for name, child in part.items()}
+        if isinstance(part, list):
+            return list(map(self._replaced, part))
+        for credential in self.known if isinstance(part, str) else ():
+            part = credential.pattern.sub(f"${credential.variable}", part)
+        return part
 
 
 def escape_variables(text: str) -> str:

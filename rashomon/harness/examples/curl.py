@@ -86,7 +86,11 @@ def _find_credentials(command: str, variables: dict[str, str], credentials: Cred
     """Note the variables of a command that hold credentials. Only these are taken from the environment."""
     for plain, in_braces, default in _VARIABLE.findall(command):
         name = plain or in_braces
-        if CREDENTIAL.search(name) and (value := os.environ.get(name) or variables.get(name) or default):
+        if (
+            name != "PWD"
+            and CREDENTIAL.search(name)
+            and (value := os.environ.get(name) or variables.get(name) or default)
+        ):
             variables[name] = value
             credentials.add(name, value, f"the value of ${name} in the examples")
 

@@ -6,7 +6,7 @@ import base64
 import re
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from urllib.parse import quote
+from urllib.parse import quote, unquote
 
 from rashomon.harness.examples.credentials import CREDENTIAL, Credentials
 from rashomon.harness.examples.example import CurlExample
@@ -132,7 +132,9 @@ class CurlCommand:
                 parts.append(self._read(text, payload or _ANY_TEXT))
             elif name.startswith("--data") or name == "--json":
                 is_file = text.startswith("@") and name != "--data-raw"
-                parts.append(self._read(text[1:], payload or _ANY_TEXT) if is_file else self._without_commands(text))
+                parts.append(
+                    self._read(text[1:], payload or _ANY_TEXT) if is_file else self._filled(_SUBSTITUTION, text)
+                )
         return "&".join(parts) if parts else None
 
     def _encoded(self, text: str) -> str:
@@ -143,10 +145,10 @@ class CurlCommand:
         content = quote(self._read(content, _ANY_TEXT) if separator == "@" else content, safe="$<>{}")
         return f"{name}={content}" if name else content
 
-    def _without_commands(self, text: str) -> str:
-        for command in _SUBSTITUTION.findall(text):
-            self.remarks.append(f"{shorten(command, 40)} is not run, and other text takes its place")
-        return _SUBSTITUTION.sub(_ANY_TEXT, text)
+    def _filled(self, pattern: re.Pattern[str], text: str) -> str:
+        for unknown in pattern.findall(text):
+            self.remarks.append(f"{shorten(unknown, 40)} has no value, and other text takes its place")
+        return pattern.sub(_ANY_TEXT, text)
 
     def _read(self, name: str, substitute: str = "") -> str:
         """Return the content of a small file below the directory. Other files may hold the user's secrets."""
@@ -175,7 +177,7 @@ class CurlCommand:
             if not text or name in _UNSENT_HEADERS:
                 continue
             if not CREDENTIAL.search(name):
-                headers[name] = _PLACEHOLDER.sub(_ANY_TEXT, self._without_commands(text))
+                headers[name] = self._filled(_PLACEHOLDER, self._filled(_SUBSTITUTION, text))
             elif self._has_value(name, text):
                 headers[name] = text
                 variable = "API_TOKEN" if name == "Authorization" else name.upper()
@@ -220,7 +222,7 @@ class CurlCommand:
         for match in (match for text in texts for match in _NAMED_VALUE.finditer(text)):
             name = match[1] or match[3]
             if CREDENTIAL.search(name):
-                self._add_credential(name.upper(), match[2] or match[4], f"the value of `{name}`")
+                self._add_credential(name.upper(), match[4] or unquote(match[2]), f"the value of `{name}`")
 
     def _add_credential(self, variable: str, value: str, origin: str) -> None:
         if not self._credentials.add(variable, value, f"{origin} in line {self._line}"):

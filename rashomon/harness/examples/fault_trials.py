@@ -14,7 +14,9 @@ from rashomon.faults.cluster import Mode
 from rashomon.faults.parallel import in_parallel
 from rashomon.harness.examples.key_probe import KeyProbe, Unconfirmed, WrittenKey
 from rashomon.harness.examples.responses import FaultResponses
+from rashomon.harness.examples.sender import Attempt
 from rashomon.harness.examples.survey import Survey, responses_of, take_survey
+from rashomon.harness.history.new_responses import PresumedOutcome
 
 _FAILOVER_SECONDS = 5.0
 _RESTART_SECONDS = 5.0
@@ -30,6 +32,7 @@ class FaultTrials:
         self._latest = healthy
         """The survey whose keys are known to exist."""
         self._may_lack_data: Collection[str] = ()
+        self._writers: set[str] = set()
         self.responses = FaultResponses()
 
     def crash(self, victim: str, while_down: Callable[[Sequence[str]], None]) -> None:
@@ -46,8 +49,12 @@ class FaultTrials:
         self._learn_varying(self._latest, only_counts=False)
         self._may_lack_data = {victim} - set(self._latest.readers)
 
-    def isolate(self) -> None:
-        """Cut all links between the replicas: first so that their requests fail at once, and then so that they time out."""
+    def isolate(self) -> set[str]:
+        """Cut all links between the replicas: first so that their requests fail at once, and then so that they time out.
+
+        Returns the replicas that have still taken writes.
+        """
+        self._writers.clear()
         replicas = self._sender.replicas
         jobs = self._prepare_changes()
         jobs.append(partial(self._send_round, replicas))
@@ -59,6 +66,7 @@ class FaultTrials:
                 self._send_round(replicas)
         with self._sender.cut_off(replicas, Mode.DROP):
             self._send_round(replicas)
+        return self._writers
 
     def _prepare_changes(self) -> list[Callable[[], object]]:
         """Return a function for each delete and compare-and-set to send. Each has a key on which it should succeed."""
@@ -90,7 +98,7 @@ class FaultTrials:
     def _send_round(self, replicas: Sequence[str]) -> bool:
         """Send a write and a read to each replica. Return whether all are running, and one has taken its write."""
         sender = self._sender
-        jobs = [partial(self._probe.send, "write", sender.new_key(), sender.new_value(), name) for name in replicas]
+        jobs = [partial(self._write, name) for name in replicas]
         key_by_reader = {reader: write.key for reader, write in self._latest.served}
         for any_key in list(key_by_reader.values())[:1]:
             jobs += [
@@ -104,6 +112,17 @@ class FaultTrials:
             (self.responses.reads_after_restart if is_suspect else self.responses.failed_reads).append(read)
         are_running = all(write.response for write in writes if write.replica in self._may_lack_data)
         return are_running and any(write.outcome.type == "ok" for write in writes)
+
+    def _write(self, replica: str) -> Attempt:
+        key = self._sender.new_key()
+        write = self._probe.send("write", key, self._sender.new_value(), replica)
+        is_new = isinstance(write.outcome, PresumedOutcome)
+        if is_new and self._sender.has_value(self._probe.send("read", key, replica=replica)):
+            self.responses.stored += responses_of([write])
+            self._writers.add(replica)
+        elif write.outcome.type == "ok" and not is_new:
+            self._writers.add(replica)
+        return write
 
     def _learn_varying(self, later: Survey, only_counts: bool) -> None:
         forms = self._sender.forms

@@ -7,7 +7,9 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from rashomon.harness.history.response_forms import FieldPath, ResponseForm, ResponsePattern, merge_forms
+from rashomon.harness.history.response_patterns import NUMBER, POSITIVE
 from rashomon.harness.systems.http.observed import ObservedResponse
+from rashomon.harness.systems.http.refusals import has_verdict
 
 _MIN_REPLICAS = 3
 
@@ -79,6 +81,16 @@ class StoreForms:
 def with_samples(patterns: Iterable[ResponsePattern], responses: Sequence[ObservedResponse]) -> list[ListedResponse]:
     samples = ((pattern, [response for response in responses if response.matches(pattern)]) for pattern in patterns)
     return [ListedResponse(pattern, matching[0]) for pattern, matching in samples if matching]
+
+
+def without_zeros(entry: ListedResponse, responses: Sequence[ObservedResponse]) -> ListedResponse:
+    """Narrow an acknowledgment that has only numbers to say so. A count or an index of 0 may then report a failure."""
+    form = ResponseForm(**entry.pattern)
+    if has_verdict(form):
+        return entry
+    zeros = {path for response in responses for path, value in response.form().fields.items() if value == 0}
+    counts = [path for path, value in form.fields.items() if value == NUMBER and path not in zeros]
+    return entry._replace(pattern=form.replacing(dict.fromkeys(counts, POSITIVE)).pattern)
 
 
 def is_listed(response: ObservedResponse, entries: Iterable[ListedResponse]) -> bool:

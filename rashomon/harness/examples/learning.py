@@ -12,7 +12,7 @@ from rashomon.harness.examples.changes import learn_changes
 from rashomon.harness.examples.credentials import Credentials
 from rashomon.harness.examples.example import CurlExample
 from rashomon.harness.examples.fault_trials import FaultTrials
-from rashomon.harness.examples.forms import LearnedOperation, quote
+from rashomon.harness.examples.forms import LearnedOperation, quote, without_zeros
 from rashomon.harness.examples.key_probe import KeyProbe
 from rashomon.harness.examples.requests_search import RequestSearch
 from rashomon.harness.examples.responses import FaultResponses, ResponseMeanings, survey_until_settled
@@ -86,7 +86,7 @@ def _experiment(sender: ExampleSender, lesson: Lesson) -> LearnedDescription:
     if sender.can_inject_faults and not meanings.problems:
         trials.crash(roles.leader or survey.writers[0], roles.examine_failover)
         if len(sender.replicas) > 1:
-            trials.isolate()
+            roles.examine_isolation(trials.isolate())
 
     meanings = ResponseMeanings(forms, requests.http, survey, trials.responses)
     for change in changes.by_function.values():
@@ -96,6 +96,8 @@ def _experiment(sender: ExampleSender, lesson: Lesson) -> LearnedDescription:
         "read": meanings.read,
         **changes.operations(forms, meanings, trials.responses),
     }
+    acknowledged = meanings.write.lists["acknowledged"]
+    meanings.write.lists["acknowledged"] = [without_zeros(entry, survey.acknowledgments) for entry in acknowledged]
     role = roles.role
     described = operations | ({"role": role.operation} if role else {})
     for operation in described.values():

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from http import HTTPStatus
 from typing import Any
@@ -90,10 +90,8 @@ class _WriteTrial:
     problem: str = ""
     """Why the write is of no use, although its status reported a success."""
 
-    @property
-    def is_unavailable(self) -> bool:
-        """Whether the replicas have not looked at the request, so that another would fare no better."""
-        return all(not attempt.response or attempt.response.status in _UNAVAILABLE for attempt in self.attempts)
+    def has_only(self, statuses: Container[int]) -> bool:
+        return all(not attempt.response or attempt.response.status in statuses for attempt in self.attempts)
 
     @property
     def is_rejected(self) -> bool:
@@ -126,12 +124,12 @@ class RequestSearch:
             has_waited = self._seconds > (_HOPELESS_SECONDS if likeliest.is_rejected else SEARCH_SECONDS / 2)
             own = [trial for trial in self._trials if trial.write.example is likeliest.write.example]
             others = [trial for trial in self._trials if trial not in own] if has_waited else []
-            trials = [likeliest, *others, *own[1:]][:limit] if likeliest.attempts else [likeliest]
+            trials = [likeliest, *others, *own[1:]][:limit]
             for trial in trials:
                 if self._seconds < SEARCH_SECONDS and (found := self._try(trial)):
                     return self._most_likely(found, trial)
-                if likeliest.is_unavailable:
-                    break
+                if likeliest.has_only(_UNAVAILABLE if self._seconds > _HOPELESS_SECONDS else range(500, 600)):
+                    break  # another request would fare no better
             else:
                 if has_waited and len(trials) == len(self._trials) and self._is_hopeless():
                     break
@@ -144,7 +142,7 @@ class RequestSearch:
         likelier = self._trials[: self._trials.index(trial)]
         retried = [other for other in likelier if other.write is trial.write or other is self._trials[0]]
         found = next(filter(None, map(self._try, retried)), found)
-        if found.variation.replacements:
+        if found.variation.replacements and found.variation.keys != "any":
             usual_keys = replace(found, variation=found.variation._replace(keys="any"))
             return found if usual_keys.problem_as_register(self._sender) else usual_keys
         return found

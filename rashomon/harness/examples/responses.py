@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from http import HTTPStatus
+from itertools import cycle
 from typing import Any
 
 from rashomon.faults import timing
@@ -41,6 +42,8 @@ class FaultResponses:
     """The responses of replicas that were cut off, had lost a peer, or had just restarted."""
 
     by_change: dict[str, list[ObservedResponse]] = field(default_factory=lambda: {"write": [], "delete": [], "cas": []})
+    stored: list[ObservedResponse] = field(default_factory=list)
+    """The responses of a new form to writes whose value the same replica then returned."""
     failed_reads: list[ObservedResponse] = field(default_factory=list)
     """The responses without a value for an existing key."""
     reads_after_restart: list[ObservedResponse] = field(default_factory=list)
@@ -54,10 +57,11 @@ def survey_until_settled(sender: ExampleSender, http: dict[str, Any]) -> Survey:
     """
     deadline = timing.monotonic() + _SETTLING_SECONDS
     first = previous = take_survey(sender, http, sender.replicas, _VERSIONS)
+    versions = cycle([_VERSIONS - 1, _VERSIONS])  # one of the two surveys can be shorter
     while True:
         timing.sleep(_PAUSE_SECONDS)
         oldest = [write for write in first.effective_writes if write.version == 1]
-        latest = take_survey(sender, http, sender.replicas, _VERSIONS, oldest)
+        latest = take_survey(sender, http, sender.replicas, next(versions), oldest)
         both = previous + latest
         is_late = timing.monotonic() > deadline
         if latest.effective_writes:
@@ -79,6 +83,9 @@ class ResponseMeanings:
         self._survey = survey
         self._faults = faults
         self._failed_reads = [*responses_of(survey.failed_reads), *faults.failed_reads]
+        self._shapes_of_failed_reads = forms.shapes([*self._failed_reads, *faults.reads_after_restart])
+        self._stored_shapes = forms.shapes(faults.stored)
+        self._effective = forms.entries(survey.acknowledgments, _VERSIONS)
         self.problems: list[str] = []
         """A sentence for each thing that must be changed before a run."""
         self.undecided: dict[str, list[ObservedResponse]] = {}
@@ -88,6 +95,7 @@ class ResponseMeanings:
         self.unacknowledged = [
             response for response in (*ineffective, *faults.by_change["write"]) if not is_listed(response, acknowledged)
         ]
+        self._unacknowledged_shapes = forms.shapes(self.unacknowledged)
         self.lost = [response for response in ineffective if is_listed(response, acknowledged)]
         """The acknowledgments after which no replica returned the value."""
         self._missing = self._learn_missing_key()
@@ -115,7 +123,7 @@ class ResponseMeanings:
         return undisputed or self._survey.acknowledgments
 
     def _is_also_for_writes(self, read: ObservedResponse) -> bool:
-        return self._forms.of(read).shape in self._forms.shapes(self.unacknowledged)
+        return self._forms.of(read).shape in self._unacknowledged_shapes
 
     # ---- missing keys
 
@@ -174,11 +182,17 @@ class ResponseMeanings:
             return True
         form = self._forms.of(response)
         differences = [FormDifference(form, success) for success in successes]
-        reads = [*self._failed_reads, *self._faults.reads_after_restart]
-        is_also_for_reads = form.shape in self._forms.shapes(reads) or any(
+        is_also_for_reads = form.shape in self._shapes_of_failed_reads or any(
             self._marks_missing_keys(condition) for condition in differences[0].conditions()
         )
-        return all(difference.denies(is_healthy, is_also_for_reads) for difference in differences)
+        if is_listed(response, self._effective):
+            return False
+        if form.shape in self._stored_shapes and not all(difference.negates for difference in differences):
+            return False
+        return all(
+            difference.denies(is_healthy and difference.has_other_fields, is_also_for_reads)
+            for difference in differences
+        )
 
     def _marks_missing_keys(self, condition: dict[str, Any]) -> bool:
         """Return whether a field with some value tells all missing keys from all existing ones, as `status: error` may."""

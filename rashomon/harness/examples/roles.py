@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from statistics import median
 from typing import Any, NamedTuple
@@ -99,14 +99,16 @@ class RoleSearch:
     def examine_failover(self, writers: Sequence[str]) -> None:
         """Examine the cluster while `leader` is down. If the others take writes, the role must have moved to one of them."""
         for guess in self._guesses:
-            if guess.field.leader != self.leader or guess.field.is_named_so:
-                continue
-            if writers:
+            if writers and guess.field.leader == self.leader and not guess.field.is_named_so:
                 responses = _ask_all(self._sender, guess.request).values()
                 marked = [response.replica for response in responses if guess.field.marks(response)]
                 guess.is_trusted = len(marked) == 1 and marked[0] in writers
-            else:
-                guess.is_trusted = not _is_number(guess.field.leader_role)
+
+    def examine_isolation(self, writers: Collection[str]) -> None:
+        """Trust a field that singles out a fixed leader: the only replica that takes writes without the others."""
+        for guess in self._guesses:
+            if list(writers) == [guess.field.leader] and not _is_number(guess.field.leader_role):
+                guess.is_trusted = True
 
     @property
     def role(self) -> LearnedRole | None:
@@ -140,6 +142,8 @@ class RoleSearch:
             if len(accepting) != 1 or len(refusals) < len(attempts) - 1 or leader not in (None, *accepting):
                 return
             leader = accepting[0]
+            if sum(seconds) > _ROUNDS * PING_SECONDS / 2:
+                break
         self.leader = leader
         if median(seconds) < PING_SECONDS / 2:
             role = LearnedOperation(request, {"acknowledged": [_widest(entry, refusals) for entry in entries]})

@@ -14,7 +14,9 @@ from rashomon.harness.systems.executables.templates import placeholders_in
 OMITTED = object()
 """The replacement that removes a field."""
 _MAX_FIELDS = 4
-_NUMBER = re.compile(r"(\d+(?:\.\d+)?)([a-z]{0,3})")
+_REQUEST_ID = re.compile(r"(?i)(req(uest)?|client).?id|idempoten")
+"""Matches the usual names, because a store may drop duplicates only later, as when it replays its log."""
+_NUMBER = re.compile(r"(\D{0,12})(\d+(?:\.\d+)?)(\D{0,8})")
 
 
 class Variation(NamedTuple):
@@ -35,15 +37,21 @@ def variations_of(write: Candidate) -> Iterator[Variation]:
     """Yield the ways to send a write, with the closest to its example first."""
     if _is_base64(write.sample_value):
         yield Variation("base64" if _is_base64(write.sample_key) else "any", encodes_values=True)
+    if ids := {name: _fresh_id(value) for name, value in other_fields(write).items() if _REQUEST_ID.search(name)}:
+        yield Variation(replacements=ids)
     yield Variation()
     like_example = Variation("numbers" if write.sample_key.isdecimal() else "alphanumeric")
     yield like_example
     # The store may drop a write whose request ID or sequence number it has seen.
     fields = sorted(other_fields(write).items(), key=lambda field: not re.search(r"\d", str(field[1])))[:_MAX_FIELDS]
     for name, value in fields:
-        yield like_example.replacing(name, "{request_number}" if str(value).isdecimal() else "{request_id}")
+        yield like_example.replacing(name, _fresh_id(value))
     for name, _ in fields:
         yield like_example.replacing(name, OMITTED)
+
+
+def _fresh_id(sample: Any) -> str:
+    return "{request_number}" if str(sample).isdecimal() else "{request_id}"
 
 
 def other_fields(candidate: Candidate) -> dict[str, Any]:
@@ -56,11 +64,11 @@ def other_fields(candidate: Candidate) -> dict[str, Any]:
 def amount_of(value: Any) -> float | None:
     """Return the number in a value such as `30` or `"30s"`, or None for any other value."""
     match = _NUMBER.fullmatch(str(value))
-    return float(match[1]) if match else None
+    return float(match[2]) if match else None
 
 
 def with_amount(value: Any, amount: int) -> Any:
-    return _NUMBER.sub(rf"{amount}\2", value) if isinstance(value, str) else amount
+    return _NUMBER.sub(rf"\g<1>{amount}\3", value) if isinstance(value, str) else amount
 
 
 def _map_fields(operation: Mapping[str, Any], change: Callable[[str, Any], Any]) -> dict[str, Any]:

@@ -51,6 +51,7 @@ import msgspec
 Event = dict[str, Any]
 
 RESENT_WITHOUT_ID = "resent_without_id"
+NEW_RESPONSE = "new_response"
 NEMESIS = "nemesis"
 HARNESS = "harness"
 RESOURCE = "the resource"

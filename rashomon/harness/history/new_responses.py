@@ -6,9 +6,6 @@ from typing import Any, TypedDict
 
 from rashomon.node.protocol import Outcome
 
-NEW_RESPONSE = "new_response"
-"""The field of an `ok` event that holds a `NewResponse`."""
-
 
 class NewResponse(TypedDict):
     text: str

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 import yaml
@@ -21,9 +21,9 @@ ResponsePattern = dict[str, Any]
 _MAX_DEPTH = 8
 _MAX_ITEMS = 40
 _MAX_TEXT_LENGTH = 120
-_MAX_CODE = 99_999
+_MAX_CODE = 999_999
 _MIN_RANDOM_SAMPLES = 4
-_CODE = re.compile(r"(?<![\w-])(\d{1,5}|[A-Z_]+\d{3,5})(?!\w)")
+_CODE = re.compile(r"(?<![\w-])(\d{1,6}|[A-Z_]+\d{3,5})(?!\w)")
 """Matches a word that may be a status code. Unlike other words with digits, it is constant until it is seen to vary."""
 _DATE = re.compile(r"(?:[A-Z][a-z]{2},? +|\d{1,4} +){2,4}\d\d:\d\d:\d\d(?: [A-Z]{3,4}\b)?")
 
@@ -58,13 +58,15 @@ class ResponseForm(NamedTuple):
 
     def varying_at(self, paths: Collection[FieldPath]) -> ResponseForm:
         """Return the form with wildcards for the numbers in some fields."""
+        return self.replacing({path: without_numbers(value) for path, value in self.fields.items() if path in paths})
 
+    def replacing(self, value_by_path: Mapping[FieldPath, Any]) -> ResponseForm:
         def replaced(like: Any, path: FieldPath) -> Any:
             if isinstance(like, dict):
                 return {name: replaced(part, (*path, name)) for name, part in like.items()}
             if isinstance(like, list):
                 return [replaced(part, (*path, index)) for index, part in enumerate(like)]
-            return without_numbers(like) if path in paths else like
+            return value_by_path.get(path, like)
 
         return ResponseForm(self.status, replaced(self.like, ()))
 
@@ -118,7 +120,7 @@ class KnownWords(NamedTuple):
 
     def _generalize_token(self, token: str) -> str:
         if re.search(r"\d", token):
-            return token if _CODE.fullmatch(token.strip("-.:")) else ID
+            return token if all(map(_CODE.fullmatch, token.strip("-.:").split("/"))) else ID
         return WORD if any(part in self.names for part in re.split(r"[.:/@]", token)) else token
 
 

@@ -17,6 +17,7 @@ ANY = "<any>"
 ID = "<id>"
 ITEMS = "<items>"
 NUMBER = "<number>"
+POSITIVE = "<positive>"
 VALUE = "<value>"
 WORD = "<word>"
 TOKEN = r"[\w.:/@+=-]"
@@ -76,6 +77,8 @@ def is_like(like: Any, body: Any, key: str) -> bool:
         return True
     if like == NUMBER:
         return is_count(body)
+    if like == POSITIVE:
+        return is_count(body) and body > 0
     if like == ITEMS:
         return isinstance(body, (dict, list)) and bool(body)
     if like == VALUE:

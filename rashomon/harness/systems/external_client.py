@@ -11,7 +11,8 @@ from pathlib import Path
 from typing import Any, Literal
 
 from rashomon.harness.files import short_socket_path
-from rashomon.harness.history.new_responses import NEW_RESPONSE, PresumedOutcome
+from rashomon.harness.history.events import NEW_RESPONSE
+from rashomon.harness.history.new_responses import PresumedOutcome
 from rashomon.harness.history.operation_errors import BACKLOG_FULL, ENDED, OVERRUN
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.history.response_patterns import as_text, may_be_value

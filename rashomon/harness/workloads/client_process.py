@@ -32,8 +32,8 @@ from functools import partial
 from typing import Any, NamedTuple, TypeVar
 
 from rashomon.faults.randomness import rng_for
-from rashomon.harness.history.events import RESENT_WITHOUT_ID, Event
-from rashomon.harness.history.new_responses import NEW_RESPONSE, PresumedOutcome
+from rashomon.harness.history.events import NEW_RESPONSE, RESENT_WITHOUT_ID, Event
+from rashomon.harness.history.new_responses import PresumedOutcome
 from rashomon.harness.history.operation_errors import is_connect_failure
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.spec.run import ClientsSpec

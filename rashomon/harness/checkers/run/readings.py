@@ -14,8 +14,7 @@ from typing import Any
 from rashomon.harness.checkers.guarantees import guarantee_of
 from rashomon.harness.checkers.result import CheckResult, Finding, worst
 from rashomon.harness.checkers.run.conditions import RESPONSES_UNDERSTOOD, Conditions
-from rashomon.harness.history.events import Event
-from rashomon.harness.history.new_responses import NEW_RESPONSE
+from rashomon.harness.history.events import NEW_RESPONSE, Event
 from rashomon.harness.history.operation_errors import LISTED_REFUSAL, OperationError, unexpected_status
 from rashomon.harness.history.response_forms import ResponseForm, as_flow_yaml, merge_forms
 from rashomon.harness.text import counted, join_names
@@ -32,13 +31,17 @@ def under_both_readings(
     presumed = check(history)
     doubtful = [event for event in history if NEW_RESPONSE in event]
     verdict = worst(result.verdict for result in presumed)
-    if not doubtful or verdict == "unknown":
+    if not doubtful:
         return presumed
     # The findings of `Conditions` were recorded under the first reading, in which other findings may hide them.
     violated = {Conditions.name, *(result.checker for result in presumed if result.verdict == "violation")}
     cautious = check([_with_unknown_outcome(event, doubtful) for event in history])
     if verdict == "valid" and all(result.verdict == "valid" for result in cautious):
         return presumed
+    if verdict == "unknown":
+        second = {result.checker: result for result in cautious if result.verdict == "unknown"}
+        if all(result.checker in second for result in presumed if result.verdict == "unknown"):
+            return [second[result.checker] if result.verdict == "unknown" else result for result in presumed]
     proved = [result for result in cautious if result.verdict == "violation" and result.checker in violated]
     guarantees = {guarantee_of(finding.anomaly) for finding in _findings(proved)}
     unproved = [finding for finding in _findings(presumed) if guarantee_of(finding.anomaly) not in guarantees]
@@ -99,7 +102,7 @@ def _describe(doubtful: Sequence[Event], unproved: Sequence[Finding]) -> str:
         uses[kind] += (event["process"], event["time"]) in in_proofs
     kinds = sorted(events_by_kind, key=lambda kind: (-uses[kind], -len(events_by_kind[kind])))
     anomalies = list(dict.fromkeys(finding.anomaly for finding in unproved))
-    subject = f"a possible {join_names(anomalies)} would rest" if anomalies else "`valid` would rest"
+    subject = f"a possible {join_names(anomalies)} would rest" if anomalies else "a verdict would rest"
     sentences = [f"{subject} on responses that the description does not list"]
     sentences += [_describe_kind(events_by_kind[kind]) for kind in kinds[:_MAX_QUOTED]]
     if others := kinds[_MAX_QUOTED:]:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import json
+import mmap
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.conditions import RESPONSES_UNDERSTOOD, STAYED_INSIDE, Circumstances, decide
+from rashomon.harness.history.events import NEW_RESPONSE
 from rashomon.harness.history.values import single_line
 
 
@@ -32,10 +34,21 @@ def with_stored_conditions(result: CheckResult, directory: Path) -> CheckResult:
     if (verdict == "valid" or doubts_findings) and isinstance(unmet := stored.get("unmet"), str):
         reason = single_line(str(stored.get("reason")))
     return (
-        replace(result, verdict="unknown", sentence=reason, findings=[], unmet=unmet)
+        replace(result, verdict="unknown", sentence=reason, findings=[], gone="", unmet=unmet)
         if isinstance(unmet, str)
         else result
     )
+
+
+def without_presumed_violation(result: CheckResult, history: Path) -> CheckResult:
+    """Return the result for a copy of a run's history. Only the check of a run reads a new response in both ways."""
+    if result.verdict != "violation" or not history.is_file():
+        return result
+    with history.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as content:
+        if content.find(f'"{NEW_RESPONSE}":{{"text":'.encode()) < 0:
+            return result
+    sentence = "a violation may rest on responses that the run's description did not list: check the run's directory"
+    return replace(result, verdict="unknown", sentence=sentence, findings=[], gone="", unmet=RESPONSES_UNDERSTOOD)
 
 
 def _stored_results(directory: Path) -> dict[str, Any]:

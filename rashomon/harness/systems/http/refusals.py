@@ -28,7 +28,8 @@ class FormDifference:
         if path not in self._fields:
             return False
         value = self._fields[path]
-        return repr(value) == repr(expected) or is_like(expected, value, "")
+        extends_text = _is_wording(expected) and str(value).startswith(f"{expected} ")
+        return repr(value) == repr(expected) or is_like(expected, value, "") or extends_text
 
     @property
     def only_adds(self) -> bool:
@@ -43,6 +44,10 @@ class FormDifference:
     @property
     def keeps_wording(self) -> bool:
         return any(map(_is_wording, self._kept.values()))
+
+    @property
+    def has_other_fields(self) -> bool:
+        return self._fields.keys() != self._expected.keys()
 
     @property
     def has_other_code(self) -> bool:
@@ -62,16 +67,21 @@ class FormDifference:
             return False
         if is_also_for_reads:
             return True
-        has_other_fields = self._fields.keys() != self._expected.keys()
         if self.keeps_wording:
-            return self.negates and has_other_fields
+            return self.negates and self.has_other_fields and len(self._lost_truths) == 1
         if self.negates or self.has_other_code:
             return True
         if any(value is True for value in self._fields.values()) or any(value == 0 for value in self._kept.values()):
             return False
-        if any(path not in self._fields or not self._expected[path] for path in self._changed):
+        if any(map(self._is_gone_or_filled, self._changed)):
             return True
-        return (is_text_enough or has_other_fields) and any(_is_wording(self._fields[path]) for path in self._changed)
+        return is_text_enough and any(_is_wording(self._fields.get(path)) for path in self._changed)
+
+    def _is_gone_or_filled(self, path: FieldPath) -> bool:
+        """Return whether a field is absent, or an empty one has a content. A shorter list of replicas does not count."""
+        if path and isinstance(path[-1], int):
+            return False
+        return path not in self._fields or self._expected[path] in (None, "", False)
 
     def _is_other_code(self, path: FieldPath) -> bool:
         """Return whether a number has changed as a status code does, and not as a count of replicas does."""
@@ -112,6 +122,11 @@ def _wider_patterns(form: ResponseForm, success: ResponseForm) -> Iterator[Respo
     if isinstance(form.like, dict) and isinstance(success.like, dict):
         reasons = {name: ANY for name, value in form.like.items() if name not in success.like and value is not False}
         yield form._replace(like=form.like | reasons).pattern
+
+
+def has_verdict(form: ResponseForm) -> bool:
+    """Return whether a form has a constant by which it may report its outcome."""
+    return any(value is True or value in (0, "") or _is_wording(value) for value in form.fields.values())
 
 
 def _is_wording(value: Any) -> bool:
