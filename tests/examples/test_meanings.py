@@ -130,6 +130,14 @@ def test_the_value_of_a_varying_field_is_ignored_but_not_its_presence():
         assert not is_listed(response(other), entries)
 
 
+def test_the_name_and_the_number_of_a_replica_vary():
+    names = {"n1": "oak", "n2": "elm", "n3": "ash"}
+    responses = [response({"code": 0, "name": name, "id": int(replica[1])}, replica) for replica, name in names.items()]
+    forms = StoreForms()
+    forms.learn_names(responses)
+    assert forms.of(responses[0]).like == {"code": 0, "name": "<word>", "id": "<number>"}
+
+
 TEXTS = st.text("ab 19.:-/$*\n\"'é", max_size=150)
 BODIES = st.recursive(
     st.none() | st.booleans() | st.integers() | TEXTS | st.sampled_from(["k5.0", "at k5.0: 4711001", "no", "~"]),

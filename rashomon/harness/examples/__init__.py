@@ -1,7 +1,6 @@
 """Learns the `http` section of a description from the `curl` commands in a text file, for `rashomon init --examples`.
 
-Design decisions
-----------------
+Design decisions:
 
 **Faults teach only refusals.** The store may have a bug, and a description that took its symptom for normal would hide it. A
 response that no experiment settles is left out, and `checkers/run/readings.py` reads it in both ways.

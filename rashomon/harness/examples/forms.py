@@ -53,13 +53,17 @@ class StoreForms:
         return with_samples([form.pattern for form in self.merged(responses, min_distinct)], responses)
 
     def learn_names(self, responses: Sequence[ObservedResponse]) -> None:
-        """Note the words by which replicas name themselves: each replica has its own, in all of its responses."""
+        """Note the words and numbers by which replicas name themselves: each has its own, in all of its responses."""
         replicas = {response.replica for response in responses}
-        for path in responses[0].fields if len(replicas) >= _MIN_REPLICAS else ():
-            pairs = {(response.replica, response.fields.get(path)) for response in responses}
-            words = {word for _, word in pairs if isinstance(word, str) and len(word.split()) == 1}
-            if len(pairs) == len(words) == len(replicas):
-                self.names |= words
+        fields = [(response.replica, response.form().fields) for response in responses]
+        for path in fields[0][1] if len(replicas) >= _MIN_REPLICAS else ():
+            if any(type(own.get(path)) not in (str, int) for _, own in fields):
+                continue
+            pairs = {(replica, own[path]) for replica, own in fields}
+            names = {name for _, name in pairs if " " not in str(name)}
+            if len(pairs) == len(names) == len(replicas):
+                self.varying.add(path)
+                self.names.update(name for name in names if isinstance(name, str) and not name.isdecimal())
 
     def learn_varying(
         self, healthy: Sequence[ObservedResponse], later: Sequence[ObservedResponse], only_counts: bool = False

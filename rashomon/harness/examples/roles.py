@@ -130,6 +130,7 @@ class RoleSearch:
         http = {**meanings.http, "operations": {"role": LearnedOperation(request, {"acknowledged": entries}).keys}}
         leader = self.leader
         seconds = []
+        responses = []
         for _ in range(_ROUNDS):
             began = timing.monotonic()
             attempts = self._send_to_all(http)
@@ -142,9 +143,11 @@ class RoleSearch:
             if len(accepting) != 1 or len(refusals) < len(attempts) - 1 or leader not in (None, *accepting):
                 return
             leader = accepting[0]
+            responses += responses_of(attempts)
             if sum(seconds) > _ROUNDS * PING_SECONDS / 2:
                 break
         self.leader = leader
+        self._sender.forms.learn_names(responses)  # after a redirect, only the leader has named itself
         if median(seconds) < PING_SECONDS / 2:
             role = LearnedOperation(request, {"acknowledged": [_widest(entry, refusals) for entry in entries]})
             self._by_acceptance = LearnedRole(

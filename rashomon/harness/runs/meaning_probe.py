@@ -19,7 +19,6 @@ from rashomon.faults.parallel import in_parallel
 from rashomon.harness.campaign.defaults import functions_of
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.engine.monitor import role_of
-from rashomon.harness.history.new_responses import PresumedOutcome
 from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.history.response_forms import as_flow_yaml, merge_forms
 from rashomon.harness.runs.client_probes import REPLICATION_TIMEOUT_SECONDS, write_and_read_among
@@ -57,6 +56,8 @@ def find_misunderstanding(cluster: RealCluster, spec: RunSpec, interrupt: thread
     functions = write_and_read_among(functions_of(spec.workload.name))
     if functions is None or WORKLOADS[spec.workload.name] not in workloads_with_operation(functions[0]):
         return None  # a user's workload may give these functions another meaning
+    if cluster.system.http and cluster.system.http.learned:
+        return None  # `init` has made these experiments, and a run reads any other response in both ways
     probe = _MeaningProbe(cluster, spec.clients.timeout_seconds, *functions)
     replicas = _replicas_of_clients(cluster, spec)
     # Without a role, nothing has waited for the first election, before which every replica may refuse.
@@ -143,9 +144,7 @@ class _MeaningProbe:
 
     def _send(self, connections: Connections, replica: str, f: str, key: str, value: int | None = None) -> Outcome:
         request = RequestId("meaning", next(self._numbers))
-        outcome = connections.send(replica, {"f": f, "key": key, "value": value}, request)
-        # A run reads such a response in both ways, so it cannot be misunderstood.
-        return Outcome.info("a response of a new form") if isinstance(outcome, PresumedOutcome) else outcome
+        return connections.send(replica, {"f": f, "key": key, "value": value}, request)
 
     def _last_response(self, connections: Connections, replica: str, key: str) -> ObservedResponse | None:
         if self._cluster.system.http is None:

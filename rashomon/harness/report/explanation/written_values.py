@@ -68,7 +68,8 @@ class WrittenValues:
 
     def has_key(self, data: bytes | bytearray, key: str) -> bool:
         """Return whether data contains a key, and not only a longer key of the run. In binary data, any byte may follow."""
-        suffixes = re.findall(re.escape(key.encode()) + rb"(\d{0,9})", data) if key else []
+        spellings = re.escape(key.encode()).replace(rb"\.", b"[.x]")  # see `http.keys`
+        suffixes = re.findall(spellings + rb"(\d{0,9})", data) if key else []
         return any(
             all(key + digits[:length].decode() not in self._operations_by_key for length in range(1, len(digits) + 1))
             for digits in suffixes

@@ -89,7 +89,7 @@ class SightedValue:
             seen.segment.stream.data[max(0, seen.start - _REQUEST_BYTES) : seen.end + _REQUEST_BYTES]
             for seen in self._sightings
         )
-        return bool(self._sightings) and not any(self.write.key.encode() in data for data in surroundings)
+        return bool(self._sightings) and not any(self._values.has_key(data, self.write.key) for data in surroundings)
 
     def sighting(self, message: SentMessage) -> Sighting:
         return self._sightings[message.number]
