@@ -178,6 +178,12 @@ def test_the_first_candidates_have_the_key_and_the_value_in_their_places(write, 
     assert (first.operation["request"], body, read_candidates(examples, first)[0].operation["request"]) == expected
 
 
+def test_a_write_comes_before_another_change_with_a_read():
+    lock = "curl localhost/lock/acquire -d 'name=deploy&owner=me'\ncurl localhost/lock/deploy\n"
+    examples = found_in(f"{lock}curl -XPUT localhost/kv/color -d red\ncurl localhost/kv/color").usable
+    assert write_candidates(examples)[0].operation["request"] == "PUT /kv/{key}"
+
+
 def test_a_consistent_read_comes_before_a_stale_one():
     reads = ["/kv/a?stale=true", "/kv/a", "/kv/a?consistent=true"]
     examples = found_in(

@@ -345,7 +345,7 @@ def test_a_deleted_key_may_read_differently_from_one_that_was_never_written(init
         (
             "keeps-deleted",
             "delete",
-            snapshot("delete       left out: `DELETE /{key}` (line 3): the key kept its value after n3: 204"),
+            snapshot("delete       left out: `DELETE /{key}` (line 3): no read found the key missing after n3: 204"),
         ),
         (
             "deletes-prefix",
@@ -384,7 +384,8 @@ def test_a_missing_key_is_not_learned_from_the_response_for_an_existing_key(init
 
 
 def test_an_error_of_a_forwarding_replica_is_not_learned_as_a_missing_key(init, tmp_path):
-    done, _ = init("raw", "hides-404", "curl store-1:80/a -XPUT -d b")
+    done, _ = init("raw", "hides-404", "curl store-1:80/a -XPUT -d b\ncurl store-1:80/a -XDELETE")
+    assert "delete" in learned(tmp_path)["http"]["operations"]
     read = learned(tmp_path)["http"]["operations"]["read"]
     assert read["missing"] == [{"status": 404, "like": ""}]
     assert "rashomon explore" in done.output

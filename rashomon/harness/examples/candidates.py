@@ -141,14 +141,18 @@ def _writes(examples: Sequence[CurlExample]) -> list[Candidate]:
             continue
         words = words_in(example)
         pairs = [
-            (_key_score(key) + 2 * (key.text in read_keys) + _value_score(value), key, value)
+            (
+                _key_score(key) + 2 * (key.text in read_keys) + _value_score(value) - 3 * (value.text == key.text),
+                key,
+                value,
+            )
             for key, value in permutations(words, 2)
             if not overlap(key, value)
         ]
         pairs.sort(key=lambda pair: -pair[0])
         for score, key, value in pairs[:_MAX_PER_EXAMPLE]:
             if score >= pairs[0][0] - _MAX_SCORE_GAP:
-                scored.append((score, _candidate(example, key=key, value=value)))
+                scored.append((score + 4 * _calls_itself_write(example), _candidate(example, key=key, value=value)))
     return _best(scored, _MAX_WRITES)
 
 
@@ -181,7 +185,8 @@ def _possible_reads(examples: Sequence[CurlExample]) -> Iterator[tuple[CurlExamp
         [*reads, *posts] if not any(_key_score(key) > 2 for read in reads for key in words_in(read)) else reads
     ):
         keys = sorted(words_in(example), key=lambda key: -_key_score(key))
-        yield from ((example, key) for key in keys[: _MAX_PER_EXAMPLE // 2])
+        plausible = [key for key in keys if _key_score(key) >= _key_score(keys[0]) - _MAX_SCORE_GAP]
+        yield from ((example, key) for key in plausible[: _MAX_PER_EXAMPLE // 2])
 
 
 def _sends_only_key(example: CurlExample) -> bool:

@@ -49,7 +49,7 @@ def _delete_keys(probe: KeyProbe, first_key: str) -> tuple[list[ObservedResponse
             return acknowledgments, reads
         if number + 1 - len(reads) > _MAX_FAILURES:
             break
-    raise Unconfirmed(f"the key kept its value after {quote(response)}")
+    raise Unconfirmed(f"no read found the key missing after {quote(response)}")
 
 
 def _lacks_value(probe: KeyProbe, value: int, read: Attempt) -> bool:

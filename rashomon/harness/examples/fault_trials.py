@@ -42,11 +42,9 @@ class FaultTrials:
         with sender.killed(victim):
             if survivors:
                 degraded = self._await_service(survivors, _FAILOVER_SECONDS)
-                self._learn_varying(degraded, only_counts=set(degraded.writers) <= set(self._healthy.writers))
                 while_down(degraded.writers)
         self._may_lack_data = [victim]
         self._latest = self._await_service(sender.replicas, _RESTART_SECONDS)
-        self._learn_varying(self._latest, only_counts=False)
         self._may_lack_data = {victim} - set(self._latest.readers)
 
     def isolate(self) -> set[str]:
@@ -85,15 +83,26 @@ class FaultTrials:
         self.responses.by_change[f] += responses_of([attempt])
 
     def _await_service(self, replicas: Sequence[str], seconds: float) -> Survey:
-        """Send requests until the replicas serve them again. Return a survey of that state, which is empty after a timeout."""
+        """Send requests until the replicas serve them again. Return a survey of that state, which is empty after a timeout.
+
+        The wait continues while an acknowledgment has a constant number, because only some shards may have a new term.
+        """
         deadline = timing.monotonic() + seconds
+        latest = Survey()
         while timing.monotonic() < deadline:
             if self._send_round(replicas):
                 survey = take_survey(self._sender, self._probe.http, replicas, versions=1)
-                if survey.effective_writes:
-                    return survey
+                has_new_leader = not set(survey.writers) <= set(self._healthy.writers)
+                is_whole = len(replicas) == len(self._sender.replicas)
+                self._learn_varying(survey, only_counts=not (has_new_leader or is_whole))
+                latest = survey if survey.effective_writes else latest
+            if latest.effective_writes and not self._has_constant_number():
+                break
             timing.sleep(_PAUSE_SECONDS)
-        return Survey()
+        return latest
+
+    def _has_constant_number(self) -> bool:
+        return any(form.numbers for form in self._sender.forms.merged(self._healthy.acknowledgments))
 
     def _send_round(self, replicas: Sequence[str]) -> bool:
         """Send a write and a read to each replica. Return whether all are running, and one has taken its write."""

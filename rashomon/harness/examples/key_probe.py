@@ -97,10 +97,18 @@ class KeyProbe:
     def read_until(self, written: WrittenKey, is_awaited: Callable[[Attempt], bool]) -> Attempt | None:
         """Read a key until a read is as awaited. Return that read, or None if none comes soon."""
         deadline = timing.monotonic() + _EFFECT_SECONDS
-        while not is_awaited(attempt := self.send("read", written.key, replica=written.reader)):
+        while not is_awaited(attempt := self._read(written)):
             if timing.monotonic() > deadline:
                 return None
             timing.sleep(_POLL_SECONDS)
+        return attempt
+
+    def _read(self, written: WrittenKey) -> Attempt:
+        """Read a key. A replica that forwards the read may turn a missing key into a server error, so others are tried then."""
+        for replica in dict.fromkeys([written.reader, *self.writers]):
+            attempt = self.send("read", written.key, replica=replica)
+            if attempt.response is None or self.may_mean_missing(attempt.response):
+                break
         return attempt
 
     def shows(self, written: WrittenKey, value: int | None) -> bool:

@@ -38,7 +38,6 @@ class Lesson:
     may_use_any_port: bool
     host_names: list[str]
     """The service of each replica in a Compose project."""
-    is_tls: bool
     deletions: list[CurlExample] = field(default_factory=list, kw_only=True)
     credentials: Credentials = field(default_factory=Credentials, kw_only=True)
 
@@ -102,7 +101,7 @@ def _experiment(sender: ExampleSender, lesson: Lesson) -> LearnedDescription:
     described = operations | ({"role": role.operation} if role else {})
     for operation in described.values():
         operation.request = lesson.credentials.as_variables(operation.request)
-    general = {"port": sender.port, **({"tls": True} if lesson.is_tls else {}), **probe.http}
+    general = {"port": sender.port, **({"tls": True} if sender.is_tls else {}), **probe.http}
     del general["operations"]
     lines = [
         *_description_lines(general, described, role),

@@ -6,7 +6,7 @@ import secrets
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
-from itertools import count
+from itertools import count, product
 from typing import Any, NamedTuple
 
 from rashomon.faults.cluster import CLEAR, CLIENT, ClusterError, Condition, Mode, all_links
@@ -64,6 +64,7 @@ class ExampleSender:
         self._port_by_replica = {replica: ports[0] for replica, ports in self._likely_ports.items()}
         self._numbers = count(_FIRST_VALUE)
         self._run = secrets.token_hex(8)
+        self.is_tls = self._system.http.tls
         self._sent: list[str] = []
         self.forms = StoreForms()
 
@@ -142,8 +143,10 @@ class ExampleSender:
         listening = self._cluster.host.listening_ports(replica) if self._may_use_any_port else []
         others = sorted(set(listening) - set(likely), key=lambda port: abs(port - likely[0]))
         errors = []
-        for port in [*likely, *others]:
-            with closing(self._client({"port": port})) as client:
+        # A manual may show HTTPS for a server that starts without it. A running cluster gets no credential in the clear.
+        protocols = [True, False] if self._system.http.tls and self.can_inject_faults else [self.is_tls]
+        for port, is_tls in product([*likely, *others], protocols):
+            with closing(self._client({"port": port, "tls": is_tls})) as client:
                 try:
                     client.open(replica, _PORT_SECONDS)
                     client.role()
@@ -151,11 +154,12 @@ class ExampleSender:
                     errors.append(str(error))
                     continue
             self._port_by_replica[replica] = port
+            self.is_tls = is_tls
             return True
         self._system.last_error = errors[0]
         return False
 
     def _client(self, http: Mapping[str, Any]) -> ExternalClient:
         assert self._system.http and self._system.socket_path
-        options = HttpDescription.model_validate({"tls": self._system.http.tls, **http}).for_client()
+        options = HttpDescription.model_validate({"tls": self.is_tls, **http}).for_client()
         return ExternalClient(self._system.socket_path, options=options, run=self._run)

@@ -142,7 +142,6 @@ def _learn(start: ReplicaSetup, found: FoundExamples, port: int | None) -> Learn
             likely_ports,
             not port,
             hosts,
-            is_tls,
             deletions=found.deletions,
             credentials=found.credentials,
         )
