@@ -238,3 +238,21 @@ def test_names_and_times_are_shown_between_replicas(run, word, is_shown):
     run.message(3002, "n1", "n3", {"from": word, "value": NEW})
     run.read(3300, "n3", OLD)
     assert (str(word) in run.explanation().messages[0].body["text"]) == is_shown
+
+
+@pytest.mark.parametrize("lost", [0, 9])
+def test_a_power_loss_is_named_if_it_discarded_data(run, lost):
+    run.replicated_write(3000, NEW)
+    run.fault("kill", 3500, 4000, "n3")
+    run.events[-3]["evidence"]["detail"] = f"n3 lost {lost} bytes that were not synced"
+    run.read(4500, "n3", OLD)
+    assert ("a power loss had discarded its unsynced writes" in run.lines()[0]) == bool(lost)
+
+
+def test_an_acknowledgment_by_a_former_leader_names_its_successor(run):
+    run.fault("partition", 2000, 6000, "n1")
+    run.write(2100, "n1", NEW)
+    run.events[-1]["time"] = 4_000_000_000
+    run.leaders.append((3000, "n2"))
+    run.read(4500, "n2", OLD)
+    assert run.lines()[0] == f"{EARLY}, and after n2 had replaced it as the leader"

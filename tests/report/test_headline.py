@@ -8,7 +8,9 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.report.explanation.failed_starts import explain_failed_starts
 from rashomon.harness.report.fault_timeline import RoleInterval
 from rashomon.harness.report.headline import Causes, headline, read_causes
 from rashomon.harness.report.parse_results import parse_results
@@ -41,6 +43,33 @@ def leads(replica, began, ended, term=""):
 def cut_off(replica, began, healed):
     links = [f"{replica}->{peer}" for peer in ("n1", "n2", "n3") if peer != replica]
     return RecordedInjection(1, "partition", began, began, healed_at=healed, targets=[replica], links=links)
+
+
+@pytest.mark.parametrize(
+    ("detail", "error", "others", "cause"),
+    [
+        (
+            "n1 lost 9 bytes that were not synced (9 in id)",
+            "n1 crashed: exit code 1",
+            [],
+            snapshot("n1 could not start after a power loss had discarded its unsynced writes"),
+        ),
+        (
+            "n1 lost 0 bytes that were not synced",
+            "n1 crashed: exit code 1",
+            [],
+            snapshot("n1 could not start again after kill #1"),
+        ),
+        ("", "n1 crashed: exit code 2", [], None),
+        ("", "n1 crashed: exit code 1", [RecordedInjection(2, "disk-full", 1)], None),
+    ],
+)
+def test_a_crash_during_a_restart_names_the_fault(detail, error, others, cause):
+    crash = Finding("liveness", "replica crashed", "n1 crashed.\nAt 3 s, n1 crashed: exit code 1.")
+    kill = RecordedInjection(1, "kill", 1, targets=["n1", "n2"], detail=detail, healing="failed", healing_detail=error)
+    (check,) = explain_failed_starts([CheckResult("liveness", "violation", "", [crash])], [kill, *others])
+    explanation = check.findings[0].explanation
+    assert (explanation and explanation.cause) == cause
 
 
 def test_who_took_over_without_the_write_is_named():

@@ -79,6 +79,11 @@ class RecordedInjection:
     def is_power_loss(self) -> bool:
         return self.description.endswith(_POWER_FAILS)
 
+    def unsynced_loss_of(self, replica: str) -> str:
+        """Return the clause of `detail` that names the files in which a replica lost unsynced data, or ""."""
+        clauses = (clause for clause in self.detail.split("; ") if clause.startswith(f"{replica} lost "))
+        return next((clause for clause in clauses if _UNSYNCED in clause and " lost 0 " not in clause), "")
+
     @property
     def targets_with_roles(self) -> str:
         """The fault's targets with their roles, formatted as in `n1 (leader), n4`."""

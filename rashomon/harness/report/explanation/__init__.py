@@ -19,7 +19,7 @@ For real replicas, and servers in virtual time:
 - `replica_states.py` knows the leaders, pauses and restarts.
 - `write_path.py` knows who had the write when, and `value_path.py` describes that.
 - `diagnosis.py` tells the causes apart. `path_cause.py` lists their kinds.
-- `repeated_writes.py` explains a write that took effect twice.
+- `repeated_writes.py` explains a write that took effect twice, and `failed_starts.py` a crash during a restart.
 
 `request_steps.py` explains the findings about an application instead, with the step of a request that caused them.
 """

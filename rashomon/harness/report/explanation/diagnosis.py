@@ -64,7 +64,16 @@ def _too_few_copies(path: WritePath) -> PathCause | None:
         return None
     verb = "acknowledged" if path.missed.witness is path.missed.write else "exposed"
     when = "before any other replica had it" if len(holders) == 1 else f"when only {name_replicas(holders)} had it"
-    return PathCause(f"{path.origin} {verb} the write {when}", kind=TOO_FEW_COPIES)
+    return PathCause(f"{path.origin} {verb} the write {when}{_describe_successor(path)}", kind=TOO_FEW_COPIES)
+
+
+def _describe_successor(path: WritePath) -> str:
+    """Return a clause if the origin got the write as a leader, but had been replaced before it acknowledged the write."""
+    since = path.run.states.leading_since(path.origin, path.origin_ns)
+    takeovers = [] if since is None else path.run.states.takeovers(since, path.proved_ns)
+    successors = [takeover.replica for takeover in takeovers if takeover.noticed_ns <= path.proved_ns]
+    is_replaced = successors and successors[-1] != path.origin
+    return f", and after {successors[-1]} had replaced it as the leader" if is_replaced else ""
 
 
 def _needed_more_copies(path: WritePath) -> bool:
@@ -262,8 +271,13 @@ def _after_receipt(path: WritePath) -> PathCause | None:
     own_reads = (read for read in path.earlier_reads if read.replica == source)
     shown = [read.call_ns for read in own_reads if read.f != "cas" and not path.run.receivers_of_key(read, source)]
     last_ns = max([holders[source], *arrivals, *shown])
-    if states.restart(source, last_ns, path.read_end_ns):
+    if stop := states.restart(source, last_ns, path.read_end_ns):
         others = {node: since for node, since in holders.items() if node != source}
+        if loss := states.unsynced_loss(stop):
+            phrase = (
+                f"{source} had received the write, and lacked it after a power loss had discarded its unsynced writes"
+            )
+            return PathCause(phrase, f"{loss}. {path.describe_stops(others)}".strip(), kind=RESTART)
         phrase = f"{source} had received the write, restarted, and then lacked it"
         return PathCause(phrase, path.describe_stops(others), kind=RESTART)
     pause = states.pause(source, holders[source], holders[source])

@@ -17,6 +17,7 @@ from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operations import HistoryOperation, pair_events
 from rashomon.harness.report.explanation import proof_messages
 from rashomon.harness.report.explanation.element_fields import ElementFields
+from rashomon.harness.report.explanation.failed_starts import explain_failed_starts
 from rashomon.harness.report.explanation.missing_update import MissingUpdate, undelivered_before
 from rashomon.harness.report.explanation.proof_messages import end_ns, written_values
 from rashomon.harness.report.explanation.recorded_findings import RecordedCluster, RecordingExplainer, is_about_a_value
@@ -48,6 +49,7 @@ def explain_with_recording(
     checks: Sequence[CheckResult], history: Sequence[Event], run: RecordedCluster
 ) -> list[CheckResult]:
     """Like `explain_findings`, for real replicas and for servers in virtual time."""
+    checks = explain_failed_starts(checks, find_injections(history))
     findings = _alternate_anomalies(filter(is_about_a_value, _explainable(checks)))[:_MAX_FINDINGS]
     if not findings:
         return list(checks)

@@ -1,0 +1,40 @@
+"""Explains the crash of a replica that could not start again after a fault had stopped it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from rashomon.harness.checkers.result import CheckResult, Finding, MessageExplanation
+from rashomon.harness.checkers.run.liveness import CRASHED
+from rashomon.harness.fault_catalog import recorded_fault_traits
+from rashomon.harness.history.faults import RecordedInjection
+
+
+def explain_failed_starts(checks: Sequence[CheckResult], faults: Sequence[RecordedInjection]) -> list[CheckResult]:
+    """Return the checks with a cause for each crash that is the error with which the healing of a fault has failed."""
+    failed = [fault for fault in faults if fault.healing == "failed" and _only_stops(fault)]
+
+    def explained(finding: Finding) -> Finding:
+        for fault in failed if finding.anomaly == CRASHED else ():
+            replica = fault.healing_detail.partition(" ")[0]
+            if replica in fault.targets and fault.healing_detail.removesuffix(".") in finding.sentence:
+                return replace(finding, explanation=_explain(replica, fault))
+        return finding
+
+    # Another fault, such as a full disk or a wrong clock, may have kept the replica from starting.
+    if not all(_only_stops(fault) or recorded_fault_traits(fault.fault).category == "link" for fault in faults):
+        return list(checks)
+    return [replace(check, findings=list(map(explained, check.findings))) for check in checks]
+
+
+def _only_stops(fault: RecordedInjection) -> bool:
+    traits = recorded_fault_traits(fault.fault)
+    return traits.target_state == "down" and not traits.loses_data
+
+
+def _explain(replica: str, fault: RecordedInjection) -> MessageExplanation:
+    if loss := fault.unsynced_loss_of(replica):
+        cause = f"{replica} could not start after a power loss had discarded its unsynced writes"
+        return MessageExplanation("", [], [], cause, [f"{loss}."])
+    return MessageExplanation("", [], [], f"{replica} could not start again after {fault.fault} #{fault.number}")
