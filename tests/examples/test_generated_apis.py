@@ -27,8 +27,8 @@ systems: store.yaml
 replicas: 3
 duration_seconds: 5
 recovery_seconds: 5
-clients: {rate_per_second: 60}
-workloads: {register: {read: 2, write: 1}}
+clients: {rate_per_second: 100}
+workloads: {register: {read: 1, write: 1}}
 faults:
   both:
     - partition: {target: n3, block: refuse, at_seconds: [1], for_seconds: 1.5}

@@ -251,8 +251,7 @@ def test_a_power_loss_is_named_if_it_discarded_data(run, lost):
 
 def test_an_acknowledgment_by_a_former_leader_names_its_successor(run):
     run.fault("partition", 2000, 6000, "n1")
-    run.write(2100, "n1", NEW)
-    run.events[-1]["time"] = 4_000_000_000
+    run.write(2100, "n1", NEW, end=4000)
     run.leaders.append((3000, "n2"))
     run.read(4500, "n2", OLD)
     assert run.lines()[0] == f"{EARLY}, and after n2 had replaced it as the leader"

@@ -171,12 +171,15 @@ def _missing_after_restarts(path: WritePath) -> PathCause | None:
         return None
     sent = (message.time_ns for message in path.value.messages if message.time_ns <= path.read_end_ns)
     seen_ns = max([path.origin_ns, *sent, *(read.call_ns for read in path.earlier_reads)])
-    restarted = [node for node in holders if path.run.states.restart(node, seen_ns, path.read_end_ns)]
-    if len(restarted) < len(holders):
+    states = path.run.states
+    stops = [stop for node in holders if (stop := states.restart(node, seen_ns, path.read_end_ns))]
+    if len(stops) < len(holders):
         return None
-    return PathCause(
-        f"{name_replicas(holders)} had received the write, and it was missing after a restart", kind=RESTART
-    )
+    phrase = f"{name_replicas(holders)} had received the write, and it was missing after"
+    if all(map(states.unsynced_loss, stops)):
+        line = f"{states.unsynced_loss(stops[0])}."
+        return PathCause(f"{phrase} a power loss had discarded unsynced writes", line, kind=RESTART)
+    return PathCause(f"{phrase} a restart", kind=RESTART)
 
 
 def _discarded(path: WritePath) -> PathCause | None:

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from rashomon.harness.checkers.result import CheckResult, Finding, MessageExplanation
 from rashomon.harness.checkers.run.liveness import CRASHED
+from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection
 
@@ -25,7 +26,15 @@ def explain_failed_starts(checks: Sequence[CheckResult], faults: Sequence[Record
     # Another fault, such as a full disk or a wrong clock, may have kept the replica from starting.
     if not all(_only_stops(fault) or recorded_fault_traits(fault.fault).category == "link" for fault in faults):
         return list(checks)
-    return [replace(check, findings=list(map(explained, check.findings))) for check in checks]
+    return [_with_findings(check, list(map(explained, check.findings))) for check in checks]
+
+
+def _with_findings(check: CheckResult, findings: list[Finding]) -> CheckResult:
+    """Put the explained crash first. If several replicas fail to start, the fault records the error of only one."""
+    if findings == check.findings:
+        return check
+    findings.sort(key=lambda finding: finding.explanation is None)
+    return replace(check, findings=findings, sentence=first_line(findings[0].sentence))
 
 
 def _only_stops(fault: RecordedInjection) -> bool:
