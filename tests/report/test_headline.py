@@ -60,7 +60,7 @@ def cut_off(replica, began, healed):
             [],
             snapshot("n1 could not start again after kill #1"),
         ),
-        ("", "n1 crashed: exit code 2", [], None),
+        ("", "n1 crashed: ended by SIGSEGV", [], None),
         ("", "n1 crashed: exit code 1", [RecordedInjection(2, "disk-full", 1)], None),
     ],
 )

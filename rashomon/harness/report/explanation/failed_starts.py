@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import replace
 
 from rashomon.harness.checkers.result import CheckResult, Finding, MessageExplanation
 from rashomon.harness.checkers.run.liveness import CRASHED
-from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection
 
@@ -18,23 +18,22 @@ def explain_failed_starts(checks: Sequence[CheckResult], faults: Sequence[Record
 
     def explained(finding: Finding) -> Finding:
         for fault in failed if finding.anomaly == CRASHED else ():
-            replica = fault.healing_detail.partition(" ")[0]
-            if replica in fault.targets and fault.healing_detail.removesuffix(".") in finding.sentence:
+            replica = finding.sentence.partition(" ")[0]
+            is_later = (finding.prefix_end or 0) >= (fault.healing_at or 0)
+            has_same_error = _without_digits(fault.healing_detail) in _without_digits(finding.sentence)
+            if replica in fault.targets and is_later and has_same_error:
                 return replace(finding, explanation=_explain(replica, fault))
         return finding
 
     # Another fault, such as a full disk or a wrong clock, may have kept the replica from starting.
     if not all(_only_stops(fault) or recorded_fault_traits(fault.fault).category == "link" for fault in faults):
         return list(checks)
-    return [_with_findings(check, list(map(explained, check.findings))) for check in checks]
+    return [replace(check, findings=list(map(explained, check.findings))) for check in checks]
 
 
-def _with_findings(check: CheckResult, findings: list[Finding]) -> CheckResult:
-    """Put the explained crash first. If several replicas fail to start, the fault records the error of only one."""
-    if findings == check.findings:
-        return check
-    findings.sort(key=lambda finding: finding.explanation is None)
-    return replace(check, findings=findings, sentence=first_line(findings[0].sentence))
+def _without_digits(text: str) -> str:
+    """Remove times and the numbers of replicas. A fault records only the last attempt to start one of its replicas."""
+    return re.sub(r"\d", "", text).removesuffix(".")
 
 
 def _only_stops(fault: RecordedInjection) -> bool:
