@@ -26,7 +26,7 @@ class LearnedChanges:
     def operations(
         self, forms: StoreForms, meanings: ResponseMeanings, faults: FaultResponses
     ) -> dict[str, LearnedOperation]:
-        """Return the operations with their refusals. A response that a valid request has got too proves nothing about a key."""
+        """Return the operations with their refusals. A response that also reports errors cannot mean a missing key."""
         operations = {}
         for f, change in self.by_function.items():
             operation = change.operation(forms)

@@ -60,8 +60,9 @@ class KeyProbe:
     http: dict[str, Any]
     writers: Sequence[str]
 
-    def describing(self, f: str, operation: dict[str, Any], **general: Any) -> KeyProbe:
-        """Return a probe whose `http` section has this operation, and these other keys."""
+    def describing(self, f: str, operation: dict[str, Any], needs_strings: bool = False) -> KeyProbe:
+        """Return a probe whose `http` section has this operation, and sends strings if the operation needs them."""
+        general = {"values": "strings"} if needs_strings and "values" not in self.http else {}
         operations = {**self.http["operations"], f: operation}
         return KeyProbe(self.sender, {**self.http, **general, "operations": operations}, self.writers)
 

@@ -76,8 +76,7 @@ def _experiment(sender: ExampleSender, lesson: Lesson) -> LearnedDescription:
     probe = KeyProbe(sender, meanings.http, survey.writers)
     changes = learn_changes(None if meanings.problems else probe, requests, lesson.examples, lesson.deletions)
     for f, change in changes.by_function.items():
-        values = {"values": "strings"} if change.candidate.needs_strings and "values" not in probe.http else {}
-        probe = probe.describing(f, change.operation(forms).keys, **values)
+        probe = probe.describing(f, change.operation(forms).keys, change.candidate.needs_strings)
     roles = RoleSearch(sender, lesson.host_names)
     if len(sender.replicas) > 1:
         roles.examine(lesson.examples, meanings, survey.writers)

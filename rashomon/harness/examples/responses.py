@@ -125,6 +125,10 @@ class ResponseMeanings:
     def _is_also_for_writes(self, read: ObservedResponse) -> bool:
         return self._forms.of(read).shape in self._unacknowledged_shapes
 
+    def _is_from_non_reader(self, read: ObservedResponse) -> bool:
+        """Return whether a read failed on the healthy cluster, at a replica that has returned no value at all."""
+        return read.replica not in self._survey.readers and read not in self._faults.failed_reads
+
     # ---- missing keys
 
     def _learn_missing_key(self) -> list[ListedResponse]:
@@ -150,8 +154,7 @@ class ResponseMeanings:
         if not _suggests_result(read) or self._is_also_for_writes(read):
             return True
         is_explicit = read.status in NOT_FOUND and bool(read.body)
-        never_serves = read.replica not in self._survey.readers and read not in self._faults.failed_reads
-        return never_serves and not is_explicit
+        return self._is_from_non_reader(read) and not is_explicit
 
     # ---- refusals
 
@@ -223,11 +226,10 @@ class ResponseMeanings:
         if self._is_also_for_writes(read) and is_listed(read, self.write.lists["refused"]):
             return True
         form = self._forms.of(read)
-        never_serves = read.replica not in self._survey.readers and read not in self._faults.failed_reads
         for missing in (ResponseForm(**entry.pattern) for entry in self._missing if entry.sample.status == read.status):
             difference = FormDifference(form, missing)
             if difference.only_adds:
-                return never_serves
+                return self._is_from_non_reader(read)
             if difference.keeps_wording or (form.shape == missing.shape and not difference.has_other_code):
                 return False
         values = self._forms.merged(self._survey.values)

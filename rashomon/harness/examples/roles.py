@@ -17,6 +17,7 @@ from rashomon.harness.examples.responses import ResponseMeanings
 from rashomon.harness.examples.sender import Attempt, ExampleSender
 from rashomon.harness.examples.survey import responses_of
 from rashomon.harness.history.response_forms import ResponseForm
+from rashomon.harness.systems.description import reports_leader_role
 from rashomon.harness.systems.http.observed import ObservedResponse
 from rashomon.harness.systems.place import PING_SECONDS
 
@@ -48,10 +49,7 @@ class _RoleField(NamedTuple):
         return _ABOUT_LEADER.search(self.leader_role if is_own_role else self.path or "leader") is not None
 
     def marks(self, response: ObservedResponse) -> bool:
-        role = self.leader_role
-        expected = role[int(response.replica[1:]) - 1] if isinstance(role, list) else role
-        reported = str(response.fields.get(self.path)).strip()
-        return reported.lower() == str(expected).replace("$ME", response.replica).lower()
+        return reports_leader_role(self.leader_role, response.replica, str(response.fields.get(self.path)).strip())
 
 
 @dataclass
@@ -70,7 +68,7 @@ class _RoleGuess:
 
 
 class RoleSearch:
-    """Looks for a field that singles out the replica that takes writes, or else for a request that the others turn down."""
+    """Looks for a field that singles out the replica that takes writes, or else for a request that the others refuse."""
 
     def __init__(self, sender: ExampleSender, host_names: Sequence[str]) -> None:
         """`host_names` has the names by which the replicas know each other, unless these are `n1`, `n2`, and so on."""
@@ -167,12 +165,8 @@ def _widest(entry: ListedResponse, refusals: Sequence[ObservedResponse]) -> List
         wider = form.varying_at([path])
         if not any(refusal.matches(wider.pattern) for refusal in refusals):
             form = wider
-    by_status = entry._replace(pattern={"status": form.status})
-    return (
-        entry._replace(pattern=form.pattern)
-        if any(is_listed(refusal, [by_status]) for refusal in refusals)
-        else by_status
-    )
+    shares_status = any(refusal.status == form.status for refusal in refusals)
+    return entry._replace(pattern=form.pattern if shares_status else {"status": form.status})
 
 
 def _is_number(role: Any) -> bool:
@@ -200,7 +194,7 @@ def _columns(fields: Mapping[str, Mapping[str, Any]]) -> Iterator[tuple[str, dic
 
 
 def _own_roles(fields: Mapping[str, Mapping[str, Any]]) -> Iterator[_RoleField]:
-    """Yield the fields in which one replica has a word, a flag or a digit of its own, and the others agree."""
+    """Yield the fields in which one replica has a distinct word, flag or digit, and the others agree."""
     for path, values in _columns(fields):
         for replica, value in values.items():
             others = {other for name, other in values.items() if name != replica}

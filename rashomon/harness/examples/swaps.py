@@ -17,13 +17,13 @@ MISMATCH_STATUSES = (HTTPStatus.CONFLICT, HTTPStatus.PRECONDITION_FAILED)
 
 def learn_cas(probe: KeyProbe, candidate: Candidate) -> LearnedChange:
     """Return the description of a compare-and-set. Raises `Unconfirmed`."""
-    values = {"values": "strings"} if candidate.needs_strings and "values" not in probe.http else {}
-    probe = probe.describing("cas", {**candidate.operation, "mismatch": [{"status": 412}]}, **values)
+    probe = probe.describing("cas", {**candidate.operation, "mismatch": [{"status": 412}]}, candidate.needs_strings)
     mismatches, acknowledgments = _swap_values(probe)
     forms = probe.sender.forms
     missing_keys = [key for group in _groups_of_missing_keys(probe) for key in group]
     of_missing_keys = probe.change_missing_keys("cas", missing_keys, partial(_unused_values, probe))
-    mismatches += [response for response in of_missing_keys if not is_listed(response, forms.entries(acknowledgments))]
+    acknowledged = forms.entries(acknowledgments)
+    mismatches += [response for response in of_missing_keys if not is_listed(response, acknowledged)]
     learned = LearnedChange(candidate, {"acknowledged": acknowledgments, "mismatch": mismatches}, probe.refusals("cas"))
     operation = learned.operation(forms)
     is_bare_error = mismatches[0].status not in MISMATCH_STATUSES and mismatches[0].body == ""

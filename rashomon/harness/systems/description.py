@@ -245,9 +245,7 @@ class Description(BaseModel):
             if isinstance(reported, bool) and self.leader_role in ("true", "false"):
                 return str(reported).lower()
             return None if reported is None else str(reported)
-        expected = self.leader_role[int(replica[1:]) - 1] if isinstance(self.leader_role, list) else self.leader_role
-        is_leader = str(reported).lower() == str(expected).replace("$ME", replica).lower()
-        return _LEADER if is_leader else _FOLLOWER
+        return _LEADER if reports_leader_role(self.leader_role, replica, reported) else _FOLLOWER
 
     @property
     def lists_by_key(self) -> dict[str, list[Any]]:
@@ -402,3 +400,9 @@ def program_without_here(description: Description, directory: Path) -> str | Non
     if not isinstance(run, str) or description.prepare or re.search(r"[$]\{?HERE|dir\b|-C\b|[;&|\n]", run.strip()):
         return None
     return next((name for name in files_without_here(run, directory) if name.endswith(PROGRAM_SUFFIXES)), None)
+
+
+def reports_leader_role(leader_role: Any, replica: str, reported: Any) -> bool:
+    """Return whether a replica's reported role is `leader_role`, which may contain `$ME` or list a value for each replica."""
+    expected = leader_role[int(replica[1:]) - 1] if isinstance(leader_role, list) else leader_role
+    return str(reported).lower() == str(expected).replace("$ME", replica).lower()

@@ -13,7 +13,7 @@ from rashomon.harness.history.faults import RecordedInjection
 
 
 def explain_failed_starts(checks: Sequence[CheckResult], faults: Sequence[RecordedInjection]) -> list[CheckResult]:
-    """Return the checks with a cause for each crash that is the error with which the healing of a fault has failed."""
+    """Return the checks with a cause for each crash that kept a fault from restarting its replica."""
     failed = [fault for fault in faults if fault.healing == "failed" and _only_stops(fault)]
 
     def explained(finding: Finding) -> Finding:
