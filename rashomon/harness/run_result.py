@@ -285,6 +285,8 @@ class RunResult:
     """The name of the condition for `valid` that the run does not meet, if that is the reason for its verdict."""
     guarantees: RunGuarantees | None = None
     """Which guarantees held under which faults. None for scenarios, flows, interactive runs and earlier versions."""
+    headline_detail: str = ""
+    """The part of `headline` that says more than the name of the anomaly, usually its cause. It can be empty."""
 
     def __post_init__(self) -> None:
         if describe_disqualification(self):

@@ -33,7 +33,7 @@ def read(*findings):
 
 def title(verdict, findings, lost_summary="", kept=None, roles=(), faults=(), lost_keys=()):
     results = {"verdict": verdict, "gone": lost_summary, "kept": kept}
-    return headline(parse_results(Path("run"), results), Causes(findings, roles, faults, lost_keys))
+    return headline(parse_results(Path("run"), results), Causes(findings, roles, faults, lost_keys)).text
 
 
 def leads(replica, began, ended, term=""):
@@ -242,3 +242,10 @@ def test_other_verdicts():
     assert title("valid", [], kept={"replicas": ["n2", "n3"]}) == snapshot("The write survived: n2 and n3 had it")
     assert title("valid", []) == snapshot("No violation found")
     assert title("unknown", []) == "No verdict"
+
+
+def test_the_cause_is_kept_apart_from_the_symptom():
+    result = parse_results(Path("run"), {"verdict": "violation"})
+    roles = [leads("n1", 0, 3), leads("n2", 5, 10)]
+    assert headline(result, Causes(read(finding()), roles, [])).detail == "n2 took over without it"
+    assert headline(result, Causes(read(finding()), [], [])).detail == ""

@@ -50,6 +50,20 @@ _LOST = {
 
 
 @dataclass(frozen=True)
+class Headline:
+    """The two parts of a headline, either of which can be empty."""
+
+    summary: str = ""
+    """What happened, such as `Stale read`."""
+    detail: str = ""
+    """What the name of the anomaly does not say, usually the cause, such as `n1 was cut off`."""
+
+    @property
+    def text(self) -> str:
+        return ": ".join(filter(None, [self.summary, self.detail]))
+
+
+@dataclass(frozen=True)
 class FindingGroup:
     """A group of findings that have the same cause, possibly on different keys."""
 
@@ -74,50 +88,53 @@ class Causes:
     has_steps: bool = False
     """Whether the faults hit the steps of a request. A finding then names its own cause, if that was confirmed."""
 
-    def describe_cause(self, finding: FindingView) -> str:
-        """Describe what happened in a finding and why, or return an empty string if the cause is unknown.
+    def describe_cause(self, finding: FindingView) -> Headline | None:
+        """Describe what happened in a finding and why, or return None if the cause is unknown.
 
         Findings with the same cause get exactly the same description.
         """
+        symptom = _describe_symptom(finding)
         if finding.cause and not self.has_steps:
-            return f"{_describe_symptom(finding)}: {finding.cause}"
+            return Headline(symptom, finding.cause)
         if finding.sentence.startswith(OTHER_KEY):
-            return OTHER_KEY.rstrip(".")
+            return Headline(OTHER_KEY.rstrip("."))
         if not finding.operations or self.has_programs or self.has_steps or finding.facts:
-            return ""
+            return None
         last = max(finding.operations, key=lambda operation: operation.call)
         if finding.anomaly == RESURRECTED_KEY:
             successor = self._successor(finding.operations, last)
-            return f"{_describe_symptom(finding)}: {successor} took over without the delete" if successor else ""
+            return Headline(symptom, f"{successor} took over without the delete") if successor else None
         if finding.anomaly in _LOST and (successor := self._successor(finding.operations, last)):
-            return f"{_LOST[finding.anomaly]} was lost: {successor} took over without it"
+            return Headline(symptom, f"{successor} took over without it")
         if finding.anomaly in (*_LOST, "stale read"):
             earlier = [operation for operation in finding.operations if (operation.returned or 0) <= last.call]
             write = _last_acknowledged_write(earlier)
             # A write that began before the fault may have been replicated in time.
             outage = self._describe_outage(write.replica, write.returned, write.call) if write else ""
             if write and outage and finding.checker not in ALLOW_LAG:
-                return f"{write.replica} acknowledged a {DELETE if write.f == DELETE else 'write'} while it {outage}"
+                change = DELETE if write.f == DELETE else "write"
+                return Headline(detail=f"{write.replica} acknowledged a {change} while it {outage}")
             is_lost = finding.anomaly in _LOST and finding.key in self.keys_with_lost_writes
             since = _latest_hindrance(earlier)
             if not is_lost and (outage := self._describe_outage(last.replica, last.call, since)):
                 # Name both faults, because a lease may tolerate each of them alone.
                 if any(traits.skews_clocks for _, traits in self._active_faults(last.replica, last.call)):
-                    return f"Stale read: {last.replica} {outage}, with a faulty clock"
-                return f"Stale read: {last.replica} {outage}"
+                    outage += ", with a faulty clock"
+                return Headline("Stale read", f"{last.replica} {outage}")
             if finding.anomaly in _LOST and write and (leader := self._stayed_leader(write, last)):
-                return f"{_LOST[finding.anomaly]} was lost: {leader} stayed leader without it"
+                return Headline(symptom, f"{leader} stayed leader without it")
             if write and (leaders := self._rival_leaders(write, last)):
-                return f"{_describe_symptom(finding)}: {' and '.join(leaders)} were both leaders"
+                return Headline(symptom, f"{' and '.join(leaders)} were both leaders")
             if last.replica and last.replica == self._successor(earlier, last):
-                return f"{_describe_symptom(finding)}: the new leader {last.replica} answered without the write"
-        return ""
+                return Headline(symptom, f"the new leader {last.replica} answered without the write")
+        return None
 
     def group_by_cause(self) -> list[FindingGroup]:
         """Group the findings by cause. The groups are ordered by their first finding."""
         groups: dict[str, FindingGroup] = {}
         for finding in self.findings:
-            cause = self.describe_cause(finding)
+            description = self.describe_cause(finding)
+            cause = description.text if description else ""
             groups.setdefault(cause or f"finding {finding.number}", FindingGroup(cause, [])).findings.append(finding)
         return list(groups.values())
 
@@ -245,32 +262,37 @@ def read_causes(run: RunDirectory, operations: Sequence[DisplayedOperation] = ()
     return Causes(findings, roles, faults, lost_by_key.keys(), end, run.has_programs, run.has_request_steps)
 
 
-def headline(result: RunResult, causes: Causes, point: CheckedPoint | None = None) -> str:
+def headline(result: RunResult, causes: Causes, point: CheckedPoint | None = None) -> Headline:
     """Return the headline of a run. The `point` of a scenario replaces only the headline of a valid run."""
-    if result.verdict == "valid" and point is not None:
-        return point.statement if point.is_shown else f"No violation found, but the run did not show {point.missing}"
     if result.verdict == "valid":
-        kept = as_sentences(result.kept.replicas) if result.kept else []
-        if kept:
-            return f"The write survived: {' and '.join(kept)} had it"
-        return "Only anomalies that the isolation level allows" if result.allowed else "No violation found"
+        return Headline(_describe_valid_run(result, point))
     if result.verdict == "unknown":
-        return "No verdict"
+        return Headline("No verdict")
     if not causes.findings:
-        return "A violation was found"
+        return Headline("A violation was found")
     first = causes.findings[0]  # the report shows this finding below the headline, so the two must agree
     if cause := causes.describe_cause(first):
         return cause
+    first_line = first.lines.headline.rstrip(".")
     if causes.has_steps or first.checker == FlowsChecker.name:
-        return first.lines.headline.rstrip(".")
+        return Headline(first_line)
     if result.gone and first.anomaly != RESURRECTED_KEY:
-        return _first_clause(result.gone)
+        return Headline(_first_clause(result.gone))
     if is_invariant(first.checker):
         # The anomaly's name is the rule that was violated. A finding with a single line is too long for a headline.
-        return first.lines.headline.rstrip(".") if "\n" in first.sentence else "A protocol invariant was violated"
+        return Headline(first_line if "\n" in first.sentence else "A protocol invariant was violated")
     if first.checker in (REQUIREMENTS, Conditions.name):
-        return first.lines.headline.rstrip(".")
-    return _describe_symptom(first)
+        return Headline(detail=first_line)
+    return Headline(_describe_symptom(first))
+
+
+def _describe_valid_run(result: RunResult, point: CheckedPoint | None) -> str:
+    if point is not None:
+        return point.statement if point.is_shown else f"No violation found, but the run did not show {point.missing}"
+    kept = as_sentences(result.kept.replicas) if result.kept else []
+    if kept:
+        return f"The write survived: {' and '.join(kept)} had it"
+    return "Only anomalies that the isolation level allows" if result.allowed else "No violation found"
 
 
 def _describe_symptom(finding: FindingView) -> str:

@@ -81,7 +81,8 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
     findings, intervals, faults = causes.findings, causes.intervals, causes.faults
     question = client_advice(run.results, causes.followers_that_acknowledged())
     story = read_story(run)
-    result = replace(result, headline=headline(result, causes, story.point if story else None), question=question)
+    heading = headline(result, causes, story.point if story else None)
+    result = replace(result, headline=heading.text, headline_detail=heading.detail, question=question)
     log = read_log_lines(run.path, faults, has_virtual_times=run.has_servers)
     replicas = sorted({interval.replica for interval in intervals}, key=replica_order)
     data = page_data(

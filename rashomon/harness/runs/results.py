@@ -68,6 +68,7 @@ class RunRecord:
     guarantee_evidence: GuaranteeEvidence | None = None
     caveats: list[str] = field(default_factory=list)
     headline: str = ""
+    headline_detail: str = ""
     question: str = ""
     kept: SurvivingWrite | None = None
     """The replicas that preserved a write after a fault hit the replica that acknowledged it. None unless this was proved."""
@@ -181,6 +182,7 @@ class RunRecord:
             rests_on=self.evidence_summary if verdict == "valid" else None,
             caveats=self.caveats if verdict != "violation" else [],
             headline=self.headline,
+            headline_detail=self.headline_detail,
             question=self.question,
             client_checked=has_passed(spec.system.name, spec.cluster_kind.runs_servers),
             kept=self.kept,

@@ -265,7 +265,9 @@ class _Run:
             from rashomon.harness.report import make_report
 
             shown = make_report(self.directory)[1]
-            record.headline, record.question = shown.headline, shown.question
+            record.headline = shown.headline
+            record.headline_detail = shown.headline_detail
+            record.question = shown.question
         except Exception as error:  # the results are already saved
             _log.exception("no report")
             self._record.note(f"the report could not be written: {type(error).__name__}: {error}")

@@ -114,8 +114,7 @@ def describe_finding(finding: RealFinding, result: RunResult) -> str:
     explanation = _explanation_of(finding, result)
     cause = explanation.cause if explanation else ""
     if not cause and finding.proof == 0:  # the headline is about the run's first finding
-        begins_with_replica = result.headline[:1].islower()  # otherwise the headline begins with the anomaly
-        cause = result.headline if begins_with_replica else result.headline.partition(": ")[2]
+        cause = result.headline_detail
     if explanation and explanation.cause_kind == NOT_RECEIVED and finding.guarantee == WRITES_KEPT:
         cause = ""  # it explains only the first read that missed the write
     anomalies = ", ".join(finding.anomalies)

@@ -68,7 +68,7 @@ def read_compared_run(directory: Path) -> ComparedRun:
     except _DAMAGED_DATA:
         warnings.append("The events cannot be shown, because the history or the trace is damaged.")
         events, why = [], ""
-    title = result.headline or headline(result, causes)
+    title = result.headline or headline(result, causes).text
     return ComparedRun(
         directory=directory,
         case=result.case,
