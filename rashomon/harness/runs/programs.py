@@ -9,12 +9,12 @@ import math
 import time
 from contextvars import ContextVar
 from functools import cached_property
-from itertools import zip_longest
 
 from rashomon.harness.engine.phases import show_phase
 from rashomon.harness.errors import MissingAbility, RashomonError
 from rashomon.harness.runs.real_time_checks import rule_out_crash, rule_out_delays, rule_out_failed_start
-from rashomon.harness.runs.simulated import SimulatedRun, simulate_here
+from rashomon.harness.runs.second_run import ReplayCheckedRun, divergence_of_histories
+from rashomon.harness.runs.simulated import simulate_here
 from rashomon.harness.simulator.event_loop import SECOND
 from rashomon.harness.simulator.programs.clock_choice import (
     NeedsRealTime,
@@ -39,13 +39,11 @@ second, plus `GRACE_CPU_SECONDS`.
 _RECORDED_FILES = ("history.jsonl", "statuses.jsonl", "trace.jsonl")
 
 
-class ProgramRun(SimulatedRun):
+class ProgramRun(ReplayCheckedRun):
     """The steps of a run that are specific to programs."""
 
-    _recorded: SimulationResult | None = None
-    """The result of a complete run in virtual time."""
     _transcript: Transcript | None = None
-    """The output of that run, unless another process executed it."""
+    """The output of the recorded run, unless another process executed it."""
     _program_hash = ""
 
     def execute(self) -> None:
@@ -136,20 +134,9 @@ class ProgramRun(SimulatedRun):
 
     # ---- the second run
 
-    def after_checks(self) -> None:
-        """If a run in virtual time has a finding, run it again, and record whether it repeats exactly."""
-        record = self._record
-        if self._recorded is None or self.interrupt.is_set() or not any(check.findings for check in record.checks):
-            return
-        show_phase(self.progress, "running again to compare")
-        divergence = self._find_divergence(self._recorded)
-        if self.interrupt.is_set():
-            return
-        record.replayable = divergence is None
-        if divergence is not None:
-            is_rebuilt = hash_command(self.spec.system.command) != self._program_hash
-            cause = "the program, or a file in its arguments, has changed" if is_rebuilt else divergence.likely_cause
-            record.divergence = f"{divergence.difference}. Likely cause: {cause}"
+    def _likely_cause(self, divergence: Divergence) -> str:
+        is_rebuilt = hash_command(self.spec.system.command) != self._program_hash
+        return "the program, or a file in its arguments, has changed" if is_rebuilt else divergence.likely_cause
 
     def _find_divergence(self, recorded: SimulationResult) -> Divergence | None:
         first, second, trace = self._transcript, Transcript(), None
@@ -163,9 +150,8 @@ class ProgramRun(SimulatedRun):
             return Divergence(f"the second run failed ({error})", OUTSIDE_INPUT)
         if divergence := second.divergence_from(first, setup_seconds):
             return divergence
-        for line, (old, new) in enumerate(zip_longest(recorded.events, repeated.events), 1):
-            if old != new:
-                return Divergence(f"the second run had another event at line {line} of history.jsonl", OUTSIDE_INPUT)
+        if divergence := divergence_of_histories(recorded.events, repeated.events):
+            return divergence
         if trace is not None:
             write_trace(self.directory, trace)
         return None

@@ -11,7 +11,6 @@ import shlex
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
-from itertools import zip_longest
 
 from rashomon.harness.checkers.run.liveness import REAL_TIME
 from rashomon.harness.engine.phases import show_phase
@@ -19,8 +18,9 @@ from rashomon.harness.errors import RashomonError, ServersDidNotStart
 from rashomon.harness.report.log_lines import split_virtual_time
 from rashomon.harness.runs.known_commands import remember_description
 from rashomon.harness.runs.real_time_checks import confirm_in_real_time, rule_out_delays, rule_out_failed_servers
+from rashomon.harness.runs.second_run import ReplayCheckedRun, divergence_of_histories
 from rashomon.harness.runs.server_inputs import save_inputs
-from rashomon.harness.runs.simulated import SimulatedRun, simulate_here
+from rashomon.harness.runs.simulated import simulate_here
 from rashomon.harness.simulator.programs.clock_choice import NeedsRealTime
 from rashomon.harness.simulator.programs.transcript import OUTSIDE_INPUT, Divergence, Transcript
 from rashomon.harness.simulator.run import SimulationResult, simulate, write_result, write_trace
@@ -38,11 +38,8 @@ def as_repetition() -> Iterator[None]:
         _is_repetition.reset(token)
 
 
-class ServerRun(SimulatedRun):
+class ServerRun(ReplayCheckedRun):
     """The steps of a run that are specific to servers in virtual time."""
-
-    _recorded: SimulationResult | None = None
-    """The result of the run, if it was complete."""
 
     def execute(self) -> None:
         show_phase(self.progress, "setting up")
@@ -92,18 +89,8 @@ class ServerRun(SimulatedRun):
     # ---- the second run
 
     def after_checks(self) -> None:
-        """If the run has a finding, run it again, and record whether it repeats exactly."""
-        record = self._record
-        has_finding = any(check.findings for check in record.checks)
-        if self._recorded is None or not has_finding or self.interrupt.is_set() or _is_repetition.get():
-            return
-        show_phase(self.progress, "running again to compare")
-        divergence = self._find_divergence(self._recorded)
-        if self.interrupt.is_set():
-            return
-        record.replayable = divergence is None
-        if divergence is not None:
-            record.divergence = f"{divergence.difference}. Likely cause: {divergence.likely_cause}"
+        if not _is_repetition.get():
+            super().after_checks()
 
     def _find_divergence(self, recorded: SimulationResult) -> Divergence | None:
         lacks_trace = not (self.directory / "trace.jsonl").exists()
@@ -116,9 +103,8 @@ class ServerRun(SimulatedRun):
         if divergence := _transcript(repeated.logs).divergence_from(first, 0.0):
             return divergence
         events = (event for event in recorded.events if event.get("f") != REAL_TIME)
-        for line, (old, new) in enumerate(zip_longest(events, repeated.events), 1):
-            if old != new:
-                return Divergence(f"the second run had another event at line {line} of history.jsonl", OUTSIDE_INPUT)
+        if divergence := divergence_of_histories(events, repeated.events):
+            return divergence
         if repeated.trace is not None:
             write_trace(self.directory, repeated.trace)
             self._record.recording = repeated.recording
