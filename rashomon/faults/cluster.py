@@ -427,10 +427,12 @@ class Cluster(Protocol):
 class ClusterError(Exception):
     """A cluster operation failed. The message says what is wrong, where, and what to do."""
 
-    def __init__(self, *args: object, replica: str | None = None) -> None:
+    def __init__(self, *args: object, replica: str | None = None, exit_code: int | None = None) -> None:
         super().__init__(*args)
         self.replica = replica
         """The replica that caused the error, or None if no single replica did."""
+        self.exit_code = exit_code
+        """The exit code of that replica, if the error is that it exited."""
 
 
 def term_sort_key(term: object) -> tuple[int, ...]:

@@ -19,6 +19,7 @@ import pytest
 from inline_snapshot import snapshot
 from rich.console import Console
 
+from rashomon.faults.cluster import ClusterError
 from rashomon.harness.campaign.checks import run_checkers
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.anomalies import ANOMALIES, IGNORED_ON_MISSING_KEY, OTHER_ANOMALIES
@@ -779,11 +780,18 @@ def test_a_bug_found_by_the_client_check_is_reported_immediately_until_the_files
     assert check_before_run() == (0, [])
 
 
+def failed_start(exit_code: int) -> RunFailed:
+    failure = RunFailed("n1 crashed")
+    failure.__cause__ = ClusterError("n1 crashed", exit_code=exit_code)
+    return failure
+
+
 @pytest.mark.parametrize(
     ("result", "is_reported"),
     [
         (RunFailed("n1 crashed: no peers"), True),
-        (RunFailed("n1 crashed: exit code 126; last output: Permission denied"), False),
+        (failed_start(1), True),
+        (failed_start(126), False),
         (checked("RuntimeError: status 503"), True),
         (checked("TimeoutError: timed out"), True),
         (checked("RuntimeError: status 400: invalid key"), False),

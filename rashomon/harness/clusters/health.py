@@ -25,7 +25,7 @@ def assemble(replicas: ReplicaSet, deadline: float) -> None:
         reason := replicas.host.execute(place, command, variables, max(0.0, deadline - timing.monotonic()))
     ):
         if deaths := replicas.deaths():
-            raise ClusterError(deaths[0].sentence, replica=deaths[0].replica)
+            raise ClusterError(deaths[0].sentence, replica=deaths[0].replica, exit_code=deaths[0].exit_code)
         if timing.monotonic() > deadline:
             raise ClusterError(f"`assemble` did not succeed within {replicas.ready_seconds:g} s: {reason}")
         notices.report(lambda: f"`assemble` fails: {reason}")
@@ -59,7 +59,7 @@ def wait_until_healthy(replicas: ReplicaSet, deadline: float) -> None:
             return
         deaths = replicas.deaths()
         if deaths:
-            raise ClusterError(deaths[0].sentence, replica=deaths[0].replica)
+            raise ClusterError(deaths[0].sentence, replica=deaths[0].replica, exit_code=deaths[0].exit_code)
         if not unreadable:
             unreadable_since = None
         elif timing.monotonic() - (unreadable_since := unreadable_since or timing.monotonic()) > tolerance_seconds:

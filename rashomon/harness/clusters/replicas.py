@@ -309,7 +309,7 @@ class ReplicaSet:
         def wait(condition: Callable[[], bool], seconds: float, poll_seconds: float = POLL_SECONDS) -> bool:
             def is_met() -> bool:
                 if death := self._death_of(replica):
-                    raise ClusterError(death.sentence, replica=replica)
+                    raise ClusterError(death.sentence, replica=replica, exit_code=death.exit_code)
                 notices.report(lambda: f"{replica} is not ready{self.why_silent(replica)}")
                 return condition()
 

@@ -52,7 +52,7 @@ class ClusterScripts:
 
         def wait(seconds: float) -> None:
             if deaths := self._replicas.deaths():
-                raise ClusterError(deaths[0].sentence, replica=deaths[0].replica)
+                raise ClusterError(deaths[0].sentence, replica=deaths[0].replica, exit_code=deaths[0].exit_code)
             timing.sleep(seconds)
 
         if (problem := run_steps(self.repeat("ready"), wait)) and not self.interrupt.is_set():

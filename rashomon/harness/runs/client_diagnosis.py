@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import re
-
+from rashomon.faults.cluster import ClusterError
 from rashomon.harness.checkers.run.client_errors import ClientErrors
 from rashomon.harness.checkers.run.client_observations import MISUNDERSTANDING
 from rashomon.harness.checkers.run.error_counts import ErrorCount
@@ -17,8 +16,8 @@ from rashomon.harness.run_result import RunResult
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS
 
-_CANNOT_RUN = re.compile(r"exit code 12[67]\b")
-"""Matches the exit codes with which a shell reports that it cannot find or execute a program."""
+_CANNOT_RUN = (126, 127)
+"""The exit codes with which a shell reports that it cannot find or execute a program."""
 
 _SINGLE_REPLICA_HINT = (
     "This check starts a single replica, with $COUNT = 1 and $REPLICAS = n1. If your replica waits for peers, make its scripts "
@@ -38,8 +37,15 @@ def describe_misunderstanding(result: RunResult) -> str | None:
 
 def hint_for_failure(error: RashomonError, case: RunSpec) -> str:
     """Return advice for a check whose run has failed, or ""."""
-    may_need_peers = error.exit_code == EXIT_RUN_FAILED and not _CANNOT_RUN.search(str(error))
+    may_need_peers = error.exit_code == EXIT_RUN_FAILED and _exit_code_of_replica(error) not in _CANNOT_RUN
     return _SINGLE_REPLICA_HINT if may_need_peers and not case.probes_client else ""
+
+
+def _exit_code_of_replica(error: BaseException) -> int | None:
+    """Return the exit code of the replica whose exit led to the error, or None if the error has another cause."""
+    if isinstance(error, ClusterError) and error.exit_code is not None:
+        return error.exit_code
+    return _exit_code_of_replica(error.__cause__) if error.__cause__ else None
 
 
 def describe_unusable_operation(result: RunResult, has_followers: bool = False) -> str | None:

@@ -207,7 +207,9 @@ class _Run:
         except UnknownName as error:
             self._fail(BadInput(str(error)))
         except (ClusterError, NetworkError) as error:
-            self._fail(RunFailed(str(error)))
+            failure = RunFailed(str(error))
+            failure.__cause__ = error
+            self._fail(failure)
         except OSError as error:
             path = f" ({error.filename})" if error.filename else ""
             self._fail(RunFailed(f"operating system error: {error.strerror or error}{path}"))

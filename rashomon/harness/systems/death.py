@@ -79,6 +79,7 @@ class Death(NamedTuple):
     """A phrase that follows `exited`, such as `during a disk fault`."""
     service: str = ""
     """The Compose service of which the replica is an instance, if its name does not show that."""
+    exit_code: int | None = None
 
     @property
     def sentence(self) -> str:
@@ -110,7 +111,7 @@ def describe_death(replica: str, exit_code: int | None, log: str, harmless: Mapp
     else:
         doubt = harmless.get(exit_code)
     end = f"exit code {exit_code}" if number is None else f"ended by {number.name}"
-    return Death(replica, end + last_output, doubt)
+    return Death(replica, end + last_output, doubt, exit_code=exit_code)
 
 
 def last_line(log: str) -> str:
