@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import pty
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -11,11 +12,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 from click.testing import CliRunner, Result
 from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.cli.main import main
+from rashomon.harness.cli.new_system import clients
 from rashomon.harness.cli.new_system.clients import BUILTIN_CLIENTS
 from rashomon.harness.errors import EXIT_BAD_INPUT, EXIT_INTERRUPTED
 from rashomon.harness.spec.run import RunSpec
@@ -188,3 +191,30 @@ def test_the_campaign_sends_deletes_if_the_client_can(client: str) -> None:
     can_delete = client not in ("http", "python", "redlock")
     assert ("delete" in system.methods) == can_delete
     assert bool(case.workload.options.get("delete")) == can_delete
+
+
+def test_a_renamed_constant_of_a_built_in_client_is_an_error(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    systems = shutil.copytree(clients.BUILTIN_SYSTEMS_DIRECTORY, tmp_path / "systems")
+    client = systems / "etcd_client.py"
+    client.write_text(client.read_text().replace("PORT", "ENDPOINT"))
+    monkeypatch.setattr(clients, "BUILTIN_SYSTEMS_DIRECTORY", systems)
+    result = init("docker-compose.yml", "--name", "store")
+    assert "nothing in it matches `^PORT" in f"{result.output}{result.exception}"
+    assert not Path("store_client.py").exists()
+
+
+@pytest.mark.parametrize(
+    ("start", "options", "replicas"),
+    [
+        (["--run", "true", "--client", "http"], [], 3),
+        (["--run", "true", "--client", "http"], ["--replicas", "5"], 5),
+        (["--addresses", "127.0.0.1:1,127.0.0.1:2", "--client", "etcd"], [], 2),
+        (["docker-compose.yml"], [], 3),
+    ],
+)
+def test_run_takes_the_description(start: list[str], options: list[str], replicas: int) -> None:
+    init("--name", "store", *start)
+    result = CliRunner().invoke(main, ["run", "store.yaml", "--dry-run", *options])
+    assert result.exit_code == 0, result.output
+    case = yaml.safe_load(result.stdout)
+    assert (case["case"], case["replicas"]) == ("store, register, none, seed 1", replicas)

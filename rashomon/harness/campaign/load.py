@@ -86,6 +86,7 @@ _log = logging.getLogger(__name__)
 LATEST = "latest"
 """The name of the symbolic link in the results directory that points to the newest run."""
 _SYSTEM_DESCRIPTION_KEYS = ("run", "http", "client", "compose", "addresses")
+_REPLICAS_OF_DESCRIPTION = 3
 
 
 class _File(BaseModel):
@@ -171,6 +172,23 @@ def load_campaign(path: Path, overrides: Overrides | None = None) -> list[RunSpe
     return _load(document, overrides)[1]
 
 
+def load_description(path: Path, overrides: Overrides) -> list[RunSpec]:
+    """Return the cases of a campaign that names only the system description in `path`, and so has no faults."""
+    (entry,) = campaign_entries(path)
+    system = make_system(entry["systems"])
+    if not (system.replicas or system.listed_replicas or system.default_parts):
+        entry["replicas"] = _REPLICAS_OF_DESCRIPTION
+    try:
+        return parse_campaign(entry, path, overrides, is_generated=True)
+    except DocumentError as error:  # its line number is that of the generated campaign
+        raise BadInput(f"{path}: {error.problem}") from error
+
+
+def describes_system(path: Path) -> bool:
+    """Return whether the file is a system description. Raises `BadInput` if it is not valid YAML."""
+    return path.is_file() and _is_description(_read_campaign_or_system(path))  # a pipe can be read only once
+
+
 def parse_campaign(
     data: Mapping[str, Any], path: Path, overrides: Overrides | None = None, is_generated: bool = False
 ) -> list[RunSpec]:
@@ -185,8 +203,7 @@ def names_external_system(path: Path) -> bool:
 
     Raises `BadInput` if the file is not valid YAML.
     """
-    is_description = _is_description(_read_campaign_or_system(path))
-    return is_description or not all(source_of(name).is_python_class for name in system_names(path))
+    return describes_system(path) or not all(source_of(name).is_python_class for name in system_names(path))
 
 
 def system_names(path: Path) -> list[str]:
@@ -231,7 +248,7 @@ def campaign_entries(path: Path) -> list[dict[str, Any]]:
     system description, the result is one campaign that names only that system. Raises `BadInput` if the file is
     invalid.
     """
-    if _is_description(_read_campaign_or_system(path)):
+    if describes_system(path):
         if not is_description_path(path.name):
             raise BadInput(f"{path}: the name of a system description must end with .yaml: rename the file")
         system = make_system(str(path.resolve()))  # raises an error with a line number if the description is invalid

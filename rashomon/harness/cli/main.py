@@ -189,8 +189,8 @@ def main(context: click.Context) -> None:
     rashomon demo
     # Run a built-in campaign on three local clusters.
     rashomon run quickstart
-    # Describe your own system, and search it for bugs.
-    rashomon init --name store
+    # Describe your own store from its Compose file and its README, and search it for bugs.
+    rashomon init docker-compose.yml --name store --examples README.md
     rashomon explore store.yaml --minutes 5
 
     Exit codes: 0 as expected, 1 an unexpected violation (or an expected one was not found), 2 unknown, 3 bad input, 4

@@ -14,7 +14,7 @@ from rich.console import Console
 
 from rashomon.faults.targets import targets_in
 from rashomon.harness.campaign.case_names import without_seed
-from rashomon.harness.campaign.load import Overrides, load_campaign
+from rashomon.harness.campaign.load import Overrides, describes_system, load_campaign, load_description
 from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.cli.options import (
     SECONDS,
@@ -79,7 +79,8 @@ def run_command(
 ) -> None:
     """Run every case of CAMPAIGN: start a cluster, inject faults while clients send operations, and check the history.
 
-    CAMPAIGN is a YAML file, or the name of a built-in campaign from `rashomon list campaigns`.
+    CAMPAIGN is a YAML file, or the name of a built-in campaign from `rashomon list campaigns`. It can also be a system
+    description, which runs once without faults, by default on three replicas.
 
     Press Ctrl-C once to end the run early: faults are healed, the cluster is stopped, and the recorded history is
     checked. Press it again to skip the checks.
@@ -99,7 +100,9 @@ def run_command(
     overrides = Overrides(cluster=cluster, seed=seed, duration_seconds=duration, replicas=replicas)
     with json_output("run", print_json) as fields:
         try:
-            cases = select_cases(load_campaign(campaign, overrides), only)
+            is_description = describes_system(campaign)
+            load = load_description if is_description else load_campaign
+            cases = select_cases(load(campaign, overrides), only)
         except BadInput as error:
             if not dry_run:
                 from rashomon.harness.runs.campaign_junit import record_load_error  # slow to import
@@ -125,7 +128,7 @@ def run_command(
                 and any(map(_is_external, cases))
                 and all(case.expect == "valid" for case in cases)
             ):
-                _print_next_steps(console(), campaign, cases)
+                _print_next_steps(console(), campaign, cases, is_description)
             elif _has_real_finding(cases, fields):
                 from rashomon.harness.cli.explore_servers import offer_virtual_time  # slow to import
 
@@ -159,8 +162,13 @@ def _is_external(case: RunSpec) -> bool:
     return source_of(case.system.name).is_external or case.cluster_kind.runs_programs
 
 
-def _print_next_steps(out: Console, campaign: Path, cases: Sequence[RunSpec]) -> None:
+def _print_next_steps(out: Console, campaign: Path, cases: Sequence[RunSpec], is_description: bool) -> None:
     """Explain that a few valid runs prove little about the user's system, and print a command that searches further."""
+    name = shlex.quote(str(campaign))
+    if is_description:
+        out.print("This run had no faults. To search for bugs:")
+        out.print(f"  rashomon explore {name}", markup=False, soft_wrap=True)
+        return
     if all(WORKLOADS[case.workload.name].runs_flows and not case.nemesis.streams for case in cases):
         return  # their schedules do not depend on the seed
     seed = max(case.seed for case in cases) + 1
@@ -169,7 +177,6 @@ def _print_next_steps(out: Console, campaign: Path, cases: Sequence[RunSpec]) ->
         "bugs appear in only some runs. To keep testing until the first violation:",
         markup=False,
     )
-    name = shlex.quote(str(campaign))
     command = f"for seed in $(seq {seed} {seed + 19}); do rashomon run {name} --seed $seed || break; done"
     if all(case.cluster_kind.runs_servers for case in cases):
         command = f"rashomon explore {name} --cluster simulated"

@@ -83,6 +83,11 @@ class Login:
     source: str = ""
     """The variable, flag or file that sets the password."""
 
+    @property
+    def is_supported(self) -> bool:
+        """Whether the built-in client can log in, and therefore defines `LOGIN`."""
+        return self.client in _ACCOUNTS
+
     def as_python(self, project: Project, constant: str = "LOGIN") -> str:
         """Return the definition of a client's `LOGIN`. A password from a variable or a secret is not copied."""
         names = {"postgresql": {"database": "dbname"}, "mongodb": {"user": "username"}}.get(self.client, {})

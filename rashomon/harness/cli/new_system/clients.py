@@ -85,7 +85,7 @@ def builtin_requests(name: str, system: str, ports: Ports, compose: ComposeSetup
     """Return a copy of the `http` requests of a built-in system."""
     builtin = _builtin_description(system)
     requests = (BUILTIN_SYSTEMS_DIRECTORY / f"{system}.yaml").read_text("utf-8").partition("\nhttp:\n")[2]
-    requests = re.sub(r"(?m)^  port: .*", f"  port: {ports}", requests)
+    requests = _edit(requests, r"^  port: (.*)", str(ports))
     keys = {"leader_role": builtin.leader_role} | ({"options": builtin.options} if builtin.options else {})
     client = NewClient(f"{as_yaml(keys)}http:\n{requests}", remarks=[f"They use the built-in requests for {system}."])
     client.workloads = _workloads_of(system)
@@ -137,7 +137,7 @@ def builtin_client(name: str, system: str, ports: Ports | None, start: ReplicaSe
     fit = _fit(system, ports, start)
     port_constant = {"PORT_BY_REPLICA": _by_replica(ports)} if isinstance(ports, list) else {"PORT": ports}
     for constant, value in (port_constant | _SCRIPT_FREE_CONSTANTS.get(system, {}) | fit.constants).items():
-        code = _with_constant(code, constant, value)
+        code = _with_constant(code, constant, repr(value).replace("'", '"'))
 
     client_class = fit.client_class or builtin.client.rpartition(":")[2]
     keys: dict[str, Any] = {"client": f"{name}_client.py:{client_class}"}
@@ -174,11 +174,11 @@ def _fit(system: str, ports: Ports, start: ReplicaSetup) -> ClientFit:
 
 def _add_logins(client: NewClient, name: str, logins: Mapping[str, Login], compose: ComposeSetup) -> None:
     for constant, login in logins.items():
-        empty = f"\n{constant}: dict[str, Any] = {{}}"
-        has_password = bool(login.password) and empty in client.code
-        client.code = client.code.replace("main.kv", f"`{login.schema}`.kv")
-        client.code = client.code.replace(empty, f"\n{login.as_python(compose.project, constant)}")
-        if has_password:
+        if login.client in ("galera", "mariadb"):
+            client.code = _edit(client.code, r"\b(main)\.kv", f"`{login.schema}`")
+        if login.is_supported:
+            client.code = _edit(client.code, rf"^({constant}: .* = {{}})$", login.as_python(compose.project, constant))
+        if login.is_supported and login.password:
             whom = "" if constant == "LOGIN" else " to the Sentinels"
             client.remarks.append(f"The client logs in{whom} with the password from {login.source}.")
         elif login.source:
@@ -186,20 +186,32 @@ def _add_logins(client: NewClient, name: str, logins: Mapping[str, Login], compo
 
 
 def _add_passwords_of_replicas(client: NewClient, login_by_replica: Mapping[str, Login], compose: ComposeSetup) -> None:
-    definition = "PASSWORD_BY_REPLICA: dict[str, str] = "
     entries = []
     for replica, login in login_by_replica.items():
         preamble, password = login.password_in_python(compose.project)
         if preamble not in client.code:
-            client.code = client.code.replace(definition, preamble + definition)
+            client.code = _edit(client.code, r"^()PASSWORD_BY_REPLICA:", preamble)
         entries.append(f'"{replica}": {password}')
-    client.code = client.code.replace(f"{definition}{{}}", f"{definition}{{{', '.join(entries)}}}")
+    if entries:
+        client.code = _with_constant(client.code, "PASSWORD_BY_REPLICA", f"{{{', '.join(entries)}}}")
 
 
-def _with_constant(code: str, constant: str, value: Any) -> str:
+def _with_constant(code: str, constant: str, expression: str) -> str:
     """Replace the value of a constant in the source of a client."""
-    literal = repr(value).replace("'", '"')
-    return re.sub(rf"(?m)^({constant}(?::.*)? = ).*", lambda match: match[1] + literal, code, count=1)
+    return _edit(code, rf"^{constant}(?::.*)? = (.*)", expression)
+
+
+def _edit(source: str, pattern: str, replacement: str) -> str:
+    """Replace the first group of every match of `pattern` in the source of a built-in client.
+
+    Raises `LookupError` without a match, so that renaming a constant cannot make `init` write a wrong client.
+    """
+    matches = list(re.finditer(pattern, source, re.MULTILINE))
+    if not matches:
+        raise LookupError(f"cannot adapt the built-in client, because nothing in it matches `{pattern}`")
+    for match in reversed(matches):
+        source = source[: match.start(1)] + replacement + source[match.end(1) :]
+    return source
 
 
 def _builtin_system(system: str) -> type[ExternalSystem]:
