@@ -93,6 +93,8 @@ nav:
       - reference/commands.md
       - reference/campaigns.md
       - reference/system-descriptions.md
+      - reference/compose.md
+      - reference/database-urls.md
       - reference/faults.md
       - reference/workloads.md
       - reference/protocols.md
