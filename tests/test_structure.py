@@ -36,7 +36,7 @@ SPECIAL_CASES = {
     ("programs", "harness/cli/explore.py"): 2,
     ("programs", "harness/cli/run.py"): 1,
     ("programs", "harness/cli/shrink.py"): 2,
-    ("programs", "harness/explore/real/plan.py"): 1,
+    ("programs", "harness/explore/real/variants.py"): 1,
     ("programs", "harness/explore/subject_kinds.py"): 1,
     ("programs", "harness/runs/run.py"): 2,
     ("programs", "harness/simulator/programs/clock_choice.py"): 3,

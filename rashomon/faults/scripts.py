@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import threading
 from collections.abc import Generator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
@@ -60,11 +61,12 @@ class ScriptRunner(Protocol):
         is_interruptible: bool,
         command: Sequence[str] = (),
         variables: Mapping[str, str] | None = None,
+        cancel: threading.Event | None = None,
     ) -> ScriptResult:
         """Run a script in a replica's directory and network, and kill it after `seconds`.
 
         With a `command`, the script executes that command as `"$@"`. Only the command then runs in a container, so the
-        image needs no shell. `variables` are added to the environment.
+        image needs no shell. `variables` are added to the environment. Setting `cancel` interrupts the script.
         """
 
     def repeat(self, name: str) -> Generator[float, None, str]:

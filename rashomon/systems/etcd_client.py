@@ -80,17 +80,38 @@ class Etcd:
         members = self.call("cluster/member/list")["members"]
         return {urlsplit(member["peerURLs"][0]).hostname: member["ID"] for member in members}
 
+    def defragment(self, host: str) -> None:
+        self.post("maintenance/defragment")
+
+    def compact(self, host: str) -> None:
+        """Discard the older versions of all keys."""
+        self.call("kv/compaction", revision=self.call("maintenance/status")["header"]["revision"])
+
+    def move_leader(self, host: str) -> None:
+        """Make this replica the leader. Only the current leader accepts that request."""
+        status = self.call("maintenance/status")
+        hosts_by_id = {member_id: name for name, member_id in self.member_ids().items()}
+        if status.get("leader") not in hosts_by_id:
+            raise RuntimeError(f"{host} knows no leader")
+        self.close()
+        self.connect(hosts_by_id[status["leader"]], self.http.timeout or 1)
+        self.post("maintenance/transfer-leadership", targetID=status["header"]["member_id"])
+
     def close(self) -> None:
         self.http.close()
 
     def call(self, path: str, **body: Any) -> dict[str, Any]:
+        content = self.post(path, **body)
+        if "header" not in content:
+            raise RuntimeError(f"etcd did not acknowledge the request: {content}")
+        return content
+
+    def post(self, path: str, **body: Any) -> dict[str, Any]:
         self.http.request("POST", API + path, json.dumps(body))
         response = self.http.getresponse()
         content: dict[str, Any] = json.load(response)
         if response.status != 200:
             raise RuntimeError(content.get("message", response.status))
-        if "header" not in content:
-            raise RuntimeError(f"etcd did not acknowledge the request: {content}")
         return content
 
 

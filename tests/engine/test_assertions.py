@@ -339,3 +339,13 @@ def test_a_service_that_will_not_run_is_rejected(tmp_path, service, message):
     with pytest.raises(BadInput) as error:
         load_with_services(tmp_path, service)
     assert message in str(error.value)
+
+
+def test_without_retry_the_first_failure_decides_but_an_error_is_repeated(tmp_path):
+    history = Events()
+    assertion = Assertion(
+        run="echo >> tries; test $(wc -l < tries) != 1 || exit 2; wc -l < tries", output="3", retry=False
+    )
+    list(check_assertions({"paid": assertion}, Shell(tmp_path), history, 60, ""))
+    assert [event["verdict"] for event in history] == ["violation"]
+    assert 'Its command in n1 printed "2"' in history[0]["value"]

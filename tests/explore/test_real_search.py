@@ -34,6 +34,8 @@ ARGUMENTS = {"write": ", value", "append": ", value", "add": ", value", "enqueue
 DUMP = (("file", "dump"), ("is", "replaced"))
 JOURNAL = (("file", "journal"), ("is", "written"))
 OPENING = 6  # runs: two with an isolated leader, one for each other kind of fault, and a long outage
+NEEDS_OTHER_SYSTEM = {"replace", "message-loss", "reorder", "duplicate"}
+POSSIBLE_SHAPES = {name for name, pattern in SHAPES.items() if NEEDS_OTHER_SYSTEM.isdisjoint(pattern.faults)}
 VALID = RunOutcome("valid", "fine", "folder", faults_took_effect=True)
 LOST = RunOutcome("violation", "gone", "folder", ["lost write"])
 
@@ -91,14 +93,12 @@ def faults_of(case):
 
 def test_every_shape_comes_at_both_paces_and_the_seed_repeats_the_plan(tmp_path):
     path = describe(tmp_path)
-    done = play(after_first_pass(path), lambda case: VALID, 52)
+    done = play(after_first_pass(path), lambda case: VALID, 3 * len(POSSIBLE_SHAPES))
     paces = {(trial.words, case.clients.concurrency) for trial, case in done}
-    need_a_simulated_network = {"messages are lost", "messages are reordered", "messages are duplicated"}
-    possible = set(SHAPES) - {"the leader is replaced"} - need_a_simulated_network
-    fixed = {shape for shape in possible if SHAPES[shape].once_for_seconds} | {"all lose power"}
-    assert {shape for shape, _ in paces} == possible
-    assert paces >= {(shape, clients) for shape in possible - fixed for clients in (10, 100)}
-    assert len(paces) == 2 * len(possible) - len(fixed)
+    fixed = {shape for shape in POSSIBLE_SHAPES if SHAPES[shape].once_for_seconds} | {"all lose power"}
+    assert {shape for shape, _ in paces} == POSSIBLE_SHAPES
+    assert paces >= {(shape, clients) for shape in POSSIBLE_SHAPES - fixed for clients in (10, 100)}
+    assert len(paces) == 2 * len(POSSIBLE_SHAPES) - len(fixed)
     assert [search_of(path).shape(draw) for draw in (1, 2)] == [trial for trial, _ in done[1:3]]
     assert search_of(path, seed=2).shape(1) != done[1][0]
     for _, case in done:

@@ -63,7 +63,8 @@ OPTIONAL: dict[str, Any] = {
     "assemble": "join",
     "ready": "status",
     "recover": "rejoin",
-    "assertions": {"empty": {"run": "count", "service": "n2", "output": "0"}},
+    "assertions": {"empty": {"run": "count", "service": "n2", "output": "0", "retry": False}},
+    "maintenance": {"compact": {"run": "compact", "service": "n2", "weight": 2.0}},
     "record_name": "order",
     "survives": ["clock"],
     "user": "nobody",
@@ -76,6 +77,12 @@ OPTIONAL: dict[str, Any] = {
     "levels": {"strong": "serializable"},
     "ready_seconds": 7.0,
 }
+DEPENDENT: list[dict[str, Any]] = [
+    CLIENTS["http"] | {"maintenance": {"compact": {"request": "POST /compact", "body": 1}}},
+    CLIENTS["client"] | {"maintenance": {"compact": {"call": "compact"}}},
+    CLIENTS["client"] | {"options": {"entries": 1000}, "search_options": {"entries": 5}},
+]
+"""Keys that need other keys."""
 _FLOW_SETTINGS = {"ignore": ["etag"], "quiet_seconds": 1.0, "fail_on_errors": True}
 _UPLOADS = {"photo": {"path": "cat.png", "filename": "a.png", "type": "image/x"}, "note": {"content": "text"}}
 _SAVED = {"a": {"path": "a"}, "b": {"header": "B"}, "c": {"cookie": "c", "regex": "(.)"}}
@@ -139,7 +146,7 @@ class Descriptions:
         self._directory = directory
         self._caplog = caplog
         self._numbers = count()
-        methods = "def connect(self, host, timeout): ...\n    def role(self): ...\n"
+        methods = "def connect(self, host, timeout): ...\n    def role(self): ...\n    def compact(self, host): ...\n"
         (directory / "client.py").write_text(f"class Client:\n    {methods}class Clientx:\n    {methods}")
         for name in ("services.yml", "services.ymlx"):
             services = {"api": {"image": "api"}, "apix": {"image": "api", "scale": 2}, "db": {"image": "postgres"}}
@@ -200,6 +207,7 @@ def observe(system: ExternalSystem) -> list[object]:
     seen: list[object] = [description.description]  # `rashomon list systems` prints it
     seen += [system.replicas, system.parts, system.addresses, system.services(1), getattr(system, "compose_path", None)]
     seen += [system.leader_role, system.record_name, system.survived_faults, system.ready_seconds]
+    seen += [system.maintenance, system.search_options]
     seen += [system.consistency, system.may_promise_less]
     seen += [system.stale_seconds(options), system.isolation_level(options), system.client_command]
     if description.compose:
@@ -216,7 +224,8 @@ def observe(system: ExternalSystem) -> list[object]:
     if system.runs_scripts:
         seen += [system.cluster_scripts, system.assemble_command]
         seen += [
-            (fails_now(name, assertion, scripts), assertion.output) for name, assertion in system.assertions.items()
+            (fails_now(name, assertion, scripts), assertion.output, assertion.retry)
+            for name, assertion in system.assertions.items()
         ]
     with patch("rashomon.harness.systems.external.read_recording", lambda *arguments: seen.append(arguments[1:])):
         system.check_recording()
@@ -264,6 +273,7 @@ def keys_of(annotation: Any) -> set[str]:
 
 def test_the_examples_have_every_key() -> None:
     examples = [start | CLIENTS["client"] for start in STARTS.values()] + [STARTS["run"] | OPTIONAL | {"http": HTTP}]
+    examples += [STARTS["run"] | keys for keys in DEPENDENT]
     covered = {name for data in examples for _, name in keys_in(Description.model_validate(data), data)}
     assert keys_of(Description) - covered == set()
 
@@ -290,6 +300,13 @@ def test_no_key_of_http_is_silently_ignored(descriptions: Descriptions) -> None:
         alone = STARTS["compose"] | {"http": CLIENTS["http"]["http"] | {key: HTTP[key]}}
         ignored += descriptions.silently_ignored(alone, [("http", key)])
     assert {path[-1] for path in ignored} == ONLY_IN_A_RUNNING_SEARCH
+
+
+@pytest.mark.parametrize("keys", DEPENDENT)
+def test_no_dependent_key_is_silently_ignored(keys: dict[str, Any], descriptions: Descriptions) -> None:
+    data = STARTS["run"] | keys
+    assert descriptions.load(data) is not None
+    assert descriptions.silently_ignored(data, paths_in(data, "maintenance", "search_options")) == []
 
 
 def test_a_key_without_effect_is_explained(descriptions: Descriptions, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -62,6 +62,17 @@ from rashomon.node.protocol import SERVER, SPARE
 MAX_CASES = 10_000
 
 
+def _parse_maintenance(value: Any) -> bool | list[str]:
+    if isinstance(value, bool):
+        return value
+    names = value if isinstance(value, list) else [value]
+    if not all(isinstance(name, str) for name in names):
+        raise validation_error(
+            "`maintenance` must be true, false or a list of names: define the tasks in the system description"
+        )
+    return names
+
+
 class CampaignEntry(BaseModel):
     """The keys that are allowed both at the top level of a campaign file and in each entry of `cases`.
 
@@ -108,6 +119,7 @@ class CampaignEntry(BaseModel):
     machine: str | None = None
     duration_seconds: float = Field(default=20.0, gt=0, le=86_400)
     skip_idle_time: bool = False
+    maintenance: Annotated[bool | list[str], PlainValidator(_parse_maintenance)] = False
     recovery_seconds: float = Field(default=60.0, gt=0, le=3_600)
     minimum_operations: int = Field(default=50, ge=0)
     clients: ClientsSpec = ClientsSpec()

@@ -35,6 +35,7 @@ from rashomon.harness.spec.run import ChecksSpec, FaultChoice, Named, RunSpec, S
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.client_interface import NON_OPERATION_METHODS
 from rashomon.harness.systems.maelstrom.clients import CLIENTS
+from rashomon.harness.systems.maintenance import problem_of_maintenance
 from rashomon.harness.systems.system import System
 from rashomon.harness.text import join_names
 from rashomon.harness.workloads import WORKLOADS, default_candidates, has_lock_holders
@@ -124,6 +125,8 @@ def _check_replicas(case: RunSpec, system: System, *key_path: str | int) -> None
             )
     if problem := system.problem_of_case(case):
         raise validation_error(problem, *key_path)
+    if problem := problem_of_maintenance(case, system):
+        raise validation_error(problem, "maintenance")
 
 
 def _check_parts(case: RunSpec, system: System) -> None:

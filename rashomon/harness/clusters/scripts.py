@@ -92,11 +92,12 @@ class ClusterScripts:
         is_interruptible: bool,
         command: Sequence[str] = (),
         variables: Mapping[str, str] | None = None,
+        cancel: threading.Event | None = None,
     ) -> ScriptResult:
         place = self._replicas.places[replica]
         programs = self._programs(place, script, command)
         programs = replace(programs, environment={**programs.environment, **(variables or {})})
-        return run_steps(self._run(f"script-{replica}", place, programs, seconds, is_interruptible))
+        return run_steps(self._run(f"script-{replica}", place, programs, seconds, is_interruptible, cancel))
 
     def _programs(self, place: Place, script: str, arguments: Sequence[str] = ()) -> Programs:
         """Return the settings of a replica's programs for a script. Neither tracing nor faults apply to the script."""
@@ -105,12 +106,19 @@ class ClusterScripts:
         return Programs(commands, own.environment, own.folder, own.user, temporary=own.temporary)
 
     def _run(
-        self, name: str, place: Place, programs: Programs, seconds: float, is_interruptible: bool = True
+        self,
+        name: str,
+        place: Place,
+        programs: Programs,
+        seconds: float,
+        is_interruptible: bool = True,
+        cancel: threading.Event | None = None,
     ) -> Generator[float, None, ScriptResult]:
         deadline, host = timing.monotonic() + seconds, self._replicas.host
         with self._unique(name) as unique, closing(host.start_script(unique, place, programs)) as process:
             while (code := process.exit_code()) is None and timing.monotonic() < deadline:
-                if is_interruptible and self.interrupt.is_set():
+                is_cancelled = cancel is not None and cancel.is_set()
+                if is_cancelled or (is_interruptible and self.interrupt.is_set()):
                     return ScriptResult(None, process.output(), is_interrupted=True)
                 yield _POLL_SECONDS
             return ScriptResult(code, process.output(), text=process.text())

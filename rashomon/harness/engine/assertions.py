@@ -77,9 +77,10 @@ def check_assertions(
                 return
             attempts[name].append(_outcome(name, assertion, result, seconds))
             verdict, text, _ = _final_outcome(name, attempts[name], seconds)
+            is_decided = verdict == "valid" or (verdict == "violation" and not assertion.retry)
             if verdict == "violation" and doubt:
                 verdict, text = "unknown", f'the assertion "{name}" failed, but the system may not be at fault: {doubt}'
-            if verdict == "valid" or is_last or result.exit_code in (None, *_CANNOT_EXECUTE):
+            if is_decided or is_last or result.exit_code in (None, *_CANNOT_EXECUTE):
                 history.append(assertion_event(name, verdict, text))
                 del pending[name]
         if pending and (yield Wait(_RETRY_SECONDS)):
@@ -183,9 +184,8 @@ def _outcome(name: str, assertion: Assertion, result: ScriptResult, seconds: flo
         if expected is None
         else f"printed {_quoted(output)} instead of {_quoted(expected)}"
     )
-    text = (
-        f'The assertion "{name}" failed.\nAfter {seconds:g} s of attempts, its command in {assertion.service} {seen}.'
-    )
+    command = f"After {seconds:g} s of attempts, its command" if assertion.retry else "Its command"
+    text = f'The assertion "{name}" failed.\n{command} in {assertion.service} {seen}.'
     return _AttemptOutcome("violation", text, output)
 
 

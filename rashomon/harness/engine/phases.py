@@ -1,6 +1,6 @@
 """The phases of a run, which are the same for real and simulated replicas:
 
-    working        clients send operations while the nemesis injects and heals faults
+    working        clients send operations while the nemesis injects and heals faults, and maintenance runs
     healing        all faults are healed while the clients keep working
     recovering     the run waits for an operation to succeed that was sent after the healing
     probe          the clients stop, and a new client tests whether the system works again (`probe_client.py`)
@@ -18,7 +18,7 @@ from __future__ import annotations
 import logging
 import math
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, nullcontext
 from functools import partial
 from typing import ClassVar, Protocol
 
@@ -34,6 +34,7 @@ from rashomon.harness.checkers.run.liveness import PROGRESS, SILENT, STALLED, ob
 from rashomon.harness.checkers.run.unusable_operations import UnusableOperation, find_unusable_operation
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.machine_watch import watch_machine
+from rashomon.harness.engine.maintenance import Maintenance
 from rashomon.harness.engine.monitor import LinkPings, role_of
 from rashomon.harness.engine.nemesis import Nemesis
 from rashomon.harness.engine.phase_inputs import PhaseControls, PhaseEnvironment
@@ -178,6 +179,7 @@ class Phases:
         if problems := self.nemesis.check():
             raise BadInput("; ".join(problems))
         self._scripts = ScriptSteps(cluster, self.nemesis, history, runtime)
+        self._maintenance = Maintenance(spec, environment) if spec.maintenance else nullcontext()
 
     def run(self, triggered: Sequence[Callable[[Nemesis], Task[None]]] = ()) -> None:
         """Run all phases. `triggered` is passed to `Nemesis.start`. Raises `RunFailed` if the history could not be
@@ -191,8 +193,9 @@ class Phases:
         self.clients.start()
         self.nemesis.start(triggered)
         self._scripts.start()
-        self._work()
-        self._heal()
+        with self._maintenance:
+            self._work()
+            self._heal()
         recovered = self._recover()
         for name in self.clients.stop():
             self._history.note(f"the thread {name} did not end in time")

@@ -168,6 +168,7 @@ class RunSpec(ExtensibleSpec):
         "recognizes_refusals",
         "probes_client",
         "distinctive_values",
+        "maintenance",
     )
 
     campaign: str = Field(description="The name of the campaign that the run belongs to.")
@@ -223,6 +224,12 @@ class RunSpec(ExtensibleSpec):
         "clients have worked under a new leader, and the run moves on once all replicas serve again. The time that "
         "healing takes does not count, so a slow restart does not shorten other faults. Simulated runs, "
         "scenarios and cases with limits ignore this key.",
+    )
+    maintenance: bool | list[str] = Field(
+        default=False,
+        description="The `maintenance` tasks of the system description to perform: `true` for all, or a list of names. Until "
+        "the faults are healed, about one task per second starts on a random replica. Not available in virtual time. "
+        "Without this key, `rashomon explore` has maintenance in some of its runs.",
     )
     recovery_seconds: float = Field(
         default=60.0,

@@ -9,6 +9,7 @@ from pydantic import BaseModel, ConfigDict, Field, field_validator
 
 from rashomon.faults.services import ServiceMap
 from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.systems.maintenance_task import MaintenanceTask
 from rashomon.harness.yaml_document import validation_error
 from rashomon.node.registry import unknown_name
 
@@ -48,6 +49,11 @@ class Assertion(ServiceCommand):
         description='The standard output that the script must print, such as `"0"`. Whitespace at the beginning and at '
         "the end is ignored. Without `output`, the exit code decides.",
     )
+    retry: bool = Field(
+        default=True,
+        description="Whether a failed assertion is repeated until `recovery_seconds` end. Set it to `false` if the command "
+        "itself waits for the system, so that its first failure is a violation.",
+    )
 
     @field_validator("output", mode="before")
     @classmethod
@@ -57,13 +63,15 @@ class Assertion(ServiceCommand):
         return str(output)
 
 
-def place_of(command: ServiceCommand, replicas: Sequence[str], services: ServiceMap) -> str | None:
+def place_of(command: ServiceCommand | MaintenanceTask, replicas: Sequence[str], services: ServiceMap) -> str | None:
     """Return the replica or container in which a command runs, or None if there is no such place."""
     name = command.service
     return name if name in replicas else next(iter(services.instances.get(name) or services.resolve(name)), None)
 
 
-def problem_of_place(command: ServiceCommand, replicas: Sequence[str], services: ServiceMap) -> str | None:
+def problem_of_place(
+    command: ServiceCommand | MaintenanceTask, replicas: Sequence[str], services: ServiceMap
+) -> str | None:
     """Return why a command has no place to run, or None."""
     if place_of(command, replicas, services) is not None:
         return None

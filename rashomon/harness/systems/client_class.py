@@ -1,16 +1,18 @@
-"""Finds the methods of a user's client class by parsing its source file.
+"""Finds the methods of a user's client class by parsing the files that define the class and its bases.
 
-The file is not imported, because the client's libraries may be installed only for another Python interpreter.
+The files are not imported, because the client's libraries may be installed only for another Python interpreter.
 """
 
 from __future__ import annotations
 
 import ast
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
 from rashomon.harness.errors import BadInput
+from rashomon.harness.systems.client_imports import imported_from
 
 _ARGUMENTS = ("", "key", "key, value", "key, old, new")
 _SUFFICIENT_METHOD_SETS = [
@@ -31,6 +33,7 @@ _DYNAMIC_METHODS = "__getattr__"
 
 
 class Method(NamedTuple):
+    path: Path
     line: int
     parameters: ast.arguments
 
@@ -55,7 +58,7 @@ class ClientClass(NamedTuple):
     decorated method.
     """
     all_bases_known: bool = True
-    """Whether all base classes are defined in the same file, so that every inherited method is known."""
+    """Whether all base classes were found, so that every inherited method is known."""
     uses_request_id: bool = False
     """Whether the code in the class's file mentions the attribute `request_id`."""
     helpers: frozenset[str] = frozenset()
@@ -74,7 +77,7 @@ class ClientClass(NamedTuple):
     def methods(self) -> frozenset[str] | None:
         """The names of the class's methods, or None if parsing may have missed important methods.
 
-        That is the case if a base class is defined in another file. It is also the case if the class may gain methods
+        That is the case if a base class comes from an installed library. It is also the case if the class may gain methods
         at run time and the known methods are not enough for any workload.
         """
         names = frozenset(self.members)
@@ -91,12 +94,12 @@ class ClientClass(NamedTuple):
             return None
         arguments = "steps" if name == "transaction" else arguments
         called, defined = f"{name}({arguments or _ARGUMENTS[count]})", f"{name}({ast.unparse(method.parameters)})"
-        return f"{self.path}:{method.line}: clients call {called}, but it is defined as {defined}"
+        return f"{method.path}:{method.line}: clients call {called}, but it is defined as {defined}"
 
 
-def read_class(path: Path, name: str) -> ClientClass:
+def read_class(path: Path, name: str, *, importers: tuple[Path, ...] = ()) -> ClientClass:
     """Parse the file at `path` and describe its class `name`. Raises `BadInput` if the file is unreadable or has no
-    such class.
+    such class. `importers` are the files whose imports have led to this file, beginning with the client's own.
     """
     try:
         module = ast.parse(path.read_bytes())
@@ -105,7 +108,8 @@ def read_class(path: Path, name: str) -> ClientClass:
     except (SyntaxError, ValueError) as error:
         raise BadInput(f"{path}:{getattr(error, 'lineno', None) or 1}: not valid Python: {error.args[0]}") from error
     unknown = ClientClass(path, {}, all_bases_known=False)
-    classes = {"object": ClientClass(path, {})}
+    imported = _imported_classes(module, name, (*importers, path))
+    classes = {"object": ClientClass(path, {}), **imported}
     for node in _executed_nodes(module):
         if isinstance(node, ast.ClassDef):
             classes[node.name] = _read(node, classes, unknown)
@@ -129,11 +133,32 @@ def read_class(path: Path, name: str) -> ClientClass:
         for node in ast.walk(module)
         if isinstance(node, ast.Attribute) and isinstance(node.value, ast.Name) and node.value.id == "self"
     )
-    return classes.get(name, unknown)._replace(uses_request_id="request_id" in names, helpers=helpers)
+    return classes.get(name, unknown)._replace(
+        path=path,
+        uses_request_id="request_id" in names or any(other.uses_request_id for other in imported.values()),
+        helpers=helpers.union(*(other.helpers for other in imported.values())),
+    )
+
+
+def _imported_classes(module: ast.Module, name: str, files: tuple[Path, ...]) -> dict[str, ClientClass]:
+    """Read the class `name` and its ancestors, as far as the last of `files` imports them."""
+    nodes = list(_executed_nodes(module))
+    wanted = {name}
+    for node in reversed(nodes):
+        if isinstance(node, ast.ClassDef) and node.name in wanted:
+            wanted.update(map(ast.unparse, node.bases))
+    assigned = {node.id for node in nodes if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store)}
+    classes = {}
+    for reference in wanted - assigned - {"object"}:
+        source = imported_from(nodes, reference, files[-1], files[0].parent)
+        if source is not None and source.path not in files:
+            with suppress(BadInput):  # the client process reports an import that really fails
+                classes[reference] = read_class(source.path, source.name, importers=files)
+    return classes
 
 
 def _read(node: ast.ClassDef, classes: dict[str, ClientClass], unknown: ClientClass) -> ClientClass:
-    bases = [classes.get(base.id, unknown) if isinstance(base, ast.Name) else unknown for base in node.bases]
+    bases = [classes.get(ast.unparse(base), unknown) for base in node.bases]
     has_all = all(base.all_bases_known for base in bases)
     members: dict[str, Method | None] = {}
     for base in bases:
@@ -143,7 +168,7 @@ def _read(node: ast.ClassDef, classes: dict[str, ClientClass], unknown: ClientCl
     for part in _executed_nodes(node):
         if isinstance(part, ast.FunctionDef | ast.AsyncFunctionDef):
             is_certain = part.name not in own_members and not part.decorator_list and not node.decorator_list
-            own_members[part.name] = Method(part.lineno, part.args) if is_certain else None
+            own_members[part.name] = Method(unknown.path, part.lineno, part.args) if is_certain else None
         else:
             own_members |= dict.fromkeys(_CALLED_METHODS.intersection(_bound_names(part)))
     return ClientClass(unknown.path, members | own_members, has_all)

@@ -12,6 +12,7 @@ from pydantic import BaseModel, ConfigDict, Field, field_validator, model_valida
 from rashomon.harness.checkers.isolation.models import MODEL_OF
 from rashomon.harness.systems.assertion import Assertion
 from rashomon.harness.systems.http.description import HTTP_ARGUMENTS, HttpDescription
+from rashomon.harness.systems.maintenance_task import MaintenanceTask
 from rashomon.harness.systems.replica_kinds import ReplicaKind as ReplicaKind
 from rashomon.harness.systems.replica_kinds import ReplicaKinds, Scripts
 from rashomon.harness.systems.survived_faults import parse_survived_faults
@@ -22,7 +23,7 @@ _PLACEHOLDER_SCRIPT = re.compile(r"(exec +)?(sleep +[\w.]+|tail +-f +/dev/null)"
 """Matches a script that only waits, such as `exec sleep infinity`."""
 _MODEL_METHODS = ("model_dump", "model_validate")
 """The prefixes that pydantic does not allow in the name of a field."""
-_ONLY_FOR_STARTED = ("prepare", "assemble", "user", "assertions")
+_ONLY_FOR_STARTED = ("prepare", "assemble", "user", "assertions", "maintenance")
 _ADDRESS = re.compile(r"([\w.-]+|\[[\w.:%]+\])(:\d{1,5})?")
 _LEADER = "leader"
 _FOLLOWER = "follower"
@@ -135,6 +136,12 @@ class Description(BaseModel):
         description="Commands by name that must succeed or print a certain output after the recovery. Each is repeated "
         "until it does, or until `recovery_seconds` end. Not allowed with `addresses`.",
     )
+    maintenance: dict[str, MaintenanceTask] = Field(
+        default={},
+        description="Requests or commands by name that must not change the data, such as a snapshot, a compaction or a "
+        "transfer of leadership. `rashomon explore` overlaps them with faults, and so does a campaign with "
+        "`maintenance: true`. A task that fails is no finding. Not allowed with `addresses`.",
+    )
     record_name: str = Field(
         default="record",
         pattern=r"^\S([^\n]{0,38}\S)?$",
@@ -188,6 +195,11 @@ class Description(BaseModel):
         "`systems: [{my.yaml: {quick: true}}]`. Scripts get each option as an environment variable (`$quick`), HTTP "
         "requests as a placeholder (`{quick}`), and a client class in `self.options`. An option called `isolation` names "
         "the isolation level of transactions. A list reaches a script as JSON, and a single value counts as a list of one.",
+    )
+    search_options: dict[str, Any] = Field(
+        default={},
+        description="Other defaults of `options` for `rashomon explore` on real replicas, such as a low threshold for "
+        "snapshots. The options that a campaign sets take precedence.",
     )
     levels: dict[str, str] = Field(
         default={},
@@ -323,6 +335,20 @@ class Description(BaseModel):
     def _has_whole_operations(self) -> Description:
         if self.http is not None:
             self.http.check(self.options)
+        return self
+
+    @model_validator(mode="after")
+    def _can_send_maintenance(self) -> Description:
+        for name, task in self.maintenance.items():
+            if task.call and not self.client:
+                raise validation_error("`call` needs a `client` class: use `request` or `run`", "maintenance", name)
+            if (request := task.http_request) is None:
+                continue
+            if self.http is None:
+                raise validation_error("`request` needs the key `http`: use `call` or `run`", "maintenance", name)
+            known = {*self.options, *self.http.saved_names, "unique", "request_id"}
+            if unknown := sorted(request.certain_placeholders - known):
+                raise validation_error(str(unknown_name("placeholder", unknown[0], sorted(known))), "maintenance", name)
         return self
 
     @model_validator(mode="after")

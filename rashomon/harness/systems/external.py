@@ -467,7 +467,7 @@ class ExternalSystem(System):
         client = ExternalClient(self.status_socket_path, options=self.client_options)
         try:
             client.open(place.replica, timeout_seconds)
-            client.change_members(f, other.replica)
+            client.call_with_replica(f, other.replica)
             return Outcome.ok(None)
         except (OSError, ValueError) as error:
             return Outcome.info(str(error))

@@ -8,7 +8,7 @@ import uuid
 import zlib
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any, Literal
+from typing import Any
 
 from rashomon.harness.files import short_socket_path
 from rashomon.harness.history.events import NEW_RESPONSE
@@ -145,9 +145,9 @@ class ExternalClient(Client):
         """
         return [str(name) for name in self._request_result({"members": True})]
 
-    def change_members(self, f: Literal["join", "leave"], replica: str) -> None:
-        """Call the class's `join` or `leave`. Raises `OSError` if it fails."""
-        self._request_result({"change": [f, replica]})
+    def call_with_replica(self, method: str, replica: str) -> None:
+        """Call a method of the class that takes a replica's name, such as `join`. Raises `OSError` if it fails."""
+        self._request_result({"change": [method, replica]})
 
     def _request_result(self, request: Mapping[str, Any]) -> Any:
         response = self._request(request)

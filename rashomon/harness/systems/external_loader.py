@@ -63,6 +63,23 @@ def _reject_missing_uploads(description: Description, document: Document) -> Non
             raise DocumentError(document.path, line, sentence)
 
 
+def _check_maintenance_calls(description: Description, client: ClientClass, document: Document) -> None:
+    for name, task in description.maintenance.items():
+        place = ("maintenance", name, "call")
+        if task.call and client.methods is not None and task.call not in client.methods:
+            raise document.error(f"{description.client} has no method `{task.call}(self, host)`", place)
+        if problem := client.problem_of_call(task.call, 1, "host"):
+            raise document.error(problem, place)
+
+
+def _check_search_options(description: Description, options: type[SystemOptions], document: Document) -> None:
+    try:
+        options.model_validate(description.search_options)
+    except ValidationError as error:
+        sentence, place = explain(error, options)
+        raise document.error(sentence, ("search_options", *place)) from error
+
+
 def _type_of(default: Any) -> Any:
     """Return the type of an option. If its default is a list, a single value stands for a list of that value."""
     if isinstance(default, list):
@@ -94,6 +111,7 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
         problem = client.problem_of_call("connect", 2, "host, timeout") or client.problem_of_call("role", 0)
         if problem is not None:
             raise document.error(problem, ("client",))
+        _check_maintenance_calls(description, client, document)
     if description.leader_name and methods is not None and "role" not in methods:
         kind = "an operation" if client is None else "a method"
         raise document.error(f"`leader_role` needs {kind} `role` that returns a replica's role", ("leader_role",))
@@ -109,6 +127,7 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     with warnings.catch_warnings():  # names such as `schema` and `json` shadow only deprecated methods of pydantic
         warnings.simplefilter("ignore", UserWarning)
         options = create_model("Options", __base__=SystemOptions, **fields)
+    _check_search_options(description, options, document)
     members: dict[str, Any] = {"path": path, "description": description, "methods": methods, "Options": options}
     members["client_class"] = client
     members["described_operations"] = frozenset(client.operations if client else methods or ()) - NON_OPERATION_METHODS
@@ -128,6 +147,8 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     members["assertions"], members["http"] = description.assertions, description.http
     members["runs_scripts"], members["cluster_scripts"] = not description.addresses, description.cluster_scripts
     members["survived_faults"] = parse_survived_faults(description.survives)
+    members["maintenance"] = description.maintenance
+    members["search_options"] = description.search_options
     members["consistency"] = description.consistency
     is_builtin = path.parent == BUILTIN_SYSTEMS_DIRECTORY.resolve()
     members["may_promise_less"] = not is_builtin and "consistency" not in description.model_fields_set

@@ -20,7 +20,6 @@ import copy
 import http.client
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import closing
 from pathlib import Path
 from typing import Any, ClassVar, Literal, Self
 
@@ -34,7 +33,9 @@ from rashomon.harness.systems.assertion import Assertion
 from rashomon.harness.systems.client import Client
 from rashomon.harness.systems.client_interface import ClientInterface
 from rashomon.harness.systems.http.description import HttpDescription
+from rashomon.harness.systems.http.ping import http_ping as http_ping
 from rashomon.harness.systems.interception import Interception
+from rashomon.harness.systems.maintenance_task import MaintenanceTask
 from rashomon.harness.systems.place import PING_SECONDS, ClockOffset, Connect, RunClients
 from rashomon.harness.systems.place import Place as Place
 from rashomon.harness.systems.place import Programs as Programs
@@ -135,6 +136,10 @@ class System(ABC):
     """The `http` section of the system's description, if it has one."""
     assertions: ClassVar[Mapping[str, Assertion]] = {}
     """The commands by name that must print a certain output after the recovery. They need `runs_scripts`."""
+    maintenance: ClassVar[Mapping[str, MaintenanceTask]] = {}
+    """The `maintenance` section of the system's description, if it has one."""
+    search_options: ClassVar[Mapping[str, Any]] = {}
+    """Other defaults of the options for a search on real replicas, such as a low threshold for snapshots."""
     has_clocks: ClassVar[bool] = False
     """Whether the system implements `set_clock` and `clock`, which clock skew faults need."""
     has_program_clocks: ClassVar[bool] = False
@@ -487,13 +492,3 @@ class System(ABC):
         so that later commands such as `rashomon exec` can use it.
         """
         return {}
-
-
-def http_ping(address: str, path: str, timeout_seconds: float) -> None:
-    """Send `GET path` over a new connection, and accept any status. Raises `OSError` or `HTTPException` if there is no
-    response.
-    """
-    # Uses the standard library's client, because its errors distinguish a refused connection from a broken connection.
-    with closing(http.client.HTTPConnection(address, timeout=timeout_seconds)) as connection:
-        connection.request("GET", path, headers={"Connection": "close"})
-        connection.getresponse().read()

@@ -86,7 +86,8 @@ def builtin_requests(name: str, system: str, ports: Ports, compose: ComposeSetup
     builtin = _builtin_description(system)
     requests = (BUILTIN_SYSTEMS_DIRECTORY / f"{system}.yaml").read_text("utf-8").partition("\nhttp:\n")[2]
     requests = _edit(requests, r"^  port: (.*)", str(ports))
-    keys = {"leader_role": builtin.leader_role} | ({"options": builtin.options} if builtin.options else {})
+    options = _copied_options(builtin)
+    keys = {"leader_role": builtin.leader_role} | ({"options": options} if options else {})
     client = NewClient(f"{as_yaml(keys)}http:\n{requests}", remarks=[f"They use the built-in requests for {system}."])
     client.workloads = _workloads_of(system)
     if system == "vault":
@@ -101,6 +102,11 @@ def builtin_requests(name: str, system: str, ports: Ports, compose: ComposeSetup
                 f"The HTTP API of {join_names(local)} listens only on 127.0.0.1: add `-client 0.0.0.0` to the command."
             )
     return client
+
+
+def _copied_options(builtin: Description) -> dict[str, Any]:
+    """Return the options of a built-in system without its thresholds, which only the built-in scripts read."""
+    return {option: value for option, value in builtin.options.items() if option not in builtin.search_options}
 
 
 def class_to_complete(name: str, ports: Ports, start: ReplicaSetup) -> NewClient:
@@ -143,7 +149,7 @@ def builtin_client(name: str, system: str, ports: Ports | None, start: ReplicaSe
     keys: dict[str, Any] = {"client": f"{name}_client.py:{client_class}"}
     if leader_role := fit.leader_role or builtin.leader_role:
         keys["leader_role"] = leader_role
-    options = builtin.options
+    options = _copied_options(builtin)
     if start.compose:  # the other options are for the built-in scripts
         options = {option: value for option, value in options.items() if f'"{option}"' in code or f"'{option}'" in code}
     if options := options | fit.options:

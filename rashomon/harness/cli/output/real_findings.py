@@ -169,7 +169,7 @@ def describe_trial(trial: Trial) -> str:
     size = f"{counted(case.replicas, 'replica')}, {counted(case.clients.concurrency, 'client')}"
     seconds = f"up to {case.duration_seconds:g} s" if case.skip_idle_time else f"{case.duration_seconds:g} s"
     length = counted(len(case.nemesis.streams), "step") if case.has_request_steps else seconds
-    size = f"({size}, {length})"
+    size = f"({size}, {length}, with maintenance)" if case.maintenance else f"({size}, {length})"
     if trial.confirms is not None:
         return f"{case.case}, again with less load {size}"
     if trial.purpose == "confirmation":

@@ -3,15 +3,7 @@
 A run has either a fault pattern from `playbook.yaml`, called a shape, or a fault that waits for a trigger event. The
 first pass tries each shape once. After that, each shape is run under two loads, which find different bugs. A power loss
 is injected once, under the light load only. The shapes with `once_for_seconds` have a fixed schedule and load.
-
-    opening   30 clients     .====..                 the first run, whose fault waits long for a failover
-    repeated  30 clients     .==.==.==.==.==.        the same pattern again, because many bugs are races during a failover
-    short     10 clients     .====..                 one fault
-    light     10 clients     .====..====..           two short faults
-    heavy     100 clients    ..============....      one long fault, during which the other replicas compact their logs
-
-All but the heavy runs have `skip_idle_time`, so their times are upper limits. The numbers of clients are upper limits too:
-see `Learned`.
+`variants.py` describes the loads.
 """
 
 from __future__ import annotations
@@ -19,11 +11,10 @@ from __future__ import annotations
 import random
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice
-from typing import Any, Literal, NamedTuple
+from typing import Any, NamedTuple
 
 from rashomon.faults.cluster import CLIENT
 from rashomon.faults.randomness import rng_for
-from rashomon.harness.campaign.stale_reads import looks_for_stale_reads
 from rashomon.harness.clusters.capabilities import why_not_on_this_processor
 from rashomon.harness.explore.real.entries import (
     WITHOUT_MODEL,
@@ -50,26 +41,26 @@ from rashomon.harness.explore.real.subject import (
     Entry,
     FaultItem,
     Subject,
-    load_entry,
     named,
     split_named,
     why_impossible,
 )
 from rashomon.harness.explore.real.values import SHARES_FOR_LEARNING, shares_of
+from rashomon.harness.explore.real.variants import (
+    INJECTIONS_BY_VARIANT,
+    SHORT_SECONDS,
+    Variant,
+    add_readers,
+    clients_of,
+    fault_seconds,
+)
 from rashomon.harness.fault_catalog import FAULTS, fault_traits
 from rashomon.harness.history.request_steps import Exchange
 from rashomon.harness.report.fault_kinds import USUAL_KINDS, in_order, kind_of_fault
 from rashomon.harness.workloads import WORKLOADS
 
-_LIGHT_CLIENTS = {"concurrency": 10, "rate_per_second": 200}
-_OPENING_CLIENTS = {"concurrency": 30, "rate_per_second": 300}
-_HEAVY_CLIENTS = {"concurrency": 100, "rate_per_second": 1000, "timeout_seconds": 5}
-# Programs are mostly prototypes, which are not written for throughput.
-_LIGHT_PROGRAM_CLIENTS = {"concurrency": 10, "rate_per_second": 30}
-_HEAVY_PROGRAM_CLIENTS = {"concurrency": 20, "rate_per_second": 100}
 _LIMITS_EVERY = 3
-_SHORT_SECONDS = (3, 8)
-_LONG_SECONDS = (20, 26)
+_MAINTENANCE_SHARE = 0.5
 _QUIET_SECONDS = 4  # before, between and after faults
 # Every fourth run uses the first fault pattern, because isolating and then reconnecting the leader has exposed more
 # bugs than any other pattern.
@@ -81,10 +72,6 @@ VALUE_OPTIONS = frozenset({"odd_values", "near_values", "value_kinds"})
 _FAILOVER_SECONDS = (0.5, 4.0)  # the range of failover times to which latency is scaled
 _QUICK_FAILOVER_SECONDS = 3.0  # repeating a slower failover would delay the first long fault too much
 _SECONDS_TO_LEARN_VALUES = (3, 12)
-
-_Variant = Literal["opening", "repeated", "short", "light", "heavy"]
-_CLIENTS_BY_VARIANT = {"opening": _OPENING_CLIENTS, "repeated": _OPENING_CLIENTS, "heavy": _HEAVY_CLIENTS}
-_INJECTIONS_BY_VARIANT = {"repeated": 5, "light": 2}
 
 
 class GeneratedRun(NamedTuple):
@@ -178,14 +165,15 @@ class Plan:
             is_covered = any(fault in item and options.items() <= item[fault].items() for item in items)
             if not is_covered and "faults" not in self.subject.entry:
                 name = f"{fault} ({number})" if fault in self._patterns else fault
-                self._patterns[name] = FaultPattern({fault: options}, _SHORT_SECONDS[1])
+                self._patterns[name] = FaultPattern({fault: options}, SHORT_SECONDS[1])
 
     def first_pass(self, workloads: Sequence[str]) -> list[GeneratedRun]:
         """Return runs that try every fault pattern as soon as possible.
 
         The opening has a short run for each kind of fault, which fills the consistency report, and one long outage. Then the
         workloads take turns, but a pattern that varies the values is run with each workload that can write them. If the
-        campaign has limits, every third run has them, as in `generate`.
+        campaign has limits, every third run has them, as in `generate`. After the opening, crashes overlap with
+        maintenance. The other patterns first run without it, because a transfer of leadership would move their target.
         """
         runs: list[GeneratedRun] = []
         postponed: list[GeneratedRun] = []
@@ -206,7 +194,8 @@ class Plan:
                 [*workloads[turn:], *workloads[:turn]], shape, "short" if number else "opening", rng
             )
             for workload, run in islice(possible, 1):
-                runs.append(run._replace(is_opening=is_opening))
+                has_maintenance = pattern.has_crashes and not is_opening
+                runs.append(self._with_maintenance(run) if has_maintenance else run._replace(is_opening=is_opening))
                 if number == 0 and self._has_time_for_failovers(shape):
                     is_quick = (self.learned.failover_seconds or 0) <= _QUICK_FAILOVER_SECONDS
                     runs.append(self._run_of_shape(workload, shape, "repeated", rng)._replace(is_opening=is_quick))
@@ -251,7 +240,7 @@ class Plan:
         return entry if why_impossible(simpler) else simpler
 
     def _possible_runs(
-        self, workloads: Sequence[str], shape: str, variant: _Variant, rng: random.Random
+        self, workloads: Sequence[str], shape: str, variant: Variant, rng: random.Random
     ) -> Iterator[tuple[str, GeneratedRun]]:
         for workload in workloads:
             run = self._run_of_shape(workload, shape, variant, rng)
@@ -285,7 +274,7 @@ class Plan:
         """Return the randomized run with this sequence number.
 
         Every fourth run uses the first fault pattern. The other runs go through all combinations of pattern and load in
-        random order before repeating any.
+        random order before repeating any. Half of the runs have maintenance.
         """
         rng = rng_for(self._seed, self.subject.name, workload, number)
         shape, is_heavy = self.shapes[0], True
@@ -294,9 +283,13 @@ class Plan:
             round, index = divmod(number - number // _FIRST_SHAPE_EVERY - 1, len(combinations))
             rng_for(self._seed, self.subject.name, workload, "round", round).shuffle(combinations)
             shape, is_heavy = combinations[index]
-        return self._run_of_shape(workload, shape, "heavy" if is_heavy else "light", rng)
+        run = self._run_of_shape(workload, shape, "heavy" if is_heavy else "light", rng)
+        return self._with_maintenance(run) if rng.random() < _MAINTENANCE_SHARE else run
 
-    def _run_of_shape(self, workload: str, shape: str, variant: _Variant, rng: random.Random) -> GeneratedRun:
+    def _with_maintenance(self, run: GeneratedRun) -> GeneratedRun:
+        return run._replace(entry={**run.entry, **self.subject.maintenance_keys})
+
+    def _run_of_shape(self, workload: str, shape: str, variant: Variant, rng: random.Random) -> GeneratedRun:
         entry = self._with_shape(workload, shape, variant, rng)
         if entry is None or shape in self.subject.campaign_faults:
             faults = self.subject.campaign_faults.get(shape, [])
@@ -349,7 +342,7 @@ class Plan:
             entry["replicas"] = 1
         return None if why_impossible(entry) else entry
 
-    def _with_shape(self, workload: str, shape: str, variant: _Variant, rng: random.Random) -> Entry | None:
+    def _with_shape(self, workload: str, shape: str, variant: Variant, rng: random.Random) -> Entry | None:
         """Return a run with the given fault pattern, or None if the campaign does not allow that pattern."""
         pattern = self._patterns.get(shape)
         if pattern is None or not self.subject.can_overlap(list(pattern.faults)):
@@ -389,13 +382,13 @@ class Plan:
         return stages
 
     def _schedule(
-        self, pattern: FaultPattern, variant: _Variant, stages: Sequence[Faults], rng: random.Random
+        self, pattern: FaultPattern, variant: Variant, stages: Sequence[Faults], rng: random.Random
     ) -> tuple[list[FaultItem], float]:
         """Return the faults of a run with their times, and the duration of the run."""
         quiet = self.quiet_seconds
-        seconds = float(pattern.once_for_seconds or _fault_seconds(pattern, variant, rng))
+        seconds = float(pattern.once_for_seconds or fault_seconds(pattern, variant, rng))
         length = max(seconds, seconds / 2 + longest_seconds(pattern.faults))
-        times = _INJECTIONS_BY_VARIANT.get(variant, 1)
+        times = INJECTIONS_BY_VARIANT.get(variant, 1)
         starts = [quiet + number * (length + quiet) for number in range(times)]
         duration = starts[-1] + length + quiet
         later_starts = []
@@ -429,12 +422,12 @@ class Plan:
             delay = seconds / 2 if "for_seconds" in given else 0
             item[fault]["at_seconds"] = [round(start + delay, 2) for start in starts]
             if (isolation := fault_traits(fault).isolation) is not None:
-                for option, value in isolation.for_real_network(seconds > _SHORT_SECONDS[1], rng).items():
+                for option, value in isolation.for_real_network(seconds > SHORT_SECONDS[1], rng).items():
                     item[fault].setdefault(option, value)
             yield item
 
     def _entry(
-        self, workload: str, variant: _Variant, rng: random.Random, seconds: float, name: str, faults: list[FaultItem]
+        self, workload: str, variant: Variant, rng: random.Random, seconds: float, name: str, faults: list[FaultItem]
     ) -> Entry:
         subject = self.subject
         randomized = {option: rng.choice(values) for option, values in subject.explore.options.items()}
@@ -443,54 +436,25 @@ class Plan:
         mixes_keys = chooses_keys and "mixed_keys" in WORKLOADS[workload].Options.model_fields
         stated = {**subject.added_options(workload, stated), **stated}
         entry = {
-            "systems": named(subject.cases[0].system.name, {**randomized, **subject.system_options}),
+            "systems": named(
+                subject.cases[0].system.name, {**subject.search_options, **randomized, **subject.system_options}
+            ),
             "workloads": named(workload, {"mixed_keys": True, **stated} if mixes_keys else stated),
             "replicas": rng.choice(subject.replicas),
             **subject.fixed_keys,
             "duration_seconds": round(min(seconds, subject.fixed_keys.get("duration_seconds", seconds)), 2),
-            "clients": {**self._load(variant), **subject.fixed_keys.get("clients", {})},
+            "clients": {**self._capped(clients_of(subject, variant)), **subject.fixed_keys.get("clients", {})},
             "seeds": rng.randrange(1, 1_000_000),
         }
         if subject.networks:
             entry["simulation"] = dict(rng.choice(subject.networks))
         if chooses_keys:
-            self._add_readers(entry, named(workload, stated))
+            add_readers(subject, entry, named(workload, stated))
         return with_faults(entry, name, faults)
-
-    def _add_readers(self, entry: Entry, stated_workload: Any) -> None:
-        """Give each replica a dedicated reader and a writer, if the run can show stale reads.
-
-        If the campaign's `clients` leave no room for them, the workload keeps its own readers, which `mixed_keys` turns off.
-        """
-        simplest = {**entry, "faults": "none", "seeds": 1, "duration_seconds": 1}  # most runs share it, so it is cached
-        if why_impossible(simplest):
-            return
-        (case,) = load_entry(simplest)
-        if case.replicas > 1 and looks_for_stale_reads(case):
-            readers = {"concurrency": max(case.clients.concurrency, 2 * case.replicas), "dedicated_readers": True}
-            entry["clients"] |= {**readers, **self.subject.fixed_keys.get("clients", {})}
-            if not case.clients.model_copy(update=entry["clients"]).readers(case.replicas):
-                entry["workloads"] = stated_workload
-
-    def _load(self, variant: _Variant) -> Mapping[str, Any]:
-        load = _CLIENTS_BY_VARIANT.get(variant, _LIGHT_CLIENTS)
-        if self.subject.cases[0].cluster_kind.runs_programs:
-            load = _HEAVY_PROGRAM_CLIENTS if variant == "heavy" else _LIGHT_PROGRAM_CLIENTS
-        return self._capped(load)
 
     def _capped(self, clients: Mapping[str, Any]) -> dict[str, Any]:
         limit = self.learned.max_clients
         return {**clients, "concurrency": min(clients["concurrency"], limit)} if limit else dict(clients)
-
-
-def _fault_seconds(pattern: FaultPattern, variant: _Variant, rng: random.Random) -> int:
-    """Choose how long the faults of a pattern last. In the first pass, only an outage waits for the system's timeouts."""
-    shortest, longest = _LONG_SECONDS if variant in ("opening", "heavy") else _SHORT_SECONDS
-    if variant in ("light", "heavy"):
-        return rng.randint(shortest, longest)
-    lasting = [fault_traits(fault) for fault, options in pattern.faults.items() if "for_seconds" not in options]
-    is_outage = any(traits.outage_phrase or traits.is_gradual or traits.category == "client" for traits in lasting)
-    return longest if is_outage or len(pattern.faults) > 1 else _SHORT_SECONDS[0]
 
 
 def estimate_seconds(steps: Sequence[FaultItem]) -> int:

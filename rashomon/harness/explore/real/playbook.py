@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 import yaml
 
+from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.history.request_steps import name_of
 
 _PLAYBOOK = yaml.safe_load(Path(__file__).with_name("playbook.yaml").read_text("utf-8"))
@@ -30,6 +31,11 @@ class FaultPattern(NamedTuple):
     """Whether the clients write every kind of value that the system accepts."""
     best_workload: str | None = None
     """The workload of the pattern's first run, if the system has it."""
+
+    @property
+    def has_crashes(self) -> bool:
+        stages = (self.faults, *self.afterwards)
+        return any(fault_traits(fault).category == "crash" for stage in stages for fault in stage)
 
     @property
     def needs_followers(self) -> bool:

@@ -78,6 +78,12 @@ shapes:
     reorder: {}
   messages are duplicated:
     duplicate: {}
+  a follower needs a snapshot:  # the restart discards the log entries that the others keep in memory for slow followers
+    faults: {partition: {shape: isolate, target: follower}, kill: {target: all, for_seconds: 0.5}}
+    once_for_seconds: 6
+  a member is replaced during a partition:
+    faults: {partition: {shape: isolate, target: leader}, replace: {target: one, for_seconds: 2}}
+    once_for_seconds: 4
 
 # After the first pattern, a search tries one pattern for each other kind of fault. It prefers these, in this order.
 first_of_their_kind: [all are restarted, all lose power, the leader is paused]
@@ -131,6 +137,7 @@ between_replicas: [partition, packet-loss, latency, lose-response]
 cluster_shapes:
   - one replica connects two sides
   - the leader is replaced
+  - a member is replaced during a partition
   - unreliable links between replicas
   - rising latency between replicas
 

@@ -33,6 +33,8 @@ def smaller_versions(entry: Entry) -> Iterator[tuple[str, Entry]]:
         starts = _options(item).get("at_seconds") if kinds.count(kinds[number]) > 1 else None
         removed = f"{kinds[number]} at {starts[0]:g} s" if starts else kinds[number]
         yield f"without {removed}", with_faults(entry, join_names([*dict.fromkeys(map(_describe, others))]), others)
+    if entry.get("maintenance"):
+        yield "without maintenance", {key: value for key, value in entry.items() if key != "maintenance"}
     if (plain := with_value_kinds(entry, {})) != entry:
         yield "only small integers", plain
     schedules = [_options(item) for item in faults]

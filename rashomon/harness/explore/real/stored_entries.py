@@ -65,6 +65,7 @@ def _rebuild(saved: Entry, subject: Subject, has_campaign_changed: bool) -> Entr
         return subject.with_flow(workload[1], int(saved["seeds"]), faults)
     fixed, (_, options) = subject.fixed_keys, split_named(saved["systems"])
     randomized = {name: value for name, value in options.items() if value in subject.explore.options.get(name, ())}
+    lowered = {name: value for name, value in subject.search_options.items() if name in options}
     sizes = [*subject.replicas, *([1] if subject.can_be_alone else [])]
     if "require" in saved:  # a run with limits has the size that the campaign states
         sizes.append(subject.entry.get("replicas") or subject.cases[0].replicas)
@@ -78,7 +79,7 @@ def _rebuild(saved: Entry, subject: Subject, has_campaign_changed: bool) -> Entr
     clients |= fixed.get("clients", {})
     clients["concurrency"] = min(clients["concurrency"], saved["clients"]["concurrency"])
     entry = {
-        "systems": named(subject.cases[0].system.name, {**randomized, **subject.system_options}),
+        "systems": named(subject.cases[0].system.name, {**lowered, **randomized, **subject.system_options}),
         "workloads": _workload(saved["workloads"], subject),
         "replicas": saved["replicas"] if saved["replicas"] in sizes else sizes[0],
         **fixed,
@@ -88,6 +89,10 @@ def _rebuild(saved: Entry, subject: Subject, has_campaign_changed: bool) -> Entr
     }
     if saved.get("skip_idle_time") is True:
         entry.setdefault("skip_idle_time", True)
+    if saved.get("maintenance"):
+        entry |= subject.maintenance_keys
+    elif entry.get("maintenance"):  # the reduction has dropped it
+        del entry["maintenance"]
     if is_value_test(saved):
         entry["checks"] = WITHOUT_MODEL
     if saved.get("simulation") in subject.networks:

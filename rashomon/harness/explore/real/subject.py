@@ -23,6 +23,7 @@ from rashomon.harness.fault_catalog import FAULTS, fault_traits, ignored_options
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream, RunSpec
 from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.maintenance import problem_of_maintenance
 from rashomon.harness.text import no_effect
 from rashomon.harness.workloads import WORKLOADS, stated_options
 from rashomon.harness.workloads.flows import STEP_FAULTS, FlowsWorkload
@@ -116,6 +117,21 @@ class Subject:
         except BadInput:
             return self.cases[0].replicas
 
+    @cached_property
+    def maintenance_keys(self) -> Entry:
+        """The keys that switch on the system's maintenance in a run. Empty if it has none, or if the campaign decides."""
+        if "maintenance" in self.entry or self.cases[0].cluster_kind.is_simulated or not self.system.maintenance:
+            return {}
+        case = self.case_for_client_check.model_copy(update={"maintenance": True})
+        if problem := problem_of_maintenance(case, self.system):
+            raise BadInput(problem)
+        return {"maintenance": True}
+
+    @property
+    def search_options(self) -> Mapping[str, Any]:
+        """The defaults of the system's options in a search, such as a low threshold for snapshots."""
+        return {} if self.cases[0].cluster_kind.is_simulated else self.system.search_options
+
     @property
     def case_for_client_check(self) -> RunSpec:
         """The first case, with a cluster size that the search uses. A system may not work with the default of campaigns."""
@@ -138,7 +154,7 @@ class Subject:
     def with_flow(self, options: Mapping[str, Any], seed: int, faults: Sequence[FaultItem] = ()) -> Entry:
         """Return a run of the workload `flows` with these options."""
         return {
-            "systems": named(self.cases[0].system.name, self.system_options),
+            "systems": named(self.cases[0].system.name, {**self.search_options, **self.system_options}),
             "workloads": named(FlowsWorkload.name, options),
             "replicas": self.replicas[0],
             **self.fixed_keys,

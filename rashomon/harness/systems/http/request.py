@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from pathlib import PurePath
 from typing import Annotated, Any
 
-from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, field_validator, model_validator
+from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, model_validator
 
 from rashomon.harness.systems.executables.http_templates import UploadTemplate
 from rashomon.harness.systems.executables.templates import placeholders_in
@@ -100,12 +100,23 @@ class Upload(BaseModel):
 _Uploads = Annotated[list[Upload], BeforeValidator(lambda given: given if isinstance(given, list) else [given])]
 
 
+def _check_request_line(request: str) -> str:
+    if not re.fullmatch(r"[A-Z]+ (/|\{\w+\})\S*", request):
+        raise validation_error(
+            f"{request!r} is not a valid request: write a method and a path, as in `GET /kv/{{key}}`"
+        )
+    return request
+
+
+RequestLine = Annotated[str, AfterValidator(_check_request_line)]
+
+
 class HttpRequest(BaseModel):
     """A template of an HTTP request. `executables/templates.py` fills it in."""
 
     model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
-    request: str = Field(
+    request: RequestLine = Field(
         description="The HTTP method and the path, with an optional query string, such as `GET /kv/{key}`. The path "
         "can begin with a saved URL, as in `POST {location}/pay`."
     )
@@ -180,15 +191,6 @@ class HttpRequest(BaseModel):
     def _sent_arguments(self) -> set[str]:
         names = [[upload["field"], upload["filename"]] for upload in self.uploads]
         return placeholders_in([self.request, self.form, names]) | placeholders_in(self.body, only_whole_strings=True)
-
-    @field_validator("request")
-    @classmethod
-    def _has_a_method(cls, request: str) -> str:
-        if not re.fullmatch(r"[A-Z]+ (/|\{\w+\})\S*", request):
-            raise validation_error(
-                f"{request!r} is not a valid request: write a method and a path, as in `GET /kv/{{key}}`"
-            )
-        return request
 
     @model_validator(mode="after")
     def _is_consistent(self) -> HttpRequest:

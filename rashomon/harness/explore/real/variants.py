@@ -1,0 +1,68 @@
+"""The variants in which a fault pattern is run: their clients, and the number and length of their faults.
+
+    opening   30 clients     .====..                 the first run, whose fault waits long for a failover
+    repeated  30 clients     .==.==.==.==.==.        the same pattern again, because many bugs are races during a failover
+    short     10 clients     .====..                 one fault
+    light     10 clients     .====..====..           two short faults
+    heavy     100 clients    ..============....      one long fault, during which the other replicas compact their logs
+
+All but the heavy runs have `skip_idle_time`, so their times are upper limits. The numbers of clients are upper limits too:
+see `Learned`.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Mapping
+from typing import Any, Literal
+
+from rashomon.harness.campaign.stale_reads import looks_for_stale_reads
+from rashomon.harness.explore.real.playbook import FaultPattern
+from rashomon.harness.explore.real.subject import Entry, Subject, load_entry, why_impossible
+from rashomon.harness.fault_catalog import fault_traits
+
+_LIGHT_CLIENTS = {"concurrency": 10, "rate_per_second": 200}
+_OPENING_CLIENTS = {"concurrency": 30, "rate_per_second": 300}
+_HEAVY_CLIENTS = {"concurrency": 100, "rate_per_second": 1000, "timeout_seconds": 5}
+# Programs are mostly prototypes, which are not written for throughput.
+_LIGHT_PROGRAM_CLIENTS = {"concurrency": 10, "rate_per_second": 30}
+_HEAVY_PROGRAM_CLIENTS = {"concurrency": 20, "rate_per_second": 100}
+SHORT_SECONDS = (3, 8)
+_LONG_SECONDS = (20, 26)
+
+Variant = Literal["opening", "repeated", "short", "light", "heavy"]
+_CLIENTS_BY_VARIANT = {"opening": _OPENING_CLIENTS, "repeated": _OPENING_CLIENTS, "heavy": _HEAVY_CLIENTS}
+INJECTIONS_BY_VARIANT = {"repeated": 5, "light": 2}
+
+
+def clients_of(subject: Subject, variant: Variant) -> Mapping[str, Any]:
+    """Return the campaign key `clients` of a variant."""
+    if subject.cases[0].cluster_kind.runs_programs:
+        return _HEAVY_PROGRAM_CLIENTS if variant == "heavy" else _LIGHT_PROGRAM_CLIENTS
+    return _CLIENTS_BY_VARIANT.get(variant, _LIGHT_CLIENTS)
+
+
+def add_readers(subject: Subject, entry: Entry, stated_workload: Any) -> None:
+    """Give each replica a dedicated reader and a writer, if the run can show stale reads.
+
+    If the campaign's `clients` leave no room for them, the workload keeps its own readers, which `mixed_keys` turns off.
+    """
+    simplest = {**entry, "faults": "none", "seeds": 1, "duration_seconds": 1}  # most runs share it, so it is cached
+    if why_impossible(simplest):
+        return
+    (case,) = load_entry(simplest)
+    if case.replicas > 1 and looks_for_stale_reads(case):
+        readers = {"concurrency": max(case.clients.concurrency, 2 * case.replicas), "dedicated_readers": True}
+        entry["clients"] |= {**readers, **subject.fixed_keys.get("clients", {})}
+        if not case.clients.model_copy(update=entry["clients"]).readers(case.replicas):
+            entry["workloads"] = stated_workload
+
+
+def fault_seconds(pattern: FaultPattern, variant: Variant, rng: random.Random) -> int:
+    """Choose how long the faults of a pattern last. In the first pass, only an outage waits for the system's timeouts."""
+    shortest, longest = _LONG_SECONDS if variant in ("opening", "heavy") else SHORT_SECONDS
+    if variant in ("light", "heavy"):
+        return rng.randint(shortest, longest)
+    lasting = [fault_traits(fault) for fault, options in pattern.faults.items() if "for_seconds" not in options]
+    is_outage = any(traits.outage_phrase or traits.is_gradual or traits.category == "client" for traits in lasting)
+    return longest if is_outage or len(pattern.faults) > 1 else SHORT_SECONDS[0]
