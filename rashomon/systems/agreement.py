@@ -51,6 +51,14 @@ def etcd(host: str) -> ReplicaDigest:
     return ReplicaDigest(f"applied index {status['raftAppliedIndex']}", values)
 
 
+def mongodb(host: str) -> ReplicaDigest:
+    with importlib.import_module("mongodb_client").open_replica(host, TIMEOUT_SECONDS) as replica:
+        applied = replica.admin.command("hello")["lastWrite"]["opTime"]
+        hashed = replica.test.command("dbHash")
+    position = f"operation {applied['ts'].time}.{applied['ts'].inc} of term {applied['t']}"
+    return ReplicaDigest(position, {"hash": hashed["md5"]})
+
+
 def read_digests(read: ReadDigest, hosts: Sequence[str]) -> dict[str, ReplicaDigest]:
     """Return the digests of the replicas that respond. Raises an error if none does."""
     digests, errors = {}, []
@@ -90,4 +98,4 @@ def find_difference(read: ReadDigest, hosts: Sequence[str]) -> str:
 if __name__ == "__main__":
     replicas = os.environ["REPLICAS"].split()
     if len(replicas) > 1:
-        print(find_difference({"etcd": etcd}[sys.argv[1]], replicas))
+        print(find_difference({"etcd": etcd, "mongodb": mongodb}[sys.argv[1]], replicas))

@@ -65,3 +65,6 @@ assemble: |
   done
   mariadb --no-defaults -h n1 -e "CREATE DATABASE IF NOT EXISTS main;
     CREATE TABLE IF NOT EXISTS main.kv (name VARBINARY(3000) PRIMARY KEY, value JSON)"
+maintenance:
+  flush the tables: {run: mariadb --no-defaults -h $ME -e "FLUSH LOCAL TABLES", weight: 2}
+  rebuild the table: {run: mariadb --no-defaults -h $ME -e "ALTER TABLE main.kv FORCE"}

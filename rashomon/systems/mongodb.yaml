@@ -11,3 +11,9 @@ run: |
   PATH=$PATH:/opt/rashomon/mongodb/bin
   exec mongod --replSet main --bind_ip_all --dbpath data --wiredTigerCacheSizeGB 0.25
 assemble: $PYTHON $HERE/mongodb_client.py $REPLICAS
+maintenance:
+  checkpoint: {call: checkpoint, weight: 5}
+  compact: {call: compact, weight: 2}
+  step down: {call: step_down}
+assertions:
+  replicas agree: {run: $PYTHON $HERE/agreement.py mongodb, output: "", retry: false}

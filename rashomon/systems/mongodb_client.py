@@ -81,6 +81,19 @@ class MongoDB:
         with open_replica(self.host, self.timeout) as here:
             return "primary" if here.admin.command("hello")["isWritablePrimary"] else "secondary"
 
+    def checkpoint(self, host: str) -> None:
+        with open_replica(host, self.timeout) as here:
+            here.admin.command("fsync")
+
+    def compact(self, host: str) -> None:
+        with open_replica(host, self.timeout) as here:
+            here.test.command("compact", "kv", force=True)
+
+    def step_down(self, host: str) -> None:
+        """Make a secondary the primary. The old primary first waits until that secondary has all its writes."""
+        if len(os.environ["REPLICAS"].split()) > 1:
+            self.mongo.admin.command("replSetStepDown", 2, secondaryCatchUpPeriodSecs=1)
+
     def close(self) -> None:
         self.mongo.close()
 

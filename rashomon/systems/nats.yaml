@@ -16,3 +16,6 @@ prepare: |
   END
 run: exec nats-server -c nats.conf
 assemble: $PYTHON $HERE/nats_client.py $ME $COUNT $direct_reads
+maintenance:
+  snapshot: {call: snapshot, weight: 5}
+  step down: {call: step_down}

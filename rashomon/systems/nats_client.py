@@ -31,6 +31,7 @@ class Nats:
     not_done = (Changed,)
 
     async def connect(self, host: str, timeout: float) -> None:
+        self.timeout = timeout
         self.nats = await nats.connect(url(host), connect_timeout=timeout, allow_reconnect=False, **LOGIN)
         self.jetstream = self.nats.jetstream(timeout=timeout)
         try:
@@ -65,6 +66,23 @@ class Nats:
         cluster = (await self.jetstream.stream_info(f"KV_{BUCKET}")).cluster
         name = self.nats._server_info["server_name"]  # the library has no public way to get it
         return "leader" if cluster is None or cluster.leader == name else "follower"
+
+    async def snapshot(self, host: str) -> None:
+        """Receive a backup of the bucket, and discard it."""
+        chunks = await self.nats.subscribe(self.nats.new_inbox())
+        await self.administer("SNAPSHOT", json.dumps({"deliver_subject": chunks.subject}))
+        while (chunk := await chunks.next_msg(self.timeout)).data:
+            if chunk.reply:
+                await chunk.respond(b"")
+
+    async def step_down(self, host: str) -> None:
+        if len(os.environ["REPLICAS"].split()) > 1:
+            await self.administer("LEADER.STEPDOWN")
+
+    async def administer(self, action: str, body: str = "") -> None:
+        response = await self.nats.request(f"$JS.API.STREAM.{action}.KV_{BUCKET}", body.encode(), self.timeout)
+        if error := json.loads(response.data).get("error"):
+            raise RuntimeError(error["description"])
 
     async def close(self) -> None:
         await self.nats.close()

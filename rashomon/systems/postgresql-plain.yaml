@@ -31,6 +31,10 @@ assemble: |
   primary="host=n1 dbname=postgres user=postgres"
   test $((COUNT - 1)) = $(psql "$primary" -Atc "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'")
   psql "$primary" -c 'CREATE TABLE IF NOT EXISTS kv (key text PRIMARY KEY, value jsonb)'
+maintenance:
+  checkpoint: {call: checkpoint, weight: 4}
+  vacuum: {call: vacuum, weight: 3}
+  switch the log file: {call: switch_wal}
 survives:  # not `corrupt`, because data checksums may be off
   - clock
   - restart: {signal: INT}  # after SIGTERM, the server waits until all clients have disconnected

@@ -56,3 +56,7 @@ assemble: |
   test t = $(psql "$primary" -Atc "
     SELECT count(*) = $COUNT - 1 AND ($COUNT = 1 OR NOT $synchronous OR bool_or(sync_state = 'sync'))
     FROM pg_stat_replication WHERE state = 'streaming'")
+maintenance:
+  checkpoint: {call: checkpoint, weight: 4}
+  vacuum: {call: vacuum, weight: 3}
+  switch the log file: {call: switch_wal}

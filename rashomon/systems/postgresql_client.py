@@ -138,6 +138,19 @@ class PostgreSQL:
             if waiting is not None and monotonic() > waiting[1]:
                 disconnect(waiting[0])
 
+    def checkpoint(self, host: str) -> None:
+        """Write a checkpoint, or a restartpoint on a standby."""
+        with self.open(host) as server, self.limit(server):
+            server.execute("CHECKPOINT")
+
+    def vacuum(self, host: str) -> None:
+        with self.limit(self.primary):
+            self.primary.execute(f"VACUUM {self.table}")
+
+    def switch_wal(self, host: str) -> None:
+        with self.limit(self.primary):
+            self.primary.execute("SELECT pg_switch_wal()")
+
     def close(self) -> None:
         if self.closed is not None:
             self.closed.set()

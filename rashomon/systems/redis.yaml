@@ -4,12 +4,15 @@ description: >-
   Redis with failover by Sentinel. Replication is asynchronous, so partitioning the primary loses acknowledged writes.
 client: redis_client.py:Redis
 leader_role: primary
-options: {sentinel: true}
+options: {sentinel: true, aof_rewrite_size: 64mb, backlog_size: 1mb}
+search_options: {aof_rewrite_size: 32kb, backlog_size: 16kb}
 prepare: |
   cat > redis.conf <<END
   bind 0.0.0.0
   protected-mode no
   appendonly yes
+  auto-aof-rewrite-min-size $aof_rewrite_size
+  repl-backlog-size $backlog_size
   $([ $ME = n1 ] || echo replicaof n1 6379)
   END
   cat > sentinel.conf <<END
@@ -28,6 +31,9 @@ assemble: |
 run:
   redis: exec redis-server redis.conf
   sentinel: exec redis-sentinel sentinel.conf
+maintenance:  # no failover, which may lose writes
+  rewrite the log: {run: redis-cli -e -h $ME bgrewriteaof, weight: 2}
+  snapshot: {run: redis-cli -e -h $ME bgsave schedule}
 survives:
   - clock  # Sentinel enters its TILT mode
   - restart

@@ -30,3 +30,5 @@ prepare: |
   end
   END
 run: exec tarantool replica.lua
+maintenance:
+  snapshot: {call: snapshot}

@@ -81,6 +81,9 @@ class Tarantool:
     def role(self) -> str:
         return "replica" if self.here.eval("return box.info.ro").data[0] else "master"
 
+    def snapshot(self, host: str) -> None:
+        self.here.eval("box.snapshot()")
+
     def close(self) -> None:
         self.here.close()
         self.master.close()

@@ -2,9 +2,12 @@
 description: >-
   HashiCorp Vault with integrated (Raft) storage and the key-value secrets engine. Reads are stale in rare cases.
 leader_role: active
+options: {snapshot_entries: 0}  # 0 keeps the defaults of Vault
+search_options: {snapshot_entries: 100}
 ready_seconds: 60
 prepare: |
   mkdir data
+  SNAPSHOTS="snapshot_threshold = $snapshot_entries, trailing_logs = $snapshot_entries, snapshot_interval = \"1s\""
   cat > vault.hcl <<END
   api_addr = "http://$ME:8200"
   cluster_addr = "http://$ME:8201"
@@ -17,6 +20,7 @@ prepare: |
     path = "data"
     node_id = "$ME"
     performance_multiplier = 1
+    $([ $snapshot_entries = 0 ] || echo "$SNAPSHOTS")
     $(printf 'retry_join { leader_api_addr = "http://%s:8200" }\n' $REPLICAS)
   }
   END
@@ -44,6 +48,12 @@ assemble: |
   vault read sys/mounts/kv || vault secrets enable -version=1 kv
   vault operator raft autopilot set-config -server-stabilization-time=1s  # until a new replica may vote
   test $(vault operator raft list-peers | grep -c true) = $COUNT
+maintenance:
+  rotate the encryption key: {request: POST /v1/sys/rotate, weight: 15}
+  step down:
+    run: |
+      PATH=$PATH:/opt/rashomon/vault/bin
+      test $COUNT = 1 || VAULT_ADDR=http://$ME:8200 VAULT_TOKEN=all-clients vault operator step-down
 http:
   port: 8200
   headers: {X-Vault-Token: all-clients}

@@ -7,7 +7,8 @@ description: >-
   read.
 client: zookeeper_client.py:ZooKeeper
 leader_role: leader
-options: {sync: false, majority_reads: false}
+options: {sync: false, majority_reads: false, snapshot_count: 100000}
+search_options: {snapshot_count: 200}
 ready_seconds: 60
 prepare: |
   mkdir data
@@ -18,6 +19,7 @@ prepare: |
   tickTime=300
   initLimit=20
   syncLimit=5
+  snapCount=$snapshot_count
   maxClientCnxns=0
   admin.enableServer=false
   4lw.commands.whitelist=srvr

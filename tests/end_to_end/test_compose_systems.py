@@ -168,3 +168,15 @@ def test_a_failed_start_reports_the_reason(trial: Trial, old: str, new: str, sen
     assert sentence in wording(output)
     assert len(output.splitlines()) == 1
     trial.assert_nothing_left({})
+
+
+@pytest.mark.long
+def test_maintenance_runs_in_containers_and_through_the_client(trial: Trial) -> None:
+    with (trial.folder / "etcd.yaml").open("a") as description:
+        description.write("maintenance: {command: {run: test -d /data/member}, method: {call: defragment}}\n")
+    skip_client_check(trial, str(trial.folder / "etcd.yaml"))
+    with ended(trial.start("{systems: etcd.yaml, maintenance: true, duration_seconds: 8}")) as process:
+        output = process.communicate(timeout=300)
+    assert process.returncode == 0, output
+    history = next(trial.results.glob("trial/*/history.jsonl")).read_text()
+    assert set(re.findall(r"(\w+) on n\d succeeded", history)) == {"command", "method"}
