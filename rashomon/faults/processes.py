@@ -57,7 +57,12 @@ class ProcessFault(Fault):
         context.replicas.release(injection.number)
 
     def verify_healed(self, context: FaultContext, injection: Injection) -> Evidence:
-        return measure_running(context, injection).evidence("{} replicas are up and responding")
+        evidence = measure_running(context, injection).evidence("{} replicas are up and responding")
+        if not evidence.effective and _is_at_crash_point(context):
+            states = in_parallel(context.cluster.state, injection.targets)
+            if all(state == "up" for state in states):
+                return Evidence(True, "the targets are up, and the next crash point was reached before they responded")
+        return evidence
 
     def _measure(self, context: FaultContext, injection: Injection, state: str, silent: bool) -> Measurements:
         """Check that this injection put the targets into `state`. If `silent` is true, also check that they do not
@@ -277,12 +282,17 @@ class Wipe(ProcessFault):
             yield from rejoin(context, injection.number, injection.targets)
 
 
+def _is_at_crash_point(context: FaultContext) -> bool:
+    is_holding = getattr(real_disks_of(context.cluster), "is_holding", None)  # virtual time has no crash points
+    return is_holding is not None and is_holding()
+
+
 def measure_running(context: FaultContext, injection: Injection) -> Measurements:
     """Check that the targets are up and respond. Each gets three attempts, because it may have just started."""
 
     def measure(replica: str) -> tuple[dict[str, Any], bool]:
         state = context.cluster.state(replica)
-        responds = any(context.cluster.status(replica) is not None for _ in range(3))
+        responds = any(context.cluster.status(replica) is not None for _ in range(3) if not _is_at_crash_point(context))
         return {"state": state, "answers": responds}, state == "up" and responds
 
     return measure_replicas(context, injection.targets, lambda replica: other_fault(context, replica), measure)

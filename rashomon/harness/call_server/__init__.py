@@ -9,6 +9,8 @@ killed with them. In a Compose project, each intercepted service has its own ser
 |---|---|
 | server        | the event loop, and the requests of the harness |
 | disks         | chooses the writes and syncs that reach the server, and fails or delays them |
+| points        | counts a replica's crash points, and holds it at one of them |
+| files         | finds the file that a call changes |
 | clocks        | chooses the clock calls that reach the server, and handles them |
 | replica       | the clock offsets of one replica, and their measurement |
 | waits         | the threads that wait for a deadline on a shifted clock |
@@ -27,4 +29,8 @@ and a correct system would stall.
 runs. A process can have only one seccomp listener, so `call_server/` serves both clocks and disks. Its filter outranks
 that of strace, so with `sync-fails` strace stops at every system call. It then sees the injected errors, and
 `clusters/tracing/` knows which writes to drop. `clusters/disks/` keeps the state of each replica's disk.
+
+**A crash point holds a call before the kernel executes it.** The harness can then take any time to kill the replica, and
+still hits a window of microseconds. The server only counts and holds. The choice among the points needs all replicas, so
+it is made by the harness (`engine/point_triggers.py`).
 """

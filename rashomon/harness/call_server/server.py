@@ -2,12 +2,16 @@
 
 | request | keys | response |
 |---|---|---|
-| `filter`  | `clocks`, `disks`: whether to select these calls | the seccomp filter for replicas, in hexadecimal |
+| `filter`  | `clocks`, `disks`, `points`: whether to select these calls | the seccomp filter for replicas, in hexadecimal |
 | `started` | `replica`, `pid`, the filter's listener as an attached descriptor, and optionally `is_container` | none |
 | `set`     | `replica`, `clock` (`wall` or `monotonic`), `offset_ns` | null |
 | `observe` | `replica`, `clock` | see `ReplicaOffsets.observe` |
 | `disk`    | `replica`, and `settings` for its `InterceptedDisk` | the faults of the disk, and its counters |
 | `refusal` | `replica` | the seconds since its current processes were last denied io_uring, or null |
+| `release` | `replica`, whose crash points are counted from now on | null |
+| `select`  | `replica`, and the arguments of `PointWatch.select` | null |
+| `held`    | `replica` | its `HeldCall`, or null |
+| `passed`  | `replica` | how often it has passed each crash point since the last such request |
 """
 
 from __future__ import annotations
@@ -22,14 +26,15 @@ from collections import defaultdict
 from dataclasses import replace
 from typing import Any
 
-from rashomon.harness.call_server import clocks, disks
+from rashomon.harness.call_server import clocks, disks, files
 from rashomon.harness.call_server.machine_code import ClockKind
-from rashomon.harness.call_server.notifications import FilterListener
+from rashomon.harness.call_server.notifications import FilterListener, SuspendedCall
+from rashomon.harness.call_server.points import PointWatch
 from rashomon.harness.call_server.replica import ReplicaOffsets
 from rashomon.harness.call_server.waits import POLL_SECONDS, HeldSleep, finish_due
 from rashomon.harness.virtual_time.seccomp import build_notifying_filter
 
-_MAX_REQUEST_BYTES = 4096
+_MAX_REQUEST_BYTES = 1 << 17
 _RECHECK_SECONDS = (0.05, 0.5)
 """When to check a replica's processes again after a jump. A child whose fork was in progress has copied the old offset."""
 
@@ -44,6 +49,7 @@ class CallServer:
         self._poller.register(requests, select.POLLIN)
         self._replicas: defaultdict[str, ReplicaOffsets] = defaultdict(ReplicaOffsets)
         self._disks: defaultdict[str, disks.InterceptedDisk] = defaultdict(disks.InterceptedDisk)
+        self._watches: dict[str, PointWatch] = {}
         self._starts_by_descriptor: dict[int, tuple[FilterListener, str, int]] = {}
         self._waits: list[HeldSleep] = []
         self._rechecks: list[tuple[float, str]] = []
@@ -72,8 +78,8 @@ class CallServer:
         listener, replica, _ = self._starts_by_descriptor[descriptor]
         if (call := listener.receive()) is None:
             return
-        if call.number in disks.TESTS_BY_CALL:
-            self._disks[replica].handle(call)
+        if call.number in disks.TESTS_BY_CALL or call.number in files.TESTS_BY_CALL:
+            self._serve_file_call(replica, call)
             return
         outcome = clocks.handle(call, self._replicas[replica])
         if outcome is None:
@@ -83,22 +89,44 @@ class CallServer:
         else:
             self._waits += finish_due([outcome])
 
+    def _serve_file_call(self, replica: str, call: SuspendedCall) -> None:
+        disk = self._disks[replica]
+        watch = self._watches.get(replica)
+        if watch and (change := disk.change_of(call)) and watch.holds(call, change):
+            return
+        if call.number in disks.TESTS_BY_CALL:
+            disk.handle(call)
+        else:
+            call.pass_to_kernel()
+
+    def _release(self, replica: str) -> None:
+        for call in self._watches.setdefault(replica, PointWatch(replica)).release():
+            self._serve_file_call(replica, call)
+
+    def _forget_processes(self, replica: str) -> None:
+        if watch := self._watches.get(replica):
+            watch.forget_processes()
+
     def _forget_start(self, descriptor: int) -> None:
         listener, replica, supervisor = self._starts_by_descriptor.pop(descriptor)
         self._poller.unregister(descriptor)
         listener.close()
         if self._replicas[replica].supervisor == supervisor:
             self._replicas[replica].supervisor = None
+            self._forget_processes(replica)
 
     def _serve_request(self) -> None:
         packet, descriptors, _, _ = socket.recv_fds(self._requests, _MAX_REQUEST_BYTES, 1)
         if not packet:
             self._poller.unregister(self._requests)
             self._has_harness = False
+            for name in self._watches:
+                self._release(name)
             return
         match json.loads(packet):
-            case {"request": "filter", "clocks": has_clocks, "disks": has_disks}:
+            case {"request": "filter", "clocks": has_clocks, "disks": has_disks, "points": has_points}:
                 tests = (clocks.TESTS_BY_CALL if has_clocks else {}) | (disks.TESTS_BY_CALL if has_disks else {})
+                tests |= files.TESTS_BY_CALL if has_points else {}
                 self._respond(build_notifying_filter(tests).hex())
             case {"request": "disk", "replica": name, "settings": settings}:
                 disk = self._disks[name] = replace(self._disks[name], **settings)
@@ -112,6 +140,7 @@ class CallServer:
                 self._replicas[name].is_container = bool(details.get("is_container"))
                 self._replicas[name].supervisor = pid
                 self._disks[name].refused_at = None
+                self._forget_processes(name)
                 self._starts_by_descriptor[descriptor] = FilterListener(descriptor), name, pid
                 self._poller.register(descriptor, select.POLLIN)
             case {"request": "set", "replica": name, "clock": clock, "offset_ns": offset_ns}:
@@ -121,6 +150,16 @@ class CallServer:
                 self._respond(None)
             case {"request": "observe", "replica": name, "clock": clock}:
                 self._respond(self._replicas[name].observe(ClockKind[clock.upper()]))
+            case {"request": "release", "replica": name}:
+                self._release(name)
+                self._respond(None)
+            case {"request": "select", "replica": name, "patterns": patterns, "skipped": skipped}:
+                self._watches[name].select(patterns, skipped)
+                self._respond(None)
+            case {"request": "held", "replica": name}:
+                self._respond(self._watches[name].held)
+            case {"request": "passed", "replica": name}:
+                self._respond(self._watches[name].take_passed())
 
     def _respond(self, response: Any) -> None:
         self._requests.send(json.dumps(response).encode())

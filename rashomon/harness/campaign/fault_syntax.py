@@ -87,13 +87,13 @@ def _parse_stream(item: Any, delay: float = 0.0) -> FaultStream:
         return _parse_mix(item)
     choice, schedule = _parse_choice(item)
     trigger = schedule.get("trigger", {"log": ""})
-    if not isinstance(trigger, dict) or not {"log", "file", "step", "event", "kind"} & trigger.keys():
+    if not isinstance(trigger, dict) or not {"log", "file", "call", "step", "event", "kind"} & trigger.keys():
         raise validation_error(
-            'a trigger is `{log: "a part of a line"}` or `{file: "*.dump", is: replaced}`, or on a simulated cluster '
-            "`{event: send, kind: vote}`",
+            'a trigger is `{log: "a part of a line"}`, `{file: "*.dump", is: replaced}` or `{call: any}`, or on a '
+            "simulated cluster `{event: send, kind: vote}`",
             "trigger",
         )
-    if "trigger" in schedule and not {"log", "file", "step"} & trigger.keys():
+    if "trigger" in schedule and not {"log", "file", "call", "step"} & trigger.keys():
         return _make_triggered_stream(choice, schedule)
     every = schedule.get("every_seconds", 6.0)
     if {"first_seconds", "trigger"} & schedule.keys() or not isinstance(every, int | float):

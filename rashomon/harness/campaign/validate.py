@@ -21,6 +21,7 @@ from rashomon.faults.targets import TARGETS
 from rashomon.harness.campaign.check_traits import explored_targets_problem, traits_problem
 from rashomon.harness.campaign.defaults import called_functions, can_serve, functions_of, workload_options
 from rashomon.harness.campaign.flows import problem_of_flows
+from rashomon.harness.campaign.point_triggers import point_problem
 from rashomon.harness.campaign.request_steps import step_problem
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker
@@ -429,6 +430,8 @@ def _check_trigger(case: RunSpec, system: System, trigger: Trigger | None, *key_
     if trigger.step:
         if not (problem := step_problem(case, system, trigger)):
             return
+    elif trigger.call and (reason := point_problem(case, system)):
+        problem = reason
     elif not system.can_be_watched:
         problem = (
             f"logs and files of {name} can't be watched: add a `run` script to its description, or use `at_seconds`"

@@ -241,12 +241,12 @@ def _print_plan(out: Console, search: Search, budget: ExplorationBudget, notes: 
     name = search.plans[0].subject.cases[0].campaign
     out.print(f"[bold]explore {escape(name)}[/]  real replicas, {' or '.join(limits)}, seed {search.state.seed}")
     print_plain(out, *(f"  {note}" for note in notes))
-    for plan in search.plans:
+    for number, plan in enumerate(search.plans):
         subject = plan.subject
         within = ", limited to the campaign's faults" if "faults" in subject.entry else ""
         faults = f"{counted(len(plan.shapes), 'fault pattern')}{within}"
         kinds = Counter("recording" if subject.is_recording(options) else "flow" for options in subject.flow_options)
-        parts = [counted(number, kind) for kind, number in kinds.items()]
+        parts = [counted(total, kind) for kind, total in kinds.items()]
         if subject.workloads:
             parts += [", ".join(subject.workloads), faults]
         out.print(f"  {subject.name}: {'; '.join(parts)}", markup=False)
@@ -255,6 +255,8 @@ def _print_plan(out: Console, search: Search, budget: ExplorationBudget, notes: 
                 plan.describe(shape) for shape, why in plan.reason_by_skipped_shape.items() if why == reason
             )
             print_indented(out, f"  [dim]skipped: {escape(shapes)} ({escape(reason)})[/]", "    ")
+        if problem := search.points.why_unavailable(number):
+            print_indented(out, f"  [dim]skipped: crash points ({escape(problem)})[/]", "    ")
 
 
 def _describe_coverage(search: Search) -> Iterator[str]:
@@ -268,6 +270,9 @@ def _describe_coverage(search: Search) -> Iterator[str]:
             yield f"Not tried yet on {plan.subject.name}: {join_names(flows)}."
         if steps := [trial.words for trial in pending if trial.purpose == "step"]:
             yield f"Not tried yet on {plan.subject.name}: the steps of a request ({', '.join(steps)})."
+        if (points := search.points.coverage(number)).seen:
+            system = f" {plan.subject.name}" if len(search.plans) > 1 else ""
+            yield f"Crashed{system} at {points}."
         yield from describe_changed_values(plan)
         valid = [run for run in search.state.runs if run.subject == number and run.verdict == "valid"]
         measured = [run.coverage for run in valid if run.coverage]  # earlier versions measured nothing

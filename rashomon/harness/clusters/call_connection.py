@@ -23,6 +23,9 @@ from rashomon.harness.files import python_path
 _SERVER = "rashomon.harness.call_server.server"
 _LAUNCHER = Path(__file__).with_name("executables") / "call_filter.py"
 _OLDEST_KERNEL = (5, 9)  # reports when the last process under a seccomp filter has ended
+_OLDEST_KERNEL_TO_DEFER_SIGNALS = (5, 19)
+NEW_LISTENER = 8  # flags of seccomp(2)
+_WAIT_KILLABLE_RECV = 32
 _RESPONSE_SECONDS = 30.0
 _MAX_RESPONSE_BYTES = 1 << 18
 
@@ -42,16 +45,24 @@ class CallServers(Protocol):
 
 
 class CallConnection:
-    """The connection to a call server. `clocks` and `disks` choose the calls that it intercepts. Thread-safe."""
+    """The connection to a call server. `clocks`, `disks` and `points` choose the calls that it intercepts. Thread-safe.
 
-    def __init__(self, spawn: SpawnServer, *, clocks: bool = False, disks: bool = False) -> None:
+    With `defers_signals`, only a kill ends the wait of a call that the server has received, as with a real disk.
+    """
+
+    def __init__(
+        self, spawn: SpawnServer, *, clocks: bool = False, disks: bool = False, points: bool = False, defers_signals: bool = False
+    ) -> None:
+        self.filter_flags = NEW_LISTENER
+        if defers_signals and _kernel_version(platform.release()) >= _OLDEST_KERNEL_TO_DEFER_SIGNALS:
+            self.filter_flags |= _WAIT_KILLABLE_RECV
         self._lock = threading.Lock()
         self._socket, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         try:
             with theirs:
                 command = [sys.executable, "-S", "-m", _SERVER, str(theirs.fileno())]
                 self._server = spawn(command, {"PYTHONPATH": python_path()}, theirs.fileno())
-            self.filter = bytes.fromhex(self.request("filter", clocks=clocks, disks=disks))
+            self.filter = bytes.fromhex(self.request("filter", clocks=clocks, disks=disks, points=points))
         except BaseException:
             self.close()
             raise
@@ -63,7 +74,8 @@ class CallConnection:
 
     def wrap(self, replica: str, command: Sequence[str]) -> list[str]:
         """Return a command line that runs a replica's supervisor, so that the calls of its programs reach the server."""
-        return [sys.executable, "-IS", str(_LAUNCHER), str(self.descriptor), replica, self.filter.hex(), *command]
+        arguments = [str(self.descriptor), replica, self.filter.hex(), str(self.filter_flags)]
+        return [sys.executable, "-IS", str(_LAUNCHER), *arguments, *command]
 
     def add_container(self, replica: str, pid: int, listener: int) -> None:
         """Pass the server the listener of the filter that the main process of a container has installed."""
@@ -119,14 +131,17 @@ def why_no_call_server_on(system: str, machine: str, release: str) -> str | None
     """Like `why_no_call_server`, for a machine that is described as by `uname`."""
     if (system, machine) != ("Linux", "x86_64") or sys.maxsize < 2**32:
         return f"this is {system} on {machine}: use Linux on x86-64 with a 64-bit Python"
-    version = tuple(map(int, re.findall(r"\d+", release)[:2]))
-    if version < _OLDEST_KERNEL:
+    if _kernel_version(release) < _OLDEST_KERNEL:
         return "the kernel is too old: use Linux {}.{} or later".format(*_OLDEST_KERNEL)
     return None
 
 
+def _kernel_version(release: str) -> tuple[int, ...]:
+    return tuple(map(int, re.findall(r"\d+", release)[:2]))
+
+
 @contextmanager
-def temporary_call_server(*, clocks: bool = False, disks: bool = False) -> Iterator[CallConnection]:
+def temporary_call_server(**options: bool) -> Iterator[CallConnection]:
     """Run a call server that belongs to no cluster, to test whether this machine allows it."""
     with ExitStack() as stack:
 
@@ -137,4 +152,4 @@ def temporary_call_server(*, clocks: bool = False, disks: bool = False) -> Itera
             stack.callback(server.kill)
             return server
 
-        yield stack.enter_context(closing(CallConnection(spawn, clocks=clocks, disks=disks)))
+        yield stack.enter_context(closing(CallConnection(spawn, **options)))

@@ -311,7 +311,9 @@ class ReplicaSet:
                 if death := self._death_of(replica):
                     raise ClusterError(death.sentence, replica=replica, exit_code=death.exit_code)
                 notices.report(lambda: f"{replica} is not ready{self.why_silent(replica)}")
-                return condition()
+                # A replica that is held at a crash point stays so until the next fault, which waits for this restart.
+                disks = self.host.real_disks
+                return (disks is not None and disks.is_holding()) or condition()
 
             return wait_until(is_met, seconds, poll_seconds)
 

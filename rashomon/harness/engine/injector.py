@@ -17,6 +17,7 @@ from rashomon.faults.fault import Evidence, Fault, Injection
 from rashomon.faults.lock_holders import LockHolders
 from rashomon.faults.schedule import PlannedInjection
 from rashomon.harness.clusters.supervisor import Supervisor
+from rashomon.harness.crash_points import HeldCall
 from rashomon.harness.engine.runtime import History
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import NEMESIS
@@ -39,6 +40,8 @@ class Cause:
     """The latest time at which the trigger event was known not to have happened yet."""
     cluster: Cluster
     """The view of the cluster from which the triggered fault chooses its targets."""
+    held: HeldCall | None = None
+    """The call that is waiting for the fault, if the trigger event is a crash point."""
 
 
 @dataclass
@@ -109,6 +112,8 @@ class Injector:
         planned, fault = attempt.planned, attempt.fault
         attempt.packets_before = self._packets_hit()
         trigger: dict[str, Any] = {} if cause is None else {"trigger": cause.event}
+        if cause is not None and cause.held:
+            trigger["held"] = cause.held._asdict()
         context = self._faults if cause is None else replace(self._faults, cluster=cause.cluster)
         self.record("invoke", "inject", planned, **trigger)
         began = self._history.now()
@@ -135,7 +140,7 @@ class Injector:
             )
         if cause is not None:
             when = f"it took effect at most {trigger['after_ms']:,} ms after {cause.event}"
-            evidence = replace(evidence, detail=f"{evidence.detail}; {when}")
+            evidence = replace(evidence, detail=f"{evidence.detail}; {cause.event if cause.held else when}")
         self.record(
             _type(evidence),
             "inject",

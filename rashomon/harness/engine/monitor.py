@@ -125,12 +125,13 @@ def simultaneous_leaders(samples: Iterable[Sample]) -> list[str]:
     return list(max(several, key=lambda names: len(names))) if 2 * sum(several.values()) > together.total() else []
 
 
-def record_deaths(cluster: RunCluster, history: History) -> None:
+def record_deaths(cluster: RunCluster, history: History, on_death: Callable[[], None] = lambda: None) -> None:
     for death in cluster.deaths():
         if death.by_fault:
             history.note(death.sentence)
         else:
             history.append(observation(DIED, death.sentence, [death.replica], death.doubt))
+            on_death()
 
 
 def monitor_replicas(
@@ -140,6 +141,7 @@ def monitor_replicas(
     every_seconds: float = SAMPLE_SECONDS,
     leaders: Leaders | None = None,
     sends_requests: bool = True,
+    on_death: Callable[[], None] = lambda: None,
 ) -> Task[None]:
     """Poll the replicas at the start, every `every_seconds`, and once more when the task is stopped.
 
@@ -151,7 +153,7 @@ def monitor_replicas(
     members: Collection[str] | None = cluster.known_members if cluster.changes_members else None
     while True:
         with suppress(ClusterError):
-            record_deaths(cluster, history)
+            record_deaths(cluster, history, on_death)
         if write is not None or leaders is not None:
             try:
                 began = history.now()

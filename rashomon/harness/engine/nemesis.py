@@ -31,7 +31,7 @@ from rashomon.faults.schedule import PlannedInjection, max_concurrent
 from rashomon.harness.engine.injector import Cause, FaultAttempt, InjectionListener, Injector
 from rashomon.harness.engine.ordering import StepOrder
 from rashomon.harness.engine.runtime import History, Tasks
-from rashomon.harness.fault_catalog import fault_problem, make_fault
+from rashomon.harness.fault_catalog import fault_problem, make_fault, recorded_fault_traits
 from rashomon.harness.spec.run import FaultStream, NemesisSpec
 from rashomon.harness.workloads.client_process import Task, Wait
 
@@ -85,6 +85,7 @@ class Nemesis(InjectionListener):
         self.verified: set[int] = set()
         """The numbers of the injections whose effect was measured."""
         self._when_injected: dict[int, Callable[[], object]] = {}
+        self._killed: set[str] = set()
         self._running = 0
         self._finished = 0
 
@@ -179,6 +180,9 @@ class Nemesis(InjectionListener):
         with self._lock:
             return [self._descriptions[number] for number in sorted(self._descriptions)]
 
+    def has_killed(self, replica: str) -> bool:
+        return replica in self._killed
+
     def finished_injections(self) -> int | None:
         """Return the number of injections that are over, or None while a fault is active or being healed."""
         with self._lock:
@@ -272,6 +276,8 @@ class Nemesis(InjectionListener):
     def injected(self, planned: PlannedInjection, injection: Injection) -> None:
         self._describe(planned, f"{planned.fault} {injection.description}")
         self._record_step("inject", planned)
+        if recorded_fault_traits(planned.fault).kills_target:
+            self._killed.update(injection.targets)
         if callback := self._when_injected.pop(planned.number, None):
             callback()
 

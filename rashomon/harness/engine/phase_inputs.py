@@ -47,3 +47,5 @@ class PhaseControls(NamedTuple):
     """Ends the run early by returning True."""
     known_damage: KnownDamage | None = None
     """None unless the run is part of a search on real replicas."""
+    is_work_done: Callable[[], bool] | None = None
+    """Ends only the working phase by returning True."""

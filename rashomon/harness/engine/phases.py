@@ -116,6 +116,7 @@ class Phases:
         self._progress = progress
         self._order = controls.order
         self._after_healing = controls.after_healing
+        self._is_work_done = controls.is_work_done
         self._is_enough = controls.is_enough
         self._known_damage = controls.known_damage
         self._leaders = environment.leaders
@@ -247,7 +248,7 @@ class Phases:
     def _work(self) -> None:
         show_phase(self._progress, "working")
         began = self._runtime.now()
-        until = None if self._order is None else self._order.is_complete
+        until = self._is_work_done if self._order is None else self._order.is_complete
         self._runtime.wait(self._spec.duration_seconds, until, self._tick)
         self.seconds["work"] = round(self._runtime.now() - began, 3)
 

@@ -29,7 +29,7 @@ from rashomon.harness.engine.monitor import RunCluster
 from rashomon.harness.engine.nemesis import Nemesis
 from rashomon.harness.engine.runtime import History
 from rashomon.harness.fault_catalog import fault_traits
-from rashomon.harness.spec.run import FaultStream, RunSpec
+from rashomon.harness.spec.run import FaultChoice, FaultStream, RunSpec
 from rashomon.harness.systems.death import ANSI_COLOR
 from rashomon.harness.systems.log_text import line_pattern, readable
 from rashomon.harness.systems.redact import redact
@@ -63,7 +63,7 @@ def triggered_streams(
 ) -> list[Callable[[Nemesis], Task[None]]]:
     """Return a task for each fault stream of the run that is triggered by a log line or a file change."""
     return [
-        _TriggeredStream(name, stream, spec, cluster, history).run
+        _WatchingStream(name, stream, spec, cluster, history).run
         for name, stream in named_streams(spec.nemesis.streams)
         if stream.trigger is not None and (stream.trigger.log or stream.trigger.file) and spec.scenario is None
     ]
@@ -81,7 +81,9 @@ def contains(text: str, pattern: str) -> bool:
     return True
 
 
-class _TriggeredStream:
+class TriggeredStream:
+    """The base class of the fault streams that events on real replicas trigger."""
+
     def __init__(
         self, name: str, stream: FaultStream, spec: RunSpec, cluster: WatchedCluster, history: History
     ) -> None:
@@ -96,10 +98,71 @@ class _TriggeredStream:
         self._injected = 0
         self._unused = 0
         """The number of events that matched the trigger, but did not cause a fault."""
+        self._follows_until: dict[str, float] = {}
+
+    def _now(self) -> float:
+        return self._history.now() / 1e9
+
+    def _should_trigger(self, replica: str) -> bool:
+        """Return whether an event of this replica triggers the fault."""
+        if self._cluster.state(replica) == "down":  # the replica is down, so another fault changed its files
+            return False
+        if self._trigger.of == "leader" and not self._is_leader(replica):
+            return False
+        return self._rng.random() < self._trigger.share
+
+    def _is_leader(self, replica: str) -> bool:
+        """Return whether a replica is the leader.
+
+        A replica whose last status shows another role is queried again, because the trigger event may be that replica's
+        election. A negative result is cached for `_ROLE_CACHE_SECONDS`.
+        """
+        role = self._cluster.leader_role
+        if (self._cluster.last_status(replica) or {}).get("role") == role:
+            return True
+        if self._now() < self._follows_until.get(replica, 0.0):
+            return False
+        if (self._cluster.status(replica) or {}).get("role") == role:
+            return True
+        self._follows_until[replica] = self._now() + _ROLE_CACHE_SECONDS
+        return False
+
+    def _choose_fault(self) -> FaultChoice:
+        choices = self._stream.choices
+        return self._rng.choices(choices, [choice.weight for choice in choices])[0]
+
+    def _plan(self, choice: FaultChoice, began: float, target: str | None) -> PlannedInjection | None:
+        """Return an injection that begins now, or None if the run is about to end. `target` replaces the fault's own."""
+        spec = self._spec
+        at = self._now() - began
+        if at + min(choice.for_seconds, MIN_INJECTION_SECONDS) > spec.duration_seconds:
+            self._unused += 1
+            return None
+        options = {**choice.options, "target": target} if target else dict(choice.options)
+        seed = subseed(spec.seed, self._name, "injection", self._injected + 1)
+        until = min(at + choice.for_seconds, spec.duration_seconds)
+        return PlannedInjection(began + at, began + until, choice.fault, options, 0, seed)
+
+    def _cluster_for(self, planned: PlannedInjection) -> Cluster:
+        spec = self._spec
+        needs_roles = any(names_role(target, spec.replica_names, spec.parts) for target in targets_in(planned.options))
+        return self._cluster if needs_roles else cast(Cluster, _ClusterWithCachedStatus(self._cluster))
+
+    @property
+    def _faults(self) -> str:
+        return " or ".join(choice.fault for choice in self._stream.choices)
+
+
+class _WatchingStream(TriggeredStream):
+    """The faults of a stream whose trigger has `log` or `file`."""
+
+    def __init__(
+        self, name: str, stream: FaultStream, spec: RunSpec, cluster: WatchedCluster, history: History
+    ) -> None:
+        super().__init__(name, stream, spec, cluster, history)
         self._unmatched_by_kind: dict[str, str] = {}
         """One example of each kind of event that did not match the trigger."""
         self._examined = 0
-        self._follows_until: dict[str, float] = {}
 
     def run(self, nemesis: Nemesis) -> Task[None]:
         began, problem = self._now(), None
@@ -122,9 +185,6 @@ class _TriggeredStream:
             self._history.append(never_triggered(self._why_never(problem)))
         elif problem:
             self._history.note(f"{self._faults} can no longer be triggered: {problem}")
-
-    def _now(self) -> float:
-        return self._history.now() / 1e9
 
     def _watch(self, replica: str) -> LogWatch | DirectoryWatch:
         host = self._cluster.host
@@ -176,51 +236,13 @@ class _TriggeredStream:
             shown = _for_display(event)
             self._unmatched_by_kind.setdefault(line_pattern(shown), shown)
 
-    def _should_trigger(self, replica: str) -> bool:
-        """Return whether an event of this replica triggers the fault."""
-        if self._cluster.state(replica) == "down":  # the replica is down, so another fault changed its files
-            return False
-        if self._trigger.of == "leader" and not self._is_leader(replica):
-            return False
-        return self._rng.random() < self._trigger.share
-
-    def _is_leader(self, replica: str) -> bool:
-        """Return whether a replica is the leader.
-
-        A replica whose last status shows another role is queried again, because the trigger event may be that replica's
-        election. A negative result is cached for `_ROLE_CACHE_SECONDS`.
-        """
-        role = self._cluster.leader_role
-        if (self._cluster.last_status(replica) or {}).get("role") == role:
-            return True
-        if self._now() < self._follows_until.get(replica, 0.0):
-            return False
-        if (self._cluster.status(replica) or {}).get("role") == role:
-            return True
-        self._follows_until[replica] = self._now() + _ROLE_CACHE_SECONDS
-        return False
-
     def _inject(self, nemesis: Nemesis, began: float, replica: str, event: str, before_ns: int) -> Task[None]:
-        choices, spec, at = self._stream.choices, self._spec, self._now() - began
-        choice = self._rng.choices(choices, [choice.weight for choice in choices])[0]
-        if at + min(choice.for_seconds, MIN_INJECTION_SECONDS) > spec.duration_seconds:
-            self._unused += 1
-            return
-        options = dict(choice.options)
-        has_free_target = "target" in options and "target" not in choice.stated
-        if has_free_target and self._trigger.hits == "replica" and fault_traits(choice.fault).hits_triggering_replica:
-            options["target"] = replica
-        self._injected += 1
-        seed = subseed(spec.seed, self._name, "injection", self._injected)
-        until = min(at + choice.for_seconds, spec.duration_seconds)
-        needs_roles = any(names_role(target, spec.replica_names, spec.parts) for target in targets_in(options))
-        cluster = self._cluster if needs_roles else cast(Cluster, _ClusterWithCachedStatus(self._cluster))
-        planned = PlannedInjection(began + at, began + until, choice.fault, options, 0, seed)
-        yield from nemesis.inject_after(planned, Cause(f"{replica} {event}", before_ns, cluster))
-
-    @property
-    def _faults(self) -> str:
-        return " or ".join(choice.fault for choice in self._stream.choices)
+        choice = self._choose_fault()
+        has_free_target = "target" in choice.options and "target" not in choice.stated
+        follows_event = self._trigger.hits == "replica" and fault_traits(choice.fault).hits_triggering_replica
+        if planned := self._plan(choice, began, replica if has_free_target and follows_event else None):
+            self._injected += 1
+            yield from nemesis.inject_after(planned, Cause(f"{replica} {event}", before_ns, self._cluster_for(planned)))
 
     def _why_never(self, problem: str | None) -> str:
         trigger = self._trigger
@@ -237,7 +259,7 @@ class _TriggeredStream:
             return f"{sentence}: the line was logged only while the trigger was inactive, such as before the clients started"
         if not self._unmatched_by_kind:
             return f"{sentence}: no replica {'logged a line' if trigger.log else 'changed a file'} while clients were running"
-        similar = _most_similar(trigger.log or trigger.file, list(self._unmatched_by_kind.values()))
+        similar = most_similar(trigger.log or trigger.file, list(self._unmatched_by_kind.values()))
         return f"{sentence}; the most similar events were: " + ", ".join(f'"{event}"' for event in similar)
 
     def _is_line_in_any_log(self) -> bool:
@@ -256,7 +278,7 @@ def _for_display(text: str) -> str:
     return readable(redact(text))[:_MAX_EVENT_LENGTH]
 
 
-def _most_similar(pattern: str, events: Sequence[str]) -> list[str]:
+def most_similar(pattern: str, events: Sequence[str]) -> list[str]:
     """Return the events that share the longest substrings with the pattern, best match first."""
     words = re.sub(r"\W+", " ", pattern).lower()
 

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any, Literal, TypeGuard
 
 from rashomon.faults.cluster import CLIENT
+from rashomon.harness.crash_points import HeldCall
 from rashomon.harness.history.events import NEMESIS, Event
 from rashomon.harness.text import counted, list_first
 
@@ -66,6 +67,8 @@ class RecordedInjection:
     """The time at which a gradual fault, such as a rolling restart, had its last effect. None for other faults."""
     has_overall_evidence: bool = False
     """Whether `proof` and `detail` describe the effect over the fault's whole duration."""
+    held: HeldCall | None = field(default=None, kw_only=True)
+    """The call at which a replica was held, if a crash point triggered the fault."""
 
     @property
     def began(self) -> int:
@@ -188,6 +191,8 @@ def _complete_injection(injection: RecordedInjection, event: Event, time: int) -
     injection.proof, injection.detail, injection.measurements = _evidence(event)
     delay = event.get("after_ms")
     injection.trigger_delay_ms = delay if isinstance(delay, int | float) else None
+    if isinstance(held := event.get("held"), dict) and held.keys() == set(HeldCall._fields):
+        injection.held = HeldCall(**held)
     injection.lost_unsynced_data = _UNSYNCED in injection.detail
     if injection.proof != "failed":
         injection.applied_at = _applied_at(event, time)

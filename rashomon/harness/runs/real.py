@@ -36,6 +36,7 @@ from rashomon.harness.engine.monitor import (
 from rashomon.harness.engine.ordering import step_order
 from rashomon.harness.engine.phase_inputs import KnownDamage, PhaseControls, PhaseEnvironment
 from rashomon.harness.engine.phases import Phases, ProgressDisplay, show_phase
+from rashomon.harness.engine.point_triggers import PointStream
 from rashomon.harness.engine.request_steps import RequestStepPhases
 from rashomon.harness.engine.runtime import ThreadRuntime
 from rashomon.harness.engine.watched_triggers import triggered_streams
@@ -114,12 +115,14 @@ class RealRun:
         is_interactive = spec.interactive  # its faults are not known in advance
         skews_clocks = any(fault_traits(name).skews_clocks for name in spec.allowed_faults)
         system.expects_clock_faults = is_interactive or skews_clocks
-        system.expects_disk_faults = any(fault_traits(name).intercepts_disk_calls for name in spec.allowed_faults)
+        has_points = bool(spec.nemesis.point_streams)
+        has_disk_faults = any(fault_traits(name).intercepts_disk_calls for name in spec.allowed_faults)
+        system.expects_disk_faults = has_disk_faults or has_points
         system.interceptions = interceptions_of(spec, system.services(spec.replicas))
         allow_open_files(_max_open_files(spec.replicas, spec.clients.concurrency))
         cluster = self._create(spec.cluster, spec.replicas, system)
         if (disks := cluster.host.real_disks) is not None:
-            disks.async_io = AsyncIoLimits.of_faults(spec.allowed_faults, spec.loses_power)
+            disks.async_io = AsyncIoLimits.of_faults(spec.allowed_faults, spec.loses_power, has_points)
         if system.runs_scripts:
             cluster.scripts.interrupt = self.interrupt
         with cluster:
@@ -161,11 +164,18 @@ class RealRun:
         write_samples = partial(append_samples, self.directory / "statuses.jsonl")
         # In a flow, the statements of a health check would pass for the application's polls.
         sends_requests = not workload.runs_flows or bool(cluster.leader_role)
-        monitoring = monitor_replicas(cluster, history, write_samples, leaders=leaders, sends_requests=sends_requests)
+        death = threading.Event()
+        monitoring = monitor_replicas(cluster, history, write_samples, leaders=leaders, sends_requests=sends_requests, on_death=death.set)
         watch = ViolationWatch(spec, self.directory / "history.jsonl", self._violation_display(cluster))
         order = step_order(spec, cluster)
+        may_end_points = bool(spec.nemesis.point_streams) and spec.skip_idle_time and not spec.require
+
+        def is_work_done() -> bool:
+            return self._has_new_violation(watch) or any(stream.lacks_points() for stream in point_streams)
 
         def is_enough() -> bool:
+            if may_end_points and death.is_set():
+                return True
             if cluster.network.blocked_connections() or (spec.probes_client and phases.seconds["recovery"] is not None):
                 return True
             # The name of an anomaly can still change during the final reads. If the case expects a specific anomaly, a
@@ -178,9 +188,11 @@ class RealRun:
             PhaseEnvironment(
                 cluster, history, runtime, monitoring, leaders if follows_leader else None, self._is_traced
             ),
-            PhaseControls(order=order, is_enough=is_enough, known_damage=self._known_damage),
+            PhaseControls(order=order, is_enough=is_enough, known_damage=self._known_damage, is_work_done=is_work_done if may_end_points else None),
             self.progress,
         )
+        activity = phases.clients.activity
+        point_streams = [PointStream(stream, spec, cluster, history, activity) for stream in spec.nemesis.point_streams]
         setup = self._record.elapsed()
         observers, callers_observer = runtime.tasks(), runtime.tasks()
         try:
@@ -191,7 +203,7 @@ class RealRun:
                     observers.start("log times", sample_log_sizes(cluster, history, write_times))
                     if self._observe is not None:
                         callers_observer.start("observer", self._observe(cluster))
-                    phases.run(triggered_streams(spec, cluster, history))
+                    phases.run([*triggered_streams(spec, cluster, history), *(stream.run for stream in point_streams)])
             callers_observer.stop()  # the following probes are not part of the workload
             with suppress(NetworkError):  # the network has failed, and the run will be marked as tainted
                 if not system.is_embedded and (requests := cluster.max_requests()) is not None:
@@ -256,13 +268,15 @@ class RealRun:
             return self._make_phases
         if workload.runs_flows:
             return FlowPhases
-        if self.spec.skip_idle_time and self.spec.scenario is None and not self.spec.require and leaders is not None:
-            # A violation that the search already knows could keep the run from reaching a worse one.
-            may_be_known = self._known_damage is not None and self._known_damage.has_violation
-            return partial(
-                PhasesWithoutIdleTime, leaders=leaders, has_violation=lambda: watch.found.is_set() and not may_be_known
-            )
+        keeps_schedule = self.spec.scenario is not None or self.spec.require or self.spec.nemesis.point_streams
+        if self.spec.skip_idle_time and not keeps_schedule and leaders is not None:
+            return partial(PhasesWithoutIdleTime, leaders=leaders, has_violation=partial(self._has_new_violation, watch))
         return Phases
+
+    def _has_new_violation(self, watch: ViolationWatch) -> bool:
+        # A violation that the search already knows could keep the run from reaching a worse one.
+        may_be_known = self._known_damage is not None and self._known_damage.has_violation
+        return watch.found.is_set() and not may_be_known
 
     def _probe_client(
         self, cluster: RealCluster, system: System, phases: Phases, watch: ViolationWatch

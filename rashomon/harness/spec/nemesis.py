@@ -81,3 +81,8 @@ class NemesisSpec(Spec):
         "never introduces other faults, because the protocol may not promise to tolerate them. If empty, only the run's own "
         "faults are allowed.",
     )
+
+    @property
+    def point_streams(self) -> list[FaultStream]:
+        """The streams that are triggered at crash points. A valid run has at most one."""
+        return [stream for stream in self.streams if stream.trigger is not None and stream.trigger.call]

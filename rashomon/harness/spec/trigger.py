@@ -6,17 +6,22 @@ Each kind of event has a class with its keys. A campaign writes them in one mapp
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Any, Literal
+from typing import Annotated, Any, Literal
 
-from pydantic import Field, SerializerFunctionWrapHandler, model_serializer, model_validator
+from pydantic import Field, SerializerFunctionWrapHandler, field_validator, model_serializer, model_validator
 from pydantic_core import PydanticCustomError
 
+from rashomon.harness.crash_points import ANY, CALLS, MAX_POINTS
 from rashomon.harness.spec.base import Spec
 
 TriggerEvent = Literal["send", "deliver", "append", "any"]
 _REAL_TRIGGER_KEYS = {"log", "file", "is_", "of"}
 _OPTIONAL_SIMULATED_KEYS = ("leader_event", "per_replica", "rarity", "after_replies")
 _STEP_KEYS = {"step", "from_", "to", "message"}
+_CALL_KEYS = ("call", "postponed")
+_HOLD_MS = 200.0
+MAX_CALL_PATTERNS = 100
+_Point = Annotated[str, Field(max_length=500)]
 
 
 class _LogEvent(Spec):
@@ -55,6 +60,34 @@ class _FileEvent(Spec):
             return (
                 f"file {self.file!r}: only the replica's directory is watched: name a file in it, such as `data/*.dump`"
             )
+        return ""
+
+
+class _CallEvent(Spec):
+    """A real replica reaches a crash point."""
+
+    call: list[_Point] = Field(
+        default=[],
+        max_length=MAX_CALL_PATTERNS,
+        description="Inject a `kill` or `pause` just before a call that changes a file. The value is `any`, the first words "
+        "of a crash point, such as `rename` or `sync *.wal`, or a list of such patterns. The matching points take turns. "
+        "Needs a local cluster on Linux on x86-64.",
+    )
+    postponed: list[_Point] = Field(
+        default=[],
+        max_length=MAX_POINTS,
+        description="With `call`, the full names of the points to try last. `rashomon explore` lists those of earlier runs.",
+    )
+
+    @field_validator(*_CALL_KEYS, mode="before")
+    @classmethod
+    def _as_list(cls, value: Any) -> Any:
+        return [value] if isinstance(value, str) else value
+
+    def _call_problem(self) -> str:
+        for pattern in self.call:
+            if pattern != ANY and pattern.strip().partition(" ")[0] not in (*CALLS, "*"):
+                return f"call {pattern!r}: write `{ANY}`, or begin with one of {', '.join(CALLS)}, as in `sync *.wal`"
         return ""
 
 
@@ -97,16 +130,17 @@ class _ProtocolEvent(Spec):
     )
 
 
-class Trigger(_ProtocolEvent, _StepEvent, _FileEvent, _LogEvent):
+class Trigger(_ProtocolEvent, _StepEvent, _CallEvent, _FileEvent, _LogEvent):
     """An event on a replica that causes a fault to be injected.
 
     On a local cluster, the trigger event is a line in the replica's log (`log`), a change to one of its files (`file`),
-    or a step of a client's request (`step`). On a simulated cluster, it is a message or a journal record (`event` and `kind`).
+    a crash point (`call`), or a step of a client's request (`step`). On a simulated cluster, it is a message or a journal
+    record (`event` and `kind`).
     """
 
     of: Literal["any", "leader"] = Field(
         default="any",
-        description="Which replicas can trigger the fault through `log` or `file`: `any` replica, or only the `leader`.",
+        description="Which replicas can trigger the fault through `log`, `file` or `call`: `any` replica, or only the `leader`.",
     )
     share: float = Field(
         default=1.0,
@@ -119,7 +153,8 @@ class Trigger(_ProtocolEvent, _StepEvent, _FileEvent, _LogEvent):
         ge=0.001,
         le=60_000,
         description="The delay between the trigger event and the injection, in milliseconds. By default, the fault is "
-        "injected immediately.",
+        "injected immediately. With `call`, the default is 200: the replica's files are frozen for that time, while it "
+        "can still respond. A replica that is recovering is not kept waiting.",
     )
     cooldown_seconds: float = Field(
         default=0.0,
@@ -160,7 +195,12 @@ class Trigger(_ProtocolEvent, _StepEvent, _FileEvent, _LogEvent):
 
     @property
     def watches_real_replicas(self) -> bool:
-        return bool(self.log or self.file or self.step)
+        return bool(self.log or self.file or self.step or self.call)
+
+    @model_validator(mode="before")
+    @classmethod
+    def _hold_by_default(cls, keys: Any) -> Any:
+        return {"after_ms": _HOLD_MS, **keys} if isinstance(keys, dict) and keys.get("call") else keys
 
     @model_validator(mode="after")
     def _check_event(self) -> Trigger:
@@ -170,8 +210,12 @@ class Trigger(_ProtocolEvent, _StepEvent, _FileEvent, _LogEvent):
             problem = f"a trigger with `step` cannot have `{others[0].rstrip('_')}`: remove it" if others else ""
         elif given & _STEP_KEYS:
             problem = "`from`, `to` and `message` describe a step of a request: add `step: request` or `step: response`"
-        elif self.log and self.file:
-            problem = "a trigger cannot have both `log` and `file`: keep one, or write two faults"
+        elif len(events := [key for key in ("log", "file", "call") if getattr(self, key)]) > 1:
+            problem = f"a trigger cannot have both `{events[0]}` and `{events[1]}`: keep one, or write two faults"
+        elif given.intersection(_CALL_KEYS) and not self.call:
+            problem = f"the trigger names no crash point: set `call` to `{ANY}`, or to a pattern such as `sync *.wal`"
+        elif self.call and self.hits != "replica":
+            problem = "a fault at a crash point always hits the replica that has reached it: remove `hits`"
         elif self.is_ and not self.file:
             problem = 'the key `is` describes a change to a file: name the file, as in `file: "*.dump"`'
         elif not self.watches_real_replicas:
@@ -183,7 +227,7 @@ class Trigger(_ProtocolEvent, _StepEvent, _FileEvent, _LogEvent):
         elif simulated := [key for key in _OPTIONAL_SIMULATED_KEYS if getattr(self, key)]:
             problem = f"`{simulated[0]}` applies only to simulated replicas: remove it"
         else:
-            problem = self._log_problem() or self._file_problem()
+            problem = self._log_problem() or self._file_problem() or self._call_problem()
         if problem:
             raise PydanticCustomError("problem", "{sentence}", {"sentence": problem})
         return self
@@ -196,5 +240,5 @@ class Trigger(_ProtocolEvent, _StepEvent, _FileEvent, _LogEvent):
         if self.step:
             return {key.rstrip("_"): value for key, value in serialize(self).items() if key in {*_STEP_KEYS, "from"}}
         unused = {*_STEP_KEYS, "from"} | ({"event", "kind"} if self.watches_real_replicas else _REAL_TRIGGER_KEYS)
-        unused = unused | {key for key in _OPTIONAL_SIMULATED_KEYS if not getattr(self, key)}
+        unused = unused | {key for key in (*_OPTIONAL_SIMULATED_KEYS, *_CALL_KEYS) if not getattr(self, key)}
         return {key.rstrip("_"): value for key, value in serialize(self).items() if key not in unused}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from enum import Flag, auto
 from typing import Any
 
@@ -19,6 +19,10 @@ class Interception(Flag):
     """Writes and syncs are traced, so that unsynced data can be discarded."""
     FILES = auto()
     """Files can be damaged while the container is down."""
+    POINTS = auto()
+    """Each call that changes a file can be held. Needs `DISK_CALLS`."""
+    DEFERRED_SIGNALS = auto()
+    """Signals do not interrupt a held call. That rules out pauses, and the held sleeps of clock faults."""
     OPTIONAL = auto()
     """No fault is known to need the interception, so a container that does not allow it runs without it."""
 
@@ -44,9 +48,32 @@ def interceptions_of(spec: RunSpec, services: ServiceMap) -> dict[str, Intercept
             named = (target,) if target in everything else services.resolve(target.rpartition(" of ")[2])
             for name in everything if hits_any or not target else named or spec.replica_names:
                 needs[name] = needs.get(name, need) | need
+    watched = watched_for_points(spec, services)
+    for name in watched:
+        is_optional = name not in spec.replica_names and len(watched) == len(everything)
+        needs[name] = needs.get(name, Interception.OPTIONAL if is_optional else Interception(0)) | _for_points(spec)
     if spec.interactive:
         needs = {name: needs[name] | Interception.CLOCKS if name in needs else BY_HAND for name in everything}
     return needs
+
+
+def watched_for_points(spec: RunSpec, services: ServiceMap) -> Sequence[str]:
+    """Return the replicas and other containers whose crash points can trigger a fault of the run."""
+    everything = (*spec.replica_names, *services.others)
+    choices = [choice for stream in spec.nemesis.point_streams for choice in stream.choices]
+    targets = {choice.options["target"] for choice in choices if "target" in choice.stated}
+    for target in targets - {"all"}:
+        return (target,) if target in everything else services.resolve(target)
+    if targets:
+        return spec.replica_names
+    return everything if choices else ()
+
+
+def _for_points(spec: RunSpec) -> Interception:
+    need = Interception.POINTS | Interception.DISK_CALLS
+    all_traits = map(fault_traits, spec.allowed_faults)
+    needs_signals = spec.interactive or any(traits.skews_clocks or traits.category == "pause" for traits in all_traits)
+    return need if needs_signals else need | Interception.DEFERRED_SIGNALS
 
 
 def interception_for(fault: str, options: Mapping[str, Any]) -> Interception:

@@ -176,7 +176,7 @@ def describe_trial(trial: Trial) -> str:
         return f"{case.case}, again with the full wait for missing data {size}"
     if trial.purpose in ("regression", "recheck"):
         return f"{case.case}, which showed {trial.words} before {size}"
-    if trial.purpose in ("control", "isolation"):
+    if trial.purpose in ("control", "isolation", "point isolation"):
         faults = "without faults" if trial.purpose == "control" else f"with {case.nemesis.name}"
         return f"finding {trial.number + 1} again, {faults} {size}"
     if trial.purpose == "repetition":

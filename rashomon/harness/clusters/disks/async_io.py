@@ -23,9 +23,10 @@ class AsyncIoLimits(NamedTuple):
     """The faults that need the call server, which disables io_uring."""
 
     @classmethod
-    def of_faults(cls, faults: Collection[str], loses_power: bool) -> AsyncIoLimits:
+    def of_faults(cls, faults: Collection[str], loses_power: bool, has_points: bool = False) -> AsyncIoLimits:
         tracing = [name for name in sorted(faults) if fault_traits(name).needs_sync_tracing]
         intercepting = [name for name in sorted(faults) if fault_traits(name).intercepts_disk_calls]
+        intercepting += ["call"] if has_points else []
         return cls(["power: true", *tracing] if loses_power else tracing, intercepting)
 
     def hint(self, replica: str, last_calls: bytes, server: CallServers | None) -> str:

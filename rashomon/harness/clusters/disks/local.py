@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import errno
 import math
+import os
 import threading
 from collections import Counter
 from collections.abc import Collection, Sequence
@@ -17,6 +19,7 @@ from rashomon.harness.clusters import power
 from rashomon.harness.clusters.call_connection import CallServers
 from rashomon.harness.clusters.disks.async_io import AsyncIoLimits
 from rashomon.harness.clusters.disks.files import LocalFiles, ReplicaFiles
+from rashomon.harness.clusters.disks.points import WatchedPoints
 from rashomon.harness.systems.death import Death
 from rashomon.harness.systems.redact import redact
 from rashomon.harness.text import list_first
@@ -56,6 +59,7 @@ class LocalDisks:
         self._startup_files: set[str] = set()
         """The files that lost data in a power loss and were last written before the workload began, such as `n1/id`."""
         self._disks: dict[str, _ReplicaDisk] = {}
+        self._points: WatchedPoints | None = None
         self._requesting = threading.Lock()
         self._kept: dict[str, str] = {}
         """For each file that could not be rolled back, the reason why. The keys look like `n1/data/log`."""
@@ -96,6 +100,8 @@ class LocalDisks:
             return death._replace(by_fault=True, circumstance="during a disk fault")
         if disk.calls.errors > disk.calls_at_start.errors:
             return death._replace(doubt="it may have reacted late to an injected disk error")
+        if self._points and os.strerror(errno.EINTR).lower() in death.reason.lower():
+            return death._replace(doubt="while crash points are watched, a signal can interrupt a call on a file")
         return death
 
     def hint_for_exit(self, replica: str) -> str:
@@ -130,6 +136,25 @@ class LocalDisks:
         with self._requesting:
             state, counts = self.server.request("disk", replica=replica, settings=settings)
             self._disks[replica].calls = DiskCalls(DiskState(**state), **counts)
+
+    # Crash points
+
+    def watch_points(self, replicas: Sequence[str]) -> WatchedPoints:
+        """Begin to count the crash points of the replicas whose files can be reached. Raises `ClusterError` if none can."""
+        location_by_replica = {}
+        problems = []
+        for replica in filter(self._disks.__contains__, replicas):
+            try:
+                location_by_replica[replica] = self._disks[replica].files.location()
+            except ClusterError as error:
+                problems.append(str(error))
+        if self.server is None or not location_by_replica:
+            raise ClusterError(problems[0] if problems else "the replicas were started without intercepting their calls")
+        self._points = WatchedPoints(self.server, location_by_replica)
+        return self._points
+
+    def is_holding(self) -> bool:
+        return self._points is not None and bool(self._points.held())
 
     # Lost data
 

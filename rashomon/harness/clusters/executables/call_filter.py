@@ -1,6 +1,6 @@
 """Installs the seccomp filter of the call server, sends the filter's listener to the server, and executes a command.
 
-    python call_filter.py SOCKET_DESCRIPTOR REPLICA FILTER_IN_HEX COMMAND...
+    python call_filter.py SOCKET_DESCRIPTOR REPLICA FILTER_IN_HEX FILTER_FLAGS COMMAND...
 
 The exit code is EBUSY if an inherited filter has a listener already.
 This file runs as a script on x86-64, and imports only the standard library.
@@ -18,17 +18,17 @@ import socket
 import struct
 import sys
 
-_SYS_SECCOMP, _SET_MODE_FILTER, _FLAG_NEW_LISTENER = 317, 1, 8
+_SYS_SECCOMP, _SET_MODE_FILTER = 317, 1
 _PR_SET_NO_NEW_PRIVS = 38
 _INSTRUCTION_SIZE = 8
 
 
-def install(program: bytes) -> int:
+def install(program: bytes, flags: int) -> int:
     """Install a filter, and return its listener."""
     libc = ctypes.CDLL(None, use_errno=True)
     instructions = ctypes.create_string_buffer(program)
     sock_fprog = struct.pack("HP", len(program) // _INSTRUCTION_SIZE, ctypes.addressof(instructions))
-    arguments = (_SYS_SECCOMP, _SET_MODE_FILTER, _FLAG_NEW_LISTENER, sock_fprog)
+    arguments = (_SYS_SECCOMP, _SET_MODE_FILTER, flags, sock_fprog)
     listener: int = libc.syscall(*arguments)
     if listener < 0:  # an ordinary user has to give up setuid programs first
         libc.prctl(_PR_SET_NO_NEW_PRIVS, *map(ctypes.c_ulong, (1, 0, 0, 0)))
@@ -41,11 +41,11 @@ def install(program: bytes) -> int:
 
 
 def main() -> None:
-    descriptor, replica, program, *command = sys.argv[1:]
+    descriptor, replica, program, flags, *command = sys.argv[1:]
     request = json.dumps({"request": "started", "replica": replica, "pid": os.getpid()}).encode()
     with socket.socket(fileno=int(descriptor)) as server:
         # Until the server has the listener, any call that the filter selects would block forever.
-        listener = array.array("i", [install(bytes.fromhex(program))])
+        listener = array.array("i", [install(bytes.fromhex(program), int(flags))])
         server.sendmsg([request], [(socket.SOL_SOCKET, socket.SCM_RIGHTS, listener)])
     for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores them, and the command would inherit that
         signal.signal(number, signal.SIG_DFL)

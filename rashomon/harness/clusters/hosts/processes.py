@@ -22,6 +22,7 @@ from rashomon.harness.clusters.hosts.host import Host, LogTimes
 from rashomon.harness.clusters.hosts.script_process import ScriptProcess
 from rashomon.harness.clusters.shifted_clocks import ShiftedClocks, why_no_clock_shifts
 from rashomon.harness.systems.death import last_output_of
+from rashomon.harness.systems.interception import Interception
 from rashomon.harness.systems.redact import copy_redacted, redact
 from rashomon.harness.systems.system import Place, Programs, System
 
@@ -87,7 +88,14 @@ class Processes(Host):
         """Start the call server if the run may have faults that need it."""
         clocks = system.has_program_clocks and system.expects_clock_faults and not why_no_clock_shifts()
         if clocks or system.expects_disk_faults:
-            self._server = CallConnection(self._spawn_call_server, clocks=clocks, disks=system.expects_disk_faults)
+            needs = system.interceptions.values()
+            self._server = CallConnection(
+                self._spawn_call_server,
+                clocks=clocks,
+                disks=system.expects_disk_faults,
+                points=any(Interception.POINTS in need for need in needs),
+                defers_signals=any(Interception.DEFERRED_SIGNALS in need for need in needs),
+            )
             self._clocks = ShiftedClocks(self._server) if clocks else None
             self._disks.server = self._server if system.expects_disk_faults else None
 

@@ -24,7 +24,7 @@ from typing import Any
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.real_disks import FileDamage
-from rashomon.harness.clusters.call_connection import CallConnection
+from rashomon.harness.clusters.call_connection import NEW_LISTENER, CallConnection
 from rashomon.harness.clusters.disks.damage import damage_one_of
 from rashomon.harness.clusters.executables.inside import STRACE
 from rashomon.harness.clusters.interception import launcher
@@ -55,9 +55,9 @@ _WAIT_SECONDS = 30.0
 class Interceptor:
     """Intercepts the system calls of one service. `strace` is the path of that program, or empty if nothing is traced."""
 
-    def __init__(self, name: str, clocks: bool, disks: bool, strace: str) -> None:
+    def __init__(self, name: str, strace: str, **server_options: bool) -> None:
         self._name, self._strace = name, strace
-        self._server = CallConnection(_spawn_call_server, clocks=clocks, disks=disks) if clocks or disks else None
+        self._server = CallConnection(_spawn_call_server, **server_options) if any(server_options.values()) else None
         self._volumes: list[MountedVolume] = []
         self._tracer: subprocess.Popen[bytes] | None = None
         self._traces_starts = False
@@ -154,7 +154,8 @@ class Interceptor:
         seccomp_filter = self._server.filter if self._server else b""
         if self._strace:
             seccomp_filter = launcher.without_asynchronous_io(seccomp_filter)
-        connection.send(launcher.instructions(seccomp_filter, paths))
+        flags = self._server.filter_flags if self._server else NEW_LISTENER
+        connection.send(launcher.instructions(seccomp_filter, paths, flags))
         if seccomp_filter:
             error, listeners, _, _ = socket.recv_fds(connection, 1, 1)
             if not listeners:

@@ -17,6 +17,8 @@ import socket
 import struct
 from collections.abc import Sequence
 
+from rashomon.harness.clusters.call_connection import NEW_LISTENER
+
 PATH = "/.rashomon-launcher"
 """Where the launcher is mounted in a service."""
 ADDRESS = b"\0rashomon-launcher"
@@ -65,7 +67,7 @@ b89d000000           |     mov eax, 157                # prctl
 498d442410           |     lea rax, [r12+16]
 4989442408           |     mov [r12+8], rax            # completes the struct sock_fprog
 bf01000000           |     mov edi, 1                  # SECCOMP_SET_MODE_FILTER
-be08000000           |     mov esi, 8                  # SECCOMP_FILTER_FLAG_NEW_LISTENER
+418b742404           |     mov esi, [r12+4]            # the flags
 4c89e2               |     mov rdx, r12
 b83d010000           |     mov eax, 317                # seccomp
 0f05                 |     syscall
@@ -152,7 +154,7 @@ def without_asynchronous_io(seccomp_filter: bytes) -> bytes:
     return b"".join(_BPF_INSTRUCTION.pack(*test) for test in tests) + (seccomp_filter or allow)
 
 
-def instructions(seccomp_filter: bytes, paths: Sequence[bytes]) -> bytes:
+def instructions(seccomp_filter: bytes, paths: Sequence[bytes], flags: int = NEW_LISTENER) -> bytes:
     """Return the packet that lets the launcher continue. It executes the first of `paths` that can be executed."""
-    header = struct.pack("<H14x", len(seccomp_filter) // _BPF_INSTRUCTION.size)
+    header = struct.pack("<H2xI8x", len(seccomp_filter) // _BPF_INSTRUCTION.size, flags)
     return header + seccomp_filter + b"\0".join(paths) + b"\0\0"

@@ -13,6 +13,9 @@ The modules:
     races            the runs that search the flows of an application
     steps            the runs that try every step of an application's request
     step_search      tries those runs, and isolates the step behind each finding
+    point_runs       the runs that crash replicas at their crash points
+    point_search     tries those runs, and isolates the points behind each finding
+    point_suspects   the points that the timing of a finding suggests
     trigger_events   patterns of log lines and file changes, learned while replicas run
     reduce           smaller versions of a run
     trials           a requested run, and its outcome

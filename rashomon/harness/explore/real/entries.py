@@ -38,6 +38,15 @@ def has_steps(entry: Entry) -> bool:
     )
 
 
+def points_of(item: FaultItem) -> list[str]:
+    """Return the patterns of the crash points that trigger a fault. A `mix` is left out."""
+    return [] if "mix" in item else list(split_named(item)[1].get("trigger", {}).get("call", ()))
+
+
+def points_in(entry: Entry) -> list[str]:
+    return [point for item in faults_of(entry) for point in points_of(item)]
+
+
 def with_faults(entry: Entry, name: str, faults: list[FaultItem]) -> Entry:
     return {**entry, "faults": {name: faults} if faults else "none"}
 

@@ -7,6 +7,7 @@ from statistics import median
 from typing import NamedTuple
 
 from rashomon.harness.explore.exploration import ExplorationBudget
+from rashomon.harness.explore.real.entries import points_in
 from rashomon.harness.explore.real.search import RUNS_BEFORE_TRIGGER, Search
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.subject import Entry, load_entry
@@ -27,7 +28,7 @@ class FirstPassEstimate(NamedTuple):
 
 def expected_seconds(entry: Entry) -> float:
     """Return how long the clients of a run work, if the system reacts quickly."""
-    if not entry.get("skip_idle_time"):
+    if not entry.get("skip_idle_time") or points_in(entry):
         return float(entry["duration_seconds"])
     (case,) = load_entry(entry)
     injections = sum(len(stream.at_seconds or ()) for stream in case.nemesis.streams)

@@ -18,6 +18,8 @@ from rashomon.harness.explore.real.entries import is_value_test
 from rashomon.harness.explore.real.estimate import expected_seconds
 from rashomon.harness.explore.real.load import is_overwhelmed
 from rashomon.harness.explore.real.races import flow_findings, unfinished_flow, unfinished_recording
+from rashomon.harness.explore.real.point_suspects import suspects_of
+from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.explore.real.state import RunCoverage
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.real.values import learn_acceptance
@@ -58,6 +60,9 @@ def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence
         coverage=measure_coverage(case, result.injections, []) if result.verdict == "valid" else None,
     )
     history = SavedHistory(result.directory / "history.jsonl")
+    if case.nemesis.point_streams:
+        suspects = {item.finding: suspects_of(result.findings[item.finding], result.injections) for item in damage}
+        outcome = replace(outcome, points=PointCoverage.in_history(history), suspects=suspects)
     if trial.purpose != "flow" and not case.has_request_steps:  # other runs have only an estimated duration
         overhead = (result.seconds.total or 0.0) - expected_seconds(trial.entry)
         outcome = replace(outcome, overhead_seconds=round(max(0.0, overhead), 1))

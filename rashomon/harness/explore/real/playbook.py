@@ -54,6 +54,19 @@ class Reaction(NamedTuple):
     """Whether the run has a single replica, so that no peer can mask lost data."""
 
 
+class PointRun(NamedTuple):
+    """A run whose fault is triggered at crash points."""
+
+    fault: str
+    options: Mapping[str, Any]
+    weight: float
+    """The share of the time that such runs get, relative to the others."""
+    is_alone: bool = False
+    outage: Mapping[str, Any] | None = None
+    """The options with which the fault also keeps the leader down, so that it has to catch up as a follower."""
+
+
+POINT_RUNS = {name: PointRun(**fields) for name, fields in _PLAYBOOK["point_runs"].items()}
 SHAPES = {
     name: FaultPattern(**fields) if "faults" in fields else FaultPattern(fields)
     for name, fields in _PLAYBOOK["shapes"].items()

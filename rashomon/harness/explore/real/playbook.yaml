@@ -157,3 +157,18 @@ reactions:
     - {words: isolated, fault: partition, options: {shape: isolate, for_seconds: 5}, keeps_faults: true}
     - *pause
     - *kill-all
+
+# The runs that crash replicas at every crash point in turn. The keys are the fields of `PointRun`. Other replicas can repair
+# and hide damage, so most of these runs leave none running.
+point_runs:
+  the only replica crashes at each point:
+    {fault: kill, options: {target: all, power: false, for_seconds: 0.05}, is_alone: true, weight: 3}
+  one replica crashes at each point:
+    fault: kill
+    options: {power: false, for_seconds: 0.05}
+    outage: {power: false, first_seconds: 1, every_seconds: 10, for_seconds: 5}
+    weight: 2
+  all crash at each point:
+    {fault: kill, options: {target: all, power: false, for_seconds: 0.05}, weight: 2}
+  all lose power at each point:
+    {fault: kill, options: {target: all, power: true, for_seconds: 0.05}, weight: 1}

@@ -12,15 +12,18 @@ Each run has one of these purposes, in order of priority:
 - `first try`: runs a workload that the campaign does not name, without faults, to see whether the client supports it.
   Only the opening runs, which have the first workload, precede it.
 - `values`: learns which kinds of value the healthy cluster accepts. It has no verdict, and does not count as a run.
+- `points`: crashes replicas at their crash points, for a share of the time (`point_search.py`).
 - `repetition`: repeats a new finding with another seed, to measure in how many of `REPETITIONS` runs it occurs.
 - `reduction`: tries a smaller version of a finding, in every second run. The version is kept if it reproduces the
   finding as often.
 - `moment`: injects a fault at a trigger event, in every second remaining run. File events and log events take turns.
-  Within each kind, the least tried events come first, then replaced files, then the rarest events.
+  Within each kind, the least tried events come first, then replaced files, then the rarest events. File events are
+  used only in a system without crash points.
 - `shape`: injects the next fault pattern of the plan.
 
-The first pass lasts until every fault pattern has been tried. It has no repetitions or reductions, and only one
-`moment`. A pattern whose run had no verdict, or missed its chance to see a stale read, is repeated once.
+The first pass lasts until every fault pattern has been tried. It has no repetitions or reductions, except at crash
+points. In a system without those, it has one `moment`. A pattern whose run had no verdict, or missed its chance to see a
+stale read, is repeated once.
 """
 
 from __future__ import annotations
@@ -43,6 +46,7 @@ from rashomon.harness.explore.real.findings import (
 )
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import REACTIONS
+from rashomon.harness.explore.real.point_search import PointSearch
 from rashomon.harness.explore.real.races import RaceSearch
 from rashomon.harness.explore.real.rechecks import Rechecks
 from rashomon.harness.explore.real.reduce import smaller_versions, with_fewer_clients
@@ -88,7 +92,8 @@ class Search:
                 if finding.guarantee == READS_CURRENT:  # it ended its pattern, which may still reveal a loss
                     state.shapes_with_findings.clear()
         self.races = RaceSearch(subjects, state)
-        self._targeted: list[TargetedSearch] = [Rechecks(state), self.races, StepSearch(self.plans, state)]
+        self.points = PointSearch(self.plans, state)
+        self._targeted: list[TargetedSearch] = [Rechecks(state), self.races, StepSearch(self.plans, state), self.points]
 
     @classmethod
     def is_finished(cls, subjects: Sequence[Subject], state: SearchState) -> bool:
@@ -124,10 +129,12 @@ class Search:
         value_tests = (trial for trial in self.value_tests() if trial not in running)
         if trial := next(chain(self.first_tries(), value_tests), None):
             return trial
+        if trial := self.points.due_trial():
+            return trial
         busy_events = {trial.number for trial in running if trial.purpose == "moment"}
         triggered = (trial for trial in self._triggered_trials() if trial.number not in busy_events)
         if first_pass:
-            is_trigger_due = len(searches) >= RUNS_BEFORE_TRIGGER and "moment" not in searches
+            is_trigger_due = len(searches) >= RUNS_BEFORE_TRIGGER and {"moment", "points"}.isdisjoint(purposes)
             return next(triggered, first_pass[0]) if is_trigger_due else first_pass[0]
         findings = [(number, self.state.findings[number]) for number in self.state.worst_first()]
         for number, finding in findings:
@@ -178,10 +185,11 @@ class Search:
         if repeated is not None:
             state.runs[-1].set_aside = None  # the doubt stands until the run has been repeated
             self.confirmations.append(replace(trial, entry=repeated, confirms=len(state.runs) - 1))
-        elif outcome.verdict != "failed" or trial.purpose in ("shape", "moment", "regression"):
+        elif outcome.verdict != "failed" or trial.purpose in ("shape", "moment", "points", "regression"):
             self._count(trial, outcome)  # otherwise the run says nothing about the workload or finding, and is repeated
         if trial.purpose != "flow" and add_findings(state, trial, outcome):
             self.confirmations.append(Trial("confirmation", trial.subject, trial.entry))
+        self.points.begin_isolations(trial, outcome)
 
     def _count(self, trial: Trial, outcome: RunOutcome) -> None:
         """Count a run toward its purpose."""
@@ -324,9 +332,12 @@ class Search:
             # Replaced files come first, because replacing a file usually marks a state transition with several steps.
             return tried[_event_kind(event)], event.tried, event.trigger.get("is") != "replaced", event.count
 
+        with_points = {number for number in range(len(self.plans)) if self.points.has_points(number)}
         for number in sorted(range(len(events)), key=order):
             event = events[number]
             if is_from_harness(*event.trigger.values()):  # an earlier version may have saved it
+                continue
+            if _event_kind(event) == "file" and event.subject in with_points:
                 continue
             may_occur = event.keeps_faults or _event_kind(event) == "file"  # without faults few lines are logged
             reactions = REACTIONS[_event_kind(event)] if may_occur and event.count >= _MIN_SIGHTINGS else ()

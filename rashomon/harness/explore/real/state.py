@@ -10,6 +10,9 @@ from pydantic import BaseModel, Field
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.checkers.guarantees import LOSSES, guarantee_of, severity_rank
 from rashomon.harness.checkers.result import Verdict
+from rashomon.harness.crash_points import HeldCall
+from rashomon.harness.explore.real.entries import points_in
+from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.explore.real.subject import Entry
 from rashomon.harness.explore.real.values import Acceptance
 from rashomon.harness.history.flow_trials import PairProgress
@@ -21,10 +24,13 @@ from rashomon.harness.workloads.value_kinds import ValueKind
 
 REPETITIONS = 4
 _MAX_CHANCE_OF_LUCK = 0.05
+_MAX_NAMED_POINTS = 3
 
 Purpose = Literal[
     "shape",
     "moment",
+    "points",
+    "point isolation",
     "flow",
     "step",
     "control",
@@ -143,6 +149,29 @@ class StepIsolation(BaseModel):
         return "a run without faults did not show it" if self.is_confirmed else f"could not isolate the step{reason}"
 
 
+class PointProgress(BaseModel):
+    """What one kind of run at crash points has achieved so far (see `point_search.py`)."""
+
+    seconds: float = Field(default=0.0, ge=0, le=1e9)
+    coverage: PointCoverage = PointCoverage()
+    has_new_points: bool = True
+    """Whether the latest run has tried a point for the first time."""
+    is_over: bool = False
+    """Whether such runs have no points, or only repeat a finding."""
+
+
+class PointIsolation(BaseModel):
+    """The progress of isolating the crash points that cause a finding."""
+
+    suspects: list[list[HeldCall]]
+    """The result of `suspects_of` for the latest run that showed the finding."""
+    has_tried_timer: bool = False
+    misses: int = Field(default=0, ge=0)
+    """The number of runs since then."""
+    crashes: list[HeldCall] = []
+    """One crash for each point of the smallest run that has shown the finding again."""
+
+
 class RealFinding(BaseModel):
     """A violation that was found on real replicas, with the progress of reproducing and reducing it."""
 
@@ -162,6 +191,8 @@ class RealFinding(BaseModel):
     """Set only by earlier versions: the name of the run that showed the finding, if `best` is a guess that has not."""
     isolation: StepIsolation | None = None
     """None unless a run with steps discovered the finding."""
+    points: PointIsolation | None = None
+    """None unless a run at crash points discovered the finding."""
     accompanying: list[str] = []
     """The other anomalies of the runs that showed the finding."""
     before_faults: list[str] = []
@@ -197,8 +228,15 @@ class RealFinding(BaseModel):
         """Make another run the one that is repeated and reduced."""
         self.best = Version(entry=entry)
         self.smaller = None
+        self.points = None
         self.changes = []
         self.refused = []
+
+    @property
+    def confirmed_crashes(self) -> list[HeldCall]:
+        """The few crashes that have sufficed to show the finding again, although kills on a timer did not."""
+        is_isolated = 0 < len(points_in(self.best.entry)) <= _MAX_NAMED_POINTS
+        return self.points.crashes if self.points and is_isolated else []
 
     @property
     def main_anomalies(self) -> list[str]:
@@ -219,6 +257,8 @@ class RealFinding(BaseModel):
         """A phrase that says how often the finding has recurred, and whether its step is known."""
         showed, tried = len(self.best.showed), self.best.tried
         phrase = f"reproduced in {showed} of {counted(tried, 'run')}" if tried else "not repeated yet"
+        if self.points and points_in(self.best.entry) and not self.confirmed_crashes:
+            return f"{phrase}; its crash point has not been isolated"
         return f"{phrase}; {self.isolation}" if self.isolation else phrase
 
     @property
@@ -287,6 +327,8 @@ class SearchState(BaseModel):
     """By the index of the system."""
     step_runs: list[str] = []
     """The finished runs of `steps.py`, with keys as in `shapes_with_findings`."""
+    point_runs: dict[str, PointProgress] = {}
+    """The runs of `point_runs.py`, with keys as in `shapes_with_findings`."""
     flow_runs: list[str] = []
     """The runs of `races.py` that had a verdict, oldest first, with keys as in `shapes_with_findings`."""
     unfinished_recordings: dict[str, dict[str, PairProgress]] = {}

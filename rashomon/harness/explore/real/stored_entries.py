@@ -13,6 +13,7 @@ from typing import Any
 from rashomon.harness.explore.real.entries import WITHOUT_MODEL, faults_of, has_steps, is_value_test, with_faults
 from rashomon.harness.explore.real.plan import KEY_OPTIONS, VALUE_OPTIONS
 from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS, OPTIONAL_SHAPES
+from rashomon.harness.explore.real.point_runs import MANY_SINGLE_WRITES
 from rashomon.harness.explore.real.subject import (
     SINGLE_WRITE,
     Entry,
@@ -124,6 +125,8 @@ def _workload(saved: Any, subject: Subject) -> Any:
     closest = next((choice for choice in matching if options == _plain({**chosen, **choice})), (matching or stated)[0])
     added = subject.added_options(name, closest)
     chosen = {key: value for key, value in chosen.items() if key not in _ADDED_OPTIONS or key in added}
+    if added and options.get(SINGLE_WRITE) == MANY_SINGLE_WRITES:
+        chosen[SINGLE_WRITE] = MANY_SINGLE_WRITES
     if not KEY_OPTIONS.isdisjoint(closest):
         chosen.pop("mixed_keys", None)
     return named(name, {**chosen, **closest})

@@ -8,6 +8,8 @@ from typing import Any, Literal, NamedTuple, Protocol
 
 from rashomon.harness.checkers.guarantees import MISSING_DELETE, MISSING_WRITE
 from rashomon.harness.checkers.result import Verdict
+from rashomon.harness.explore.real.point_suspects import Suspects
+from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.explore.real.state import Purpose, RunCoverage
 from rashomon.harness.explore.real.subject import Entry
 from rashomon.harness.explore.real.trigger_events import TriggerKey
@@ -54,7 +56,7 @@ class Trial:
     @property
     def examines_finding(self) -> bool:
         """Whether the run is a version of the known finding with the index `number`."""
-        return self.purpose in ("control", "isolation", "repetition", "reduction")
+        return self.purpose in ("control", "isolation", "point isolation", "repetition", "reduction")
 
     @property
     def shape_key(self) -> str:
@@ -123,6 +125,9 @@ class RunOutcome:
     was_interrupted: bool = False
     was_announced: bool = False
     """Whether a violation was printed while the run lasted."""
+    points: PointCoverage = field(default_factory=PointCoverage)
+    suspects: Mapping[int, list[Suspects]] = field(default_factory=dict)
+    """The result of `suspects_of` for the findings in `sentences`, if the run had crash points."""
 
     @property
     def confirmed_anomalies(self) -> list[str]:

@@ -42,7 +42,9 @@ def _only_stops(fault: RecordedInjection) -> bool:
 
 
 def _explain(replica: str, fault: RecordedInjection) -> MessageExplanation:
+    facts = [f"{fault.held.replica} was killed {fault.held.position}."] if fault.held else []
+    cause = f"{replica} could not start again after {'a crash' if fault.held else f'{fault.fault} #{fault.number}'}"
     if loss := fault.unsynced_loss_of(replica):
         cause = f"{replica} could not start after a power loss had discarded its unsynced writes"
-        return MessageExplanation("", [], [], cause, [f"{loss}."])
-    return MessageExplanation("", [], [], f"{replica} could not start again after {fault.fault} #{fault.number}")
+        facts = [" ".join([*facts, f"{loss}."])]  # several facts would replace the replica's own error
+    return MessageExplanation("", [], [], cause, facts)

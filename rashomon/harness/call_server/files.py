@@ -1,0 +1,204 @@
+"""Finds out which of a replica's files a system call is about to change."""
+
+from __future__ import annotations
+
+import os
+import re
+import stat
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import closing, suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import NamedTuple
+
+from rashomon.harness.call_server.notifications import SuspendedCall
+from rashomon.harness.virtual_time.linux import int32
+from rashomon.harness.virtual_time.seccomp import ArgumentTest
+from rashomon.harness.virtual_time.tracing import BadAddress, TraceeMemory
+from rashomon.harness.virtual_time.x86_64 import Syscall
+
+COPIES = (Syscall.SPLICE, Syscall.COPY_FILE_RANGE)
+"""The calls that write to the descriptor in their third argument."""
+WRITES = (Syscall.WRITE, Syscall.WRITEV, Syscall.PWRITE64, Syscall.PWRITEV, Syscall.PWRITEV2, Syscall.SENDFILE)
+SYNCS = (Syscall.FSYNC, Syscall.FDATASYNC, Syscall.SYNCFS, Syscall.MSYNC)
+
+_AT_FDCWD = -100
+_IOCB = "12xIH2xI"  # struct iocb of <linux/aio_abi.h>: aio_rw_flags, aio_lio_opcode, aio_fildes
+_CALL_BY_OPCODE = {1: Syscall.PWRITEV2, 2: Syscall.FSYNC, 3: Syscall.FDATASYNC, 8: Syscall.PWRITEV2}
+"""The ordinary calls that correspond to IOCB_CMD_PWRITE, IOCB_CMD_FSYNC, IOCB_CMD_FDSYNC and IOCB_CMD_PWRITEV."""
+
+
+class _PathCall(NamedTuple):
+    verb: str
+    positions: Sequence[int]
+    """The arguments that are the changed paths."""
+    has_directories: bool = False
+    """Whether each path follows the descriptor of the directory that it is relative to."""
+
+
+_PATH_CALLS: dict[int, _PathCall] = {
+    Syscall.OPEN: _PathCall("open", [0]),
+    Syscall.CREAT: _PathCall("open", [0]),
+    Syscall.OPENAT: _PathCall("open", [1], True),
+    Syscall.OPENAT2: _PathCall("open", [1], True),
+    Syscall.MKDIR: _PathCall("create", [0]),
+    Syscall.MKDIRAT: _PathCall("create", [1], True),
+    Syscall.LINK: _PathCall("create", [1]),
+    Syscall.LINKAT: _PathCall("create", [3], True),
+    Syscall.SYMLINK: _PathCall("create", [1]),
+    Syscall.SYMLINKAT: _PathCall("create", [2], True),
+    Syscall.RENAME: _PathCall("rename", [0, 1]),
+    Syscall.RENAMEAT: _PathCall("rename", [1, 3], True),
+    Syscall.RENAMEAT2: _PathCall("rename", [1, 3], True),
+    Syscall.TRUNCATE: _PathCall("truncate", [0]),
+    Syscall.UNLINK: _PathCall("delete", [0]),
+    Syscall.UNLINKAT: _PathCall("delete", [1], True),
+    Syscall.RMDIR: _PathCall("delete", [0]),
+}
+_VERB_BY_DESCRIPTOR_CALL: dict[int, str] = {
+    **dict.fromkeys((*WRITES, *COPIES, Syscall.FALLOCATE), "write"),
+    **dict.fromkeys(SYNCS, "sync"),
+    Syscall.FTRUNCATE: "truncate",
+}
+
+TESTS_BY_CALL: dict[int, Sequence[ArgumentTest]] = {
+    **dict.fromkeys((*_PATH_CALLS, Syscall.FTRUNCATE), ()),
+    Syscall.OPEN: [ArgumentTest(1, 0, os.O_CREAT | os.O_TRUNC, is_equal=False)],
+    Syscall.OPENAT: [ArgumentTest(2, 0, os.O_CREAT | os.O_TRUNC, is_equal=False)],
+}
+"""The calls that crash points need in addition to those of disk faults."""
+
+
+class FileCall(NamedTuple):
+    """A change of a file. `verb` is one of `crash_points.CALLS`, and only a rename has two names."""
+
+    verb: str
+    names: Sequence[str]
+
+    def __str__(self) -> str:
+        return f"{self.verb} {' to '.join(self.names)}"
+
+
+@dataclass
+class FileLocation:
+    """Where the files of a replica are."""
+
+    directory: str = ""
+    spared: Collection[str] = ()
+    """The entries of `directory` that belong to the harness."""
+    mounts: Mapping[str, bool] = field(default_factory=dict)
+    """For a container, which has no `directory`: its mount points, and whether the faults apply to each of them."""
+
+    def change_of(self, call: SuspendedCall) -> FileCall | None:
+        """Return what a call does to the replica's files, or None if it leaves them unchanged."""
+        if call.number == Syscall.IO_SUBMIT:
+            call = as_ordinary_call(call)
+        if verb := _VERB_BY_DESCRIPTOR_CALL.get(call.number):
+            name = self.file_of(call)
+            return FileCall(verb, [name]) if name else None
+        if call.number in _PATH_CALLS:
+            with suppress(OSError, BadAddress), closing(TraceeMemory(call.tid)) as memory:
+                return self._change_by_path(call, memory)
+        return None
+
+    def file_of(self, call: SuspendedCall) -> str | None:
+        """Return the name of the replica's file that a write or a sync refers to, or None for any other file."""
+        try:
+            if call.number != Syscall.MSYNC:
+                return self._name_of_link(f"/proc/{call.tid}/fd/{descriptor_of(call)}")
+            names = (self._name_of(path, f"/proc/{call.tid}/root{path}") for path in _mapped_files(call))
+            return next(filter(None, names), None)
+        except OSError:  # the descriptor is invalid, or the thread has ended
+            return None
+
+    def _change_by_path(self, call: SuspendedCall, memory: TraceeMemory) -> FileCall | None:
+        verb, positions, has_directories = _PATH_CALLS[call.number]
+        paths = [_path_argument(call, memory, position, has_directories) for position in positions]
+        exists = os.path.lexists(paths[0])
+        if verb == "open":
+            flags = _open_flags(call, memory, positions[0] + 1)
+            if not flags & (os.O_TRUNC if exists else os.O_CREAT):
+                return None
+            verb = "truncate" if exists and not flags & os.O_EXCL else "create"
+        if exists == (verb == "create"):  # the call will fail
+            return None
+        names = [self._name_of_entry(path) for path in paths]
+        return FileCall(verb, [name or "elsewhere" for name in names]) if any(names) else None
+
+    def _name_of_entry(self, path: Path) -> str | None:
+        """Return the name of a directory entry that may not exist yet."""
+        parent = os.open(path.parent, os.O_PATH)
+        try:
+            directory = self._name_of_link(f"/proc/self/fd/{parent}")
+        finally:
+            os.close(parent)
+        name = directory and str(Path(directory, path.name))
+        return None if name in self.spared else name
+
+    def _name_of_link(self, link: str) -> str | None:
+        shown = os.readlink(link)
+        return self._name_of(shown, link) if shown.startswith("/") else None  # most writes go to sockets
+
+    def _name_of(self, shown: str, link: str) -> str | None:
+        """Return the name of the file or directory to which `link` leads. `shown` is its path as the replica sees it."""
+        status = os.stat(link)
+        if not (stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode)):
+            return None
+        if self.mounts:
+            point = max((point for point in self.mounts if _is_within(shown, point)), key=len, default="")
+            return shown if self.mounts.get(point) else None
+        for root in (self.directory, "/mnt"):  # where `inside.py` mounts the directory for another user
+            if _is_within(shown, root):
+                name = shown[len(root) + 1 :] or "."
+                is_spared = name.partition("/")[0] in self.spared
+                is_same = os.path.samestat(status, os.lstat(f"{self.directory}/{name}"))
+                return name if is_same and not is_spared else None
+        return None
+
+
+def as_ordinary_call(call: SuspendedCall) -> SuspendedCall:
+    """Describe an `io_submit` as the write or sync that its first request amounts to. Any other is returned unchanged.
+
+    Later requests are not examined, because a program attributes an error of `io_submit` to the first request.
+    """
+    with suppress(OSError, BadAddress), closing(TraceeMemory(call.tid)) as memory:
+        if call.arguments[1] > 0:
+            flags, opcode, descriptor = memory.unpack(_IOCB, memory.unpack("Q", call.arguments[2])[0])
+            if opcode in _CALL_BY_OPCODE:
+                return call._replace(number=_CALL_BY_OPCODE[opcode], arguments=[descriptor, 0, 0, 0, 0, flags])
+    return call
+
+
+def descriptor_of(call: SuspendedCall) -> int:
+    return int32(call.arguments[2 if call.number in COPIES else 0])
+
+
+def _is_within(path: str, directory: str) -> bool:
+    return f"{path}/".startswith(f"{directory.rstrip('/')}/")
+
+
+def _path_argument(call: SuspendedCall, memory: TraceeMemory, position: int, has_directory: bool) -> Path:
+    """Return a path by which this process reaches the file that an argument names."""
+    path = os.fsdecode(memory.read_path(call.arguments[position]))
+    descriptor = int32(call.arguments[position - 1]) if has_directory else _AT_FDCWD
+    start = "cwd" if descriptor == _AT_FDCWD else f"fd/{descriptor}"
+    return Path(f"/proc/{call.tid}/{'root' if path.startswith('/') else start}/{path}")
+
+
+def _open_flags(call: SuspendedCall, memory: TraceeMemory, position: int) -> int:
+    if call.number == Syscall.CREAT:
+        return os.O_CREAT | os.O_TRUNC
+    if call.number == Syscall.OPENAT2:
+        return memory.unpack("Q", call.arguments[position])[0]  # the first field of struct open_how
+    return call.arguments[position]
+
+
+def _mapped_files(call: SuspendedCall) -> list[str]:
+    """Return the files that have a shared mapping in the address range of an `msync`."""
+    address, length = call.arguments[:2]
+    maps = Path(f"/proc/{call.tid}/maps").read_bytes()
+    return [
+        os.fsdecode(path)
+        for start, end, path in re.findall(rb"^(\w+)-(\w+) ...s [^/\n]*(/.*)", maps, re.MULTILINE)
+        if int(start, 16) < address + length and address < int(end, 16)
+    ]

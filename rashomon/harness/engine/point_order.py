@@ -1,0 +1,57 @@
+"""Decides which crash points may trigger the next fault, so that one run tries many points, and the rare ones first."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+
+_FREQUENT_COUNT = 30
+"""A point that was passed this often will come again, so it waits until the clients have changed some data."""
+_WORK_SECONDS = 0.4
+_PATIENCE_SECONDS = 2.0
+"""How long the clients work while a less tried point is awaited. It may occur only during the next recovery."""
+_RECENT_SECONDS = 12.0
+
+
+class PointOrder:
+    """Counts how often each point was passed and tried. A point that has never been seen is never skipped."""
+
+    def __init__(self, postponed: Iterable[str]) -> None:
+        self._tries = Counter(set(postponed))
+        self._passes: Counter[str] = Counter()
+        self._seen_at: dict[str, float] = {}
+        self._interrupted: set[str] = set()
+        """The points that were not passed since their last try. The calls after them may still be unknown."""
+
+    @property
+    def seen(self) -> list[str]:
+        return list(self._seen_at)
+
+    def add_passes(self, passes: Mapping[str, int], now: float) -> None:
+        self._passes.update(passes)
+        self._seen_at.update(dict.fromkeys(passes, now))
+        self._interrupted.difference_update(passes)
+
+    def add_try(self, point: str, now: float) -> None:
+        self._tries[point] += 1
+        self._seen_at[point] = now
+        self._interrupted.add(point)
+
+    def rank(self, point: str) -> tuple[int, int]:
+        """Return a key that sorts the most urgent point first."""
+        return self._tries[point], self._passes[point]
+
+    def skipped(self, now: float, worked_seconds: float) -> set[str]:
+        """Return the points that have to wait. The clients have worked for `worked_seconds` since the last fault."""
+        if worked_seconds >= 2 * _PATIENCE_SECONDS:
+            return set()
+        recent = [point for point, seen_at in self._seen_at.items() if now - seen_at <= _RECENT_SECONDS]
+        fewest = min((self._tries[point] - (point in self._interrupted) for point in recent), default=0)
+        skipped = {point for point, tries in self._tries.items() if tries > fewest}
+        frequent = {point for point, passes in self._passes.items() if passes >= _FREQUENT_COUNT}
+        if worked_seconds < _WORK_SECONDS:
+            return skipped | frequent
+        if worked_seconds >= _PATIENCE_SECONDS:
+            current = [point for point in frequent if now - self._seen_at[point] <= _WORK_SECONDS]
+            skipped.discard(min(current, key=self.rank, default=""))
+        return skipped

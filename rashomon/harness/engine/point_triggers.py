@@ -1,0 +1,178 @@
+"""Injects a kill or a pause while a replica is held at a crash point.
+
+    watch ... a call is held -- after_ms -- inject ==== for_seconds ==== heal ... watch
+                                                                          `-- a call of the recovery is held -- inject ...
+
+Unlike other triggers, this one keeps watching a replica while it restarts. `point_order.py` chooses among the points.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import cache, partial
+
+from rashomon.faults.cluster import ClusterError
+from rashomon.faults.services import services_of
+from rashomon.harness.checkers.run.fault_evidence import never_triggered
+from rashomon.harness.clusters.disks.points import WatchedPoints
+from rashomon.harness.crash_points import HeldCall, is_selected
+from rashomon.harness.engine.injector import Cause
+from rashomon.harness.engine.nemesis import Nemesis
+from rashomon.harness.engine.point_order import PointOrder
+from rashomon.harness.engine.runtime import History
+from rashomon.harness.engine.watched_triggers import TriggeredStream, WatchedCluster, most_similar
+from rashomon.harness.fault_catalog import fault_traits
+from rashomon.harness.history.point_coverage import PointCoverage
+from rashomon.harness.spec.run import FaultStream, RunSpec
+from rashomon.harness.systems.interception import watched_for_points
+from rashomon.harness.systems.redact import redact
+from rashomon.harness.workloads.client_process import Task, Wait
+from rashomon.harness.workloads.replica_activity import ReplicaActivity
+
+_POLL_SECONDS = 0.03
+_WARM_UP_SECONDS = 1.0
+"""How long the points are only counted at first. That shows which are frequent, and gives the replicas data to lose."""
+_MAX_FAULTS_WITHOUT_WORK = 6
+_MAX_STALL_SECONDS = 10.0
+_SECONDS_WITHOUT_POINTS = 8.0
+
+
+class PointStream(TriggeredStream):
+    """The faults of the stream whose trigger has `call`."""
+
+    def __init__(
+        self, stream: FaultStream, spec: RunSpec, cluster: WatchedCluster, history: History, activity: ReplicaActivity
+    ) -> None:
+        super().__init__("crash points", stream, spec, cluster, history)
+        self._activity = activity
+        self._is_selected = cache(partial(is_selected, patterns=self._trigger.call))
+        self._order = PointOrder(self._trigger.postponed)
+        self._other_points: set[str] = set()
+        self._used: list[HeldCall] = []
+        self._healed_ns = 0
+        self._work_began: float | None = None
+        """When the clients first changed data after the last fault, or None if they have not yet."""
+        self._faults_without_work = 0
+
+    def lacks_points(self) -> bool:
+        """Return whether the clients have worked for a while without any call that changes a file."""
+        return self._now() > _SECONDS_WITHOUT_POINTS and not (self._order.seen or self._other_points)
+
+    def run(self, nemesis: Nemesis) -> Task[None]:
+        problem = None
+        try:
+            disks = self._cluster.host.real_disks
+            assert disks is not None
+            points = disks.watch_points(watched_for_points(self._spec, services_of(self._cluster)))
+            try:
+                yield from self._use_points(nemesis, points)
+            finally:
+                points.release(points.replicas)
+        except ClusterError as error:
+            problem = str(error)
+        if not self._injected:
+            self._history.append(never_triggered(self._why_never(problem)))
+            return
+        self._history.append(PointCoverage.of(map(redact, self._order.seen), self._used).as_event())
+        if problem:
+            self._history.note(f"{self._faults} can no longer be triggered: {problem}")
+
+    def _use_points(self, nemesis: Nemesis, points: WatchedPoints) -> Task[None]:
+        began = self._now()
+        delay_seconds = max(self._stream.first_seconds, _WARM_UP_SECONDS)
+        while not (yield Wait(delay_seconds)):
+            delay_seconds = _POLL_SECONDS
+            self._select(points, points.replicas)
+            held = min(points.held(), key=lambda held: self._order.rank(held.point), default=None)
+            if held is None:
+                continue
+            if not self._should_trigger(held.replica):
+                self._unused += 1
+                points.release([held.replica])
+            elif self._is_any_replica_down():
+                # A second outage could stop the cluster, and the first replica would have nothing to catch up with.
+                self._unused += 1
+                points.release(points.replicas)
+                while self._is_any_replica_down() and not (yield Wait(_POLL_SECONDS)):
+                    self._wait_for_work()
+                delay_seconds = 0
+            else:
+                yield from self._use(nemesis, points, began, held)
+                delay_seconds = self._trigger.cooldown_seconds
+
+    def _use(self, nemesis: Nemesis, points: WatchedPoints, began: float, held: HeldCall) -> Task[None]:
+        """Inject and heal a fault at a held call."""
+        held_ns = self._history.now()
+        is_recovering = self._cluster.last_status(held.replica) is None and nemesis.has_killed(held.replica)
+        choice = self._choose_fault()
+        hits_all = choice.options.get("target") == "all"
+        others = [replica for replica in points.replicas if replica != held.replica]
+        if hits_all:  # replicas that stop at the same point cannot repair each other
+            points.release({*others} - {other.replica for other in points.held() if other.point == held.point})
+            points.select(others, [held.point])
+        else:
+            points.release(others)
+        is_stopped = yield Wait(0 if is_recovering else self._trigger.after_ms / 1000)
+        planned = self._plan(choice, began, None if hits_all else held.replica)
+        if is_stopped or planned is None or held not in points.held():  # another fault may have killed the replica
+            points.release(points.replicas)
+            return
+        recorded = held._replace(point=redact(held.point), is_recovering=is_recovering)
+
+        def watch_recovery() -> None:
+            self._injected += 1
+            self._used.append(recorded)
+            self._faults_without_work += 1
+            self._wait_for_work()
+            with suppress(ClusterError):  # the next request reports it, after the fault has been healed
+                self._count_passes(points)
+                self._order.add_try(held.point, self._now())
+                points.release(points.replicas)
+                if fault_traits(choice.fault).kills_target and not self._trigger.cooldown_seconds:
+                    self._select(points, points.replicas if hits_all else [held.replica])
+
+        event = f"{held.replica} was held {recorded.position}"
+        cause = Cause(event, held_ns, self._cluster_for(planned), held=recorded)
+        yield from nemesis.inject_after(planned, cause, when_injected=watch_recovery)
+        self._wait_for_work()
+
+    def _select(self, points: WatchedPoints, replicas: Sequence[str]) -> None:
+        self._count_passes(points)
+        skipped = self._order.skipped(self._now(), self._worked_seconds())
+        may_continue = self._faults_without_work < _MAX_FAULTS_WITHOUT_WORK
+        points.select(replicas, self._trigger.call if may_continue else (), skipped)
+
+    def _count_passes(self, points: WatchedPoints) -> None:
+        passes = points.take_passed()
+        selected = {point: count for point, count in passes.items() if self._is_selected(point)}
+        self._order.add_passes(selected, self._now())
+        self._other_points.update(passes.keys() - selected.keys())
+
+    def _wait_for_work(self) -> None:
+        self._healed_ns = self._history.now()
+        self._work_began = None
+
+    def _worked_seconds(self) -> float:
+        if self._work_began is None:
+            change = self._activity.latest_change()
+            has_changed = change is not None and change.called >= self._healed_ns
+            if not has_changed and self._now() < self._healed_ns / 1e9 + _MAX_STALL_SECONDS:
+                return 0.0
+            self._work_began = self._now()
+            self._faults_without_work = 0
+        return self._now() - self._work_began
+
+    def _is_any_replica_down(self) -> bool:
+        return any(self._cluster.state(replica) == "down" for replica in self._cluster.known_members)
+
+    def _why_never(self, problem: str | None) -> str:
+        sentence = f"{self._faults} was never triggered while waiting for a crash point"
+        if problem:
+            return f"{sentence}: {problem}"
+        if self._unused or self._order.seen:
+            return f"{sentence}: the point was reached only while the trigger was inactive, so make the run longer"
+        if not self._other_points:
+            return f"{sentence}: no call changed a replica's files, and writes through memory mappings have no points"
+        similar = most_similar(self._trigger.call[0], sorted(self._other_points))
+        return f"{sentence}; the most similar points were: " + ", ".join(f'"{redact(point)}"' for point in similar)

@@ -1,0 +1,71 @@
+"""Generates the runs that crash replicas at their crash points, and versions of these runs with fewer points."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from rashomon.harness.crash_points import ANY, MAX_POINTS
+from rashomon.harness.explore.real.entries import faults_of, points_of, with_faults
+from rashomon.harness.explore.real.plan import Plan
+from rashomon.harness.explore.real.playbook import POINT_RUNS
+from rashomon.harness.explore.real.subject import SINGLE_WRITE, Entry, FaultItem, Subject, named, split_named
+
+MANY_SINGLE_WRITES = 10
+"""The weight of writes to keys that are never written again, so that no later write hides their loss."""
+_PLAIN_KILLS = {"first_seconds": 1.5, "every_seconds": 2.5}
+
+
+def point_run(plan: Plan, name: str, seconds: float, seed: int, postponed: Sequence[str] = ()) -> Entry | None:
+    """Return a run of `POINT_RUNS`, or None if the campaign or the system rules it out."""
+    subject = plan.subject
+    run = POINT_RUNS[name]
+    item = subject.allowed(run.fault, run.options)
+    if item is None or not subject.workloads or subject.explore.triggers == {}:
+        return None
+    options = item[run.fault]
+    if options.get("target") == "one":
+        del options["target"]
+    hits_only_replicas = options.get("target") == "all"
+    if (run.is_alone and not subject.can_be_alone) or (hits_only_replicas and plan.has_independent_replicas):
+        return None
+    options["trigger"] = {"call": [ANY], "postponed": list(postponed[:MAX_POINTS])} if postponed else {"call": [ANY]}
+    entry = {"skip_idle_time": True, **plan.without_faults(next(iter(subject.workloads))), **subject.maintenance_keys}
+    entry["workloads"] = _with_single_writes(subject, entry["workloads"])
+    entry["duration_seconds"] = min(seconds, subject.fixed_keys.get("duration_seconds", seconds))
+    entry["seeds"] = seed
+    if "dedicated_readers" not in subject.fixed_keys.get("clients", {}):
+        entry["clients"].pop("dedicated_readers", None)
+    if run.is_alone:
+        entry["replicas"] = 1
+    elif entry["replicas"] == 1 and hits_only_replicas and not options.get("power"):
+        return None  # the same as the run that is alone
+    faults = [item]
+    has_followers = entry["replicas"] != 1 and not plan.has_independent_replicas
+    if run.outage and has_followers and subject.can_overlap([run.fault, run.fault]):
+        target = "leader" if subject.system.leader_role else "one"
+        faults += filter(None, [subject.allowed(run.fault, {**run.outage, "target": target})])
+    return with_faults(entry, name, faults)
+
+
+def _with_single_writes(subject: Subject, workload: Any) -> Any:
+    name, options = split_named(workload)
+    if all(SINGLE_WRITE not in stated and subject.added_options(name, stated) for stated in subject.workloads[name]):
+        options[SINGLE_WRITE] = MANY_SINGLE_WRITES
+    return named(name, options)
+
+
+def with_points(entry: Entry, points: Sequence[str], needs_restarts: bool) -> Entry:
+    """Return a run that uses only these crash points. If it has none, or `needs_restarts`, its fault follows a timer."""
+    faults = faults_of(entry)
+    triggered = next(item for item in faults if points_of(item))
+    others = [item for item in faults if item is not triggered]
+    fault, options = split_named(triggered)
+    trigger = {key: value for key, value in options.pop("trigger").items() if key != "postponed"}
+    timed: FaultItem = {fault: {**options, **_PLAIN_KILLS}}
+    if not points:
+        return with_faults(entry, f"{fault} on a timer", others if timed in others else [timed, *others])
+    if needs_restarts and not others:
+        others = [timed]
+    name = f"{fault} at one crash point" if len(points) == 1 else f"{fault} at {len(points)} crash points"
+    return with_faults(entry, name, [{fault: {**options, "trigger": {**trigger, "call": list(points)}}}, *others])

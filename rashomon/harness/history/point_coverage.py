@@ -1,0 +1,47 @@
+"""Records which crash points were seen, and which of them triggered a fault."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import asdict, dataclass, field
+
+from rashomon.harness.crash_points import HeldCall
+from rashomon.harness.history.events import HARNESS, Event
+
+_FIELD = "crash_points"
+
+
+@dataclass(frozen=True)
+class PointCoverage:
+    """The names of the crash points of a run or a search."""
+
+    seen: list[str] = field(default_factory=list)
+    tried: list[str] = field(default_factory=list)
+    tried_in_recovery: list[str] = field(default_factory=list)
+
+    @classmethod
+    def of(cls, seen: Iterable[str], used: Sequence[HeldCall]) -> PointCoverage:
+        tried = {held.point for held in used}
+        in_recovery = {held.point for held in used if held.is_recovering}
+        return cls(sorted(tried.union(seen)), sorted(tried), sorted(in_recovery))
+
+    @classmethod
+    def in_history(cls, history: Iterable[Event]) -> PointCoverage:
+        return next((cls(**event[_FIELD]) for event in history if _FIELD in event), cls())
+
+    def __add__(self, other: PointCoverage) -> PointCoverage:
+        return PointCoverage(
+            sorted({*self.seen, *other.seen}),
+            sorted({*self.tried, *other.tried}),
+            sorted({*self.tried_in_recovery, *other.tried_in_recovery}),
+        )
+
+    def __str__(self) -> str:
+        share = f"{len(self.tried)} of the {len(self.seen)} points that were seen"
+        if len(self.seen) == 1:
+            return "the only point that was seen"
+        return f"{share}, {len(self.tried_in_recovery)} of them during a recovery" if self.tried_in_recovery else share
+
+    def as_event(self) -> Event:
+        text = f"faults were injected at {self}"
+        return {"type": "info", "process": HARNESS, "f": "note", "value": text, _FIELD: asdict(self)}
