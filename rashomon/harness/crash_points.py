@@ -47,6 +47,9 @@ class HeldCall(NamedTuple):
             return f"{recovery}before `{self.call}`"
         return f"{recovery}between `{self.previous}` and `{self.call}`"
 
+    def describe_kill(self) -> str:
+        return f"{self.replica} was killed {self.position}."
+
 
 @lru_cache(maxsize=4096)
 def masked_path(path: str) -> str:

@@ -236,3 +236,12 @@ def test_a_service_that_cannot_be_intercepted_is_reported(
     describe(trial, {"store": RESTRICTED | settings, "other": RESTRICTED}, ["store"])
     results = run(trial, [at(1, "kill", power=True)])
     assert sentence in wording(results["reason"])
+
+
+@pytest.mark.parametrize(("fault", "options"), [("kill", {}), ("kill", {"power": True}), ("pause", {})])
+def test_a_service_is_hit_at_a_crash_point(trial: Trial, fault: str, options: dict[str, Any]) -> None:
+    describe(trial, {"store": RESTRICTED}, ["store"])
+    faults = [{fault: {"trigger": {"call": "sync"}, "for_seconds": 0.1, **options}}]
+    results = run(trial, faults, replicas=1, duration_seconds=8)
+    assert results["verdict"] == "valid", results["reason"]
+    assert trial.has_happened('"effective":true', "n1 was held between `write /data/", "and `sync /data/")

@@ -10,6 +10,7 @@ killed with them. In a Compose project, each intercepted service has its own ser
 | server        | the event loop, and the requests of the harness |
 | disks         | chooses the writes and syncs that reach the server, and fails or delays them |
 | points        | counts a replica's crash points, and holds it at one of them |
+| point_names   | names the crash point of a call |
 | files         | finds the file that a call changes |
 | clocks        | chooses the clock calls that reach the server, and handles them |
 | replica       | the clock offsets of one replica, and their measurement |

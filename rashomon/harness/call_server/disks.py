@@ -7,16 +7,14 @@ import os
 import re
 import time
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
-from contextlib import closing, suppress
+from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from rashomon.harness.call_server.files import COPIES, SYNCS, WRITES, FileLocation, as_ordinary_call, descriptor_of
 from rashomon.harness.call_server.notifications import SuspendedCall
-from rashomon.harness.virtual_time.linux import int32
 from rashomon.harness.virtual_time.seccomp import ArgumentTest
-from rashomon.harness.virtual_time.tracing import BadAddress, TraceeMemory
 from rashomon.harness.virtual_time.x86_64 import Syscall
 
 _MS_SYNC, _FALLOC_FL_PUNCH_HOLE, _RWF_DSYNC_OR_SYNC = 4, 2, 6

@@ -51,7 +51,13 @@ class CallConnection:
     """
 
     def __init__(
-        self, spawn: SpawnServer, *, clocks: bool = False, disks: bool = False, points: bool = False, defers_signals: bool = False
+        self,
+        spawn: SpawnServer,
+        *,
+        clocks: bool = False,
+        disks: bool = False,
+        points: bool = False,
+        defers_signals: bool = False,
     ) -> None:
         self.filter_flags = NEW_LISTENER
         if defers_signals and _kernel_version(platform.release()) >= _OLDEST_KERNEL_TO_DEFER_SIGNALS:

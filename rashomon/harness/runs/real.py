@@ -165,7 +165,9 @@ class RealRun:
         # In a flow, the statements of a health check would pass for the application's polls.
         sends_requests = not workload.runs_flows or bool(cluster.leader_role)
         death = threading.Event()
-        monitoring = monitor_replicas(cluster, history, write_samples, leaders=leaders, sends_requests=sends_requests, on_death=death.set)
+        monitoring = monitor_replicas(
+            cluster, history, write_samples, leaders=leaders, sends_requests=sends_requests, on_death=death.set
+        )
         watch = ViolationWatch(spec, self.directory / "history.jsonl", self._violation_display(cluster))
         order = step_order(spec, cluster)
         may_end_points = bool(spec.nemesis.point_streams) and spec.skip_idle_time and not spec.require
@@ -188,7 +190,12 @@ class RealRun:
             PhaseEnvironment(
                 cluster, history, runtime, monitoring, leaders if follows_leader else None, self._is_traced
             ),
-            PhaseControls(order=order, is_enough=is_enough, known_damage=self._known_damage, is_work_done=is_work_done if may_end_points else None),
+            PhaseControls(
+                order=order,
+                is_enough=is_enough,
+                known_damage=self._known_damage,
+                is_work_done=is_work_done if may_end_points else None,
+            ),
             self.progress,
         )
         activity = phases.clients.activity
@@ -270,7 +277,9 @@ class RealRun:
             return FlowPhases
         keeps_schedule = self.spec.scenario is not None or self.spec.require or self.spec.nemesis.point_streams
         if self.spec.skip_idle_time and not keeps_schedule and leaders is not None:
-            return partial(PhasesWithoutIdleTime, leaders=leaders, has_violation=partial(self._has_new_violation, watch))
+            return partial(
+                PhasesWithoutIdleTime, leaders=leaders, has_violation=partial(self._has_new_violation, watch)
+            )
         return Phases
 
     def _has_new_violation(self, watch: ViolationWatch) -> bool:

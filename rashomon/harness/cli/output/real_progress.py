@@ -135,7 +135,8 @@ def print_cause(out: Console, label: str, finding: RealFinding, indent: str = ""
     title = describe_finding(finding, result)
     print_indented(out, f"{indent}{label}: {escape(title)}", f"{indent}    ")
     proof = [finding.sentence] if with_proof and not (explanation and explanation.replaces_proof) else []
-    for sentence in (*proof, *(explanation.sentences if explanation else ())):
+    crashes = [held.describe_kill() for held in finding.confirmed_crashes]
+    for sentence in dict.fromkeys([*crashes, *proof, *(explanation.sentences if explanation else ())]):
         print_indented(out, f"{indent}  {escape(sentence)}", f"{indent}    ")
 
 

@@ -149,7 +149,9 @@ class LocalDisks:
             except ClusterError as error:
                 problems.append(str(error))
         if self.server is None or not location_by_replica:
-            raise ClusterError(problems[0] if problems else "the replicas were started without intercepting their calls")
+            raise ClusterError(
+                problems[0] if problems else "the replicas were started without intercepting their calls"
+            )
         self._points = WatchedPoints(self.server, location_by_replica)
         return self._points
 

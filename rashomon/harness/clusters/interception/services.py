@@ -58,7 +58,9 @@ class Interceptors:
         if problem := project.why_not_interceptable(service, holder, image):
             if Interception.OPTIONAL in need:
                 return
-            raise ClusterError(f"clock faults, disk faults, crash points and power loss cannot affect {name}, because {problem}")
+            raise ClusterError(
+                f"clock faults, disk faults, crash points and power loss cannot affect {name}, because {problem}"
+            )
         if Interception.SYNCS in need and (problem := power.why_no_tracing()):
             raise ClusterError(f"`power: true` and `sync-fails` need strace for this system, but {problem}")
         assert holder is not None

@@ -17,15 +17,15 @@ from rashomon.harness.explore.real.coverage import measure_coverage
 from rashomon.harness.explore.real.entries import is_value_test
 from rashomon.harness.explore.real.estimate import expected_seconds
 from rashomon.harness.explore.real.load import is_overwhelmed
-from rashomon.harness.explore.real.races import flow_findings, unfinished_flow, unfinished_recording
 from rashomon.harness.explore.real.point_suspects import suspects_of
-from rashomon.harness.history.point_coverage import PointCoverage
+from rashomon.harness.explore.real.races import flow_findings, unfinished_flow, unfinished_recording
 from rashomon.harness.explore.real.state import RunCoverage
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.real.values import learn_acceptance
 from rashomon.harness.history.events import SavedHistory
 from rashomon.harness.history.flow_trials import find_flows
 from rashomon.harness.history.operations import pair_events
+from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.history.request_steps import find_steps
 from rashomon.harness.outcome import run_set_aside
 from rashomon.harness.report.explanation.request_steps import attribute_findings

@@ -12,10 +12,10 @@ from rashomon.harness.checkers.guarantees import LOSSES, guarantee_of, severity_
 from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.crash_points import HeldCall
 from rashomon.harness.explore.real.entries import points_in
-from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.explore.real.subject import Entry
 from rashomon.harness.explore.real.values import Acceptance
 from rashomon.harness.history.flow_trials import PairProgress
+from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.history.request_steps import Exchange
 from rashomon.harness.outcome import ExecutedRun, SetAside, Tally
 from rashomon.harness.run_result import Damage, RunGuarantees

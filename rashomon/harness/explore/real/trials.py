@@ -9,12 +9,12 @@ from typing import Any, Literal, NamedTuple, Protocol
 from rashomon.harness.checkers.guarantees import MISSING_DELETE, MISSING_WRITE
 from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.explore.real.point_suspects import Suspects
-from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.explore.real.state import Purpose, RunCoverage
 from rashomon.harness.explore.real.subject import Entry
 from rashomon.harness.explore.real.trigger_events import TriggerKey
 from rashomon.harness.explore.real.values import Acceptance
 from rashomon.harness.history.flow_trials import PairProgress, Schedule, UnfinishedRecording
+from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.history.request_steps import Exchange
 from rashomon.harness.outcome import SetAside
 from rashomon.harness.report.explanation.request_steps import StepFinding
