@@ -57,7 +57,7 @@ def test_a_correct_store_survives_crashes_in_its_snapshots_and_recoveries(tmp_pa
 
 def test_a_paused_replica_makes_its_call_afterwards(tmp_path):
     faults = [at("rename generation.new", "pause")]
-    results, history = run_until(
+    results, _ = run_until(
         tmp_path, lambda history: len(completed(history, "heal")) >= 2, f"{STORE} two-renames", faults=faults
     )
     assert results["faults"]["verified"] >= 2

@@ -16,12 +16,16 @@ _RECENT_SECONDS = 12.0
 class PointOrder:
     """Counts how often each point was passed and tried. A point that has never been seen is never skipped."""
 
-    def __init__(self, postponed: Iterable[str]) -> None:
+    def __init__(self, postponed: Iterable[str], expects_new: bool) -> None:
+        """With `expects_new`, no point is repeated as long as new points keep appearing."""
         self._tries = Counter(set(postponed))
+        self._expects_new = expects_new
         self._passes: Counter[str] = Counter()
         self._seen_at: dict[str, float] = {}
         self._interrupted: set[str] = set()
         """The points that were not passed since their last try. The calls after them may still be unknown."""
+        self._last_new_at = 0.0
+        """When a point was last tried for the first time."""
 
     @property
     def seen(self) -> list[str]:
@@ -33,6 +37,8 @@ class PointOrder:
         self._interrupted.difference_update(passes)
 
     def add_try(self, point: str, now: float) -> None:
+        if not self._tries[point]:
+            self._last_new_at = now
         self._tries[point] += 1
         self._seen_at[point] = now
         self._interrupted.add(point)
@@ -47,6 +53,8 @@ class PointOrder:
             return set()
         recent = [point for point, seen_at in self._seen_at.items() if now - seen_at <= _RECENT_SECONDS]
         fewest = min((self._tries[point] - (point in self._interrupted) for point in recent), default=0)
+        if self._expects_new and now - self._last_new_at <= 2 * _PATIENCE_SECONDS:
+            fewest = 0
         skipped = {point for point, tries in self._tries.items() if tries > fewest}
         frequent = {point for point, passes in self._passes.items() if passes >= _FREQUENT_COUNT}
         if worked_seconds < _WORK_SECONDS:

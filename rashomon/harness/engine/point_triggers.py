@@ -16,7 +16,7 @@ from rashomon.faults.cluster import ClusterError
 from rashomon.faults.services import services_of
 from rashomon.harness.checkers.run.fault_evidence import never_triggered
 from rashomon.harness.clusters.disks.points import WatchedPoints
-from rashomon.harness.crash_points import HeldCall, is_selected
+from rashomon.harness.crash_points import ANY, HeldCall, is_selected
 from rashomon.harness.engine.injector import Cause
 from rashomon.harness.engine.nemesis import Nemesis
 from rashomon.harness.engine.point_order import PointOrder
@@ -47,7 +47,7 @@ class PointStream(TriggeredStream):
         super().__init__("crash points", stream, spec, cluster, history)
         self._activity = activity
         self._is_selected = cache(partial(is_selected, patterns=self._trigger.call))
-        self._order = PointOrder(self._trigger.postponed)
+        self._order = PointOrder(self._trigger.postponed, expects_new=ANY in self._trigger.call)
         self._other_points: set[str] = set()
         self._used: list[HeldCall] = []
         self._healed_ns = 0

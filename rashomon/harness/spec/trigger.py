@@ -140,7 +140,7 @@ class Trigger(_ProtocolEvent, _StepEvent, _CallEvent, _FileEvent, _LogEvent):
 
     of: Literal["any", "leader"] = Field(
         default="any",
-        description="Which replicas can trigger the fault through `log`, `file` or `call`: `any` replica, or only the `leader`.",
+        description="Which replicas can trigger the fault through `log`, `file` or `call`: `any`, or only the `leader`.",
     )
     share: float = Field(
         default=1.0,

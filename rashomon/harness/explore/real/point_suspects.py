@@ -48,7 +48,7 @@ def _distinct(crashes: Sequence[HeldCall]) -> Suspects:
 
 
 def _parts(suspects: Suspects) -> Iterator[Suspects]:
-    """Yield smaller sets. Some keep the first crash, whose damage a later recovery may be repairing."""
+    """Yield smaller sets. Some lack only a quarter, because a bug may need two crashes."""
     if len(suspects) <= _FEW:
         yield from ([held] for held in suspects)
         yield from ([other for other in suspects if other is not held] for held in suspects[::-1])
@@ -56,4 +56,6 @@ def _parts(suspects: Suspects) -> Iterator[Suspects]:
     middle = len(suspects) // 2
     yield suspects[:middle]
     yield suspects[middle:]
-    yield [suspects[0], *suspects[middle:]]
+    quarter = math.ceil(len(suspects) / 4)
+    for start in range(0, len(suspects), quarter):
+        yield suspects[:start] + suspects[start + quarter :]

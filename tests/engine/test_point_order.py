@@ -1,0 +1,41 @@
+"""The order in which a run tries its crash points."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from rashomon.harness.engine.point_order import PointOrder
+
+LOG = ["write log", "sync log"]
+SNAPSHOT = ["create new", "write new", "rename new", "delete old"]
+RECOVERY = ["truncate log", "write pid"]
+
+
+def crashes(count, postponed=()):
+    """Return the points at which a store is crashed that takes a snapshot after each second of work."""
+    order = PointOrder(postponed, expects_new=True)
+    order.add_passes(dict.fromkeys(LOG, 100), 0)
+    life = [*RECOVERY, *(LOG * 50 + SNAPSHOT) * 10]
+    now = 0
+    used = []
+    while len(used) < count:
+        for step, point in enumerate(life):
+            now += 0.01
+            if point not in order.skipped(now, step * 0.01):
+                order.add_try(point, now)
+                used.append(point)
+                break
+            order.add_passes({point: 1}, now)
+    return used
+
+
+def test_each_point_is_tried_before_any_is_repeated():
+    assert sorted(crashes(8)) == sorted(LOG + SNAPSHOT + RECOVERY)
+
+
+def test_rare_points_get_as_many_tries_as_frequent_points():
+    assert set(Counter(crashes(80)).values()) == {10}
+
+
+def test_the_points_of_earlier_runs_wait_for_new_points():
+    assert crashes(4, postponed=LOG + RECOVERY) == SNAPSHOT

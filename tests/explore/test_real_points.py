@@ -1,0 +1,111 @@
+"""Tests how the search chooses runs at crash points, and isolates the points of a finding. No replicas are started."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import replace
+
+import pytest
+from inline_snapshot import snapshot
+
+from rashomon.harness.campaign import point_triggers
+from rashomon.harness.checkers.result import Finding
+from rashomon.harness.crash_points import HeldCall, is_selected
+from rashomon.harness.explore.real.entries import faults_of, points_in
+from rashomon.harness.explore.real.playbook import POINT_RUNS
+from rashomon.harness.explore.real.point_suspects import suspects_of
+from rashomon.harness.explore.real.state import SearchState
+from rashomon.harness.explore.real.stored_entries import rebuild_entry
+from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.history.point_coverage import PointCoverage
+from tests.explore.test_real_search import DUMP, LOST, VALID, describe, has_strace, play, search_of  # noqa: F401
+
+pytestmark = pytest.mark.slow
+
+POINTS = [f"write {letter} after sync" for letter in "abcdefghijklmnop"]
+
+
+@pytest.fixture(autouse=True)
+def has_points(monkeypatch):
+    monkeypatch.setattr(point_triggers, "why_no_disk_errors", lambda: None)
+
+
+def store(search, is_damaged=lambda case, points: False, points=POINTS):
+    """Return a system that crashes once at each selected point. Its proofs give no hint of the guilty crash."""
+
+    def outcome_of(case):
+        search.state.seconds += case.duration_seconds
+        patterns = [pattern for stream in case.nemesis.point_streams for pattern in stream.trigger.call]
+        crashes = [HeldCall("n1", point, point, "start") for point in points if is_selected(point, patterns)]
+        injections = [RecordedInjection(number, "kill", number, held=held) for number, held in enumerate(crashes)]
+        return replace(
+            LOST if is_damaged(case, {held.point for held in crashes}) else VALID,
+            moments={DUMP: 5},
+            points=PointCoverage.of([], crashes),
+            suspects={0: suspects_of(Finding("linearizable", "lost write", "gone"), injections)},
+        )
+
+    return outcome_of
+
+
+def test_points_replace_file_triggers_and_leave_most_of_the_time_to_the_patterns(tmp_path):
+    search = search_of(describe(tmp_path))
+    done = play(search, store(search), 40)
+    seconds = Counter()
+    for trial, case in done:
+        seconds[trial.purpose] += case.duration_seconds
+    assert "moment" not in seconds
+    assert 0.1 < seconds["points"] / seconds.total() < 0.45
+    runs = [(trial, case) for trial, case in done if trial.purpose == "points"]
+    assert [(trial.words, case.replicas) for trial, case in runs[:4]] == list(
+        zip(POINT_RUNS, [1, 3, 3, 3], strict=True)
+    )
+    assert runs[4][1].nemesis.point_streams[0].trigger.postponed == POINTS
+    assert all(rebuild_entry(trial.entry, search.plans[0].subject) == trial.entry for trial, _ in runs)
+
+
+@pytest.mark.parametrize("needed", [[0], [6], [15], [4, 5], [7, 8], [2, 13]])
+def test_a_finding_is_reduced_to_the_points_that_it_needs(tmp_path, needed):
+    guilty = [POINTS[number] for number in needed]
+    search = search_of(describe(tmp_path))
+    play(search, store(search, lambda case, points: points.issuperset(guilty)), 45)
+    (finding,) = SearchState.model_validate_json(search.state.model_dump_json()).findings
+    assert points_in(finding.best.entry) == guilty
+    assert [held.point for held in finding.confirmed_crashes] == guilty
+
+
+def test_no_point_is_named_if_kills_on_a_timer_do_the_same_damage(tmp_path):
+    search = search_of(describe(tmp_path))
+    play(search, store(search, lambda case, points: case.replicas == 1), 12)
+    (finding,) = search.state.findings
+    assert finding.changes == snapshot(["kill on a timer"])
+    assert not finding.confirmed_crashes
+    assert "trigger" not in faults_of(finding.best.entry)[0]["kill"]
+
+
+def test_a_finding_that_never_recurs_names_no_point(tmp_path):
+    search = search_of(describe(tmp_path))
+    done = play(search, store(search, lambda case, points: points and not search.state.findings), 22)
+    assert done[-1][0].purpose != "point isolation"
+    assert search.state.findings[0].reproduction == snapshot("not repeated yet; its crash point has not been isolated")
+
+
+def test_file_triggers_remain_where_no_point_is_seen(tmp_path):
+    search = search_of(describe(tmp_path))
+    purposes = Counter(trial.purpose for trial, _ in play(search, store(search, points=[]), 35))
+    assert purposes["points"] == 2
+    assert purposes["moment"]
+
+
+def test_a_machine_without_points_gives_one_reason(tmp_path, monkeypatch):
+    monkeypatch.setattr(point_triggers, "why_no_disk_errors", lambda: "the kernel is too old")
+    search = search_of(describe(tmp_path))
+    assert search.points.why_unavailable(0).endswith("crash points are unavailable, because the kernel is too old")
+    assert {trial.purpose for trial, _ in play(search, store(search), 12)} == {"shape", "moment"}
+
+
+@pytest.mark.parametrize("campaign", [{"faults": "partition"}, {"explore": {"triggers": {}}}])
+def test_a_campaign_can_rule_out_crash_points(tmp_path, campaign):
+    search = search_of(describe(tmp_path), **campaign)
+    assert search.points.why_unavailable(0) is None
+    assert "points" not in {trial.purpose for trial, _ in play(search, store(search), 15)}
