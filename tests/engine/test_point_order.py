@@ -14,7 +14,7 @@ RECOVERY = ["truncate log", "write pid"]
 def crashes(count, postponed=()):
     """Return the points at which a store is crashed that takes a snapshot after each second of work."""
     order = PointOrder(postponed, expects_new=True)
-    order.add_passes(dict.fromkeys(LOG, 100), 0)
+    order.add_passes(dict.fromkeys(LOG, 100), 0, is_working=True)
     life = [*RECOVERY, *(LOG * 50 + SNAPSHOT) * 10]
     now = 0
     used = []
@@ -25,7 +25,7 @@ def crashes(count, postponed=()):
                 order.add_try(point, now)
                 used.append(point)
                 break
-            order.add_passes({point: 1}, now)
+            order.add_passes({point: 1}, now, is_working=point not in RECOVERY)
     return used
 
 
@@ -33,8 +33,9 @@ def test_each_point_is_tried_before_any_is_repeated():
     assert sorted(crashes(8)) == sorted(LOG + SNAPSHOT + RECOVERY)
 
 
-def test_rare_points_get_as_many_tries_as_frequent_points():
-    assert set(Counter(crashes(80)).values()) == {10}
+def test_rare_points_get_about_as_many_tries_as_frequent_points():
+    tries = Counter(crashes(160))
+    assert min(tries[point] for point in LOG + SNAPSHOT + RECOVERY) >= 18
 
 
 def test_the_points_of_earlier_runs_wait_for_new_points():

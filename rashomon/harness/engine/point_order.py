@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping
 
-_FREQUENT_COUNT = 30
-"""A point that was passed this often will come again, so it waits until the clients have changed some data."""
+_FREQUENT_COUNT = 10
+"""A point that the clients' work passes this often between two faults will come again, so it waits for more data."""
 _WORK_SECONDS = 0.4
 _PATIENCE_SECONDS = 2.0
 """How long the clients work while a less tried point is awaited. It may occur only during the next recovery."""
@@ -21,6 +21,8 @@ class PointOrder:
         self._tries = Counter(set(postponed))
         self._expects_new = expects_new
         self._passes: Counter[str] = Counter()
+        self._passes_since_try: Counter[str] = Counter()
+        self._frequent: set[str] = set()
         self._seen_at: dict[str, float] = {}
         self._interrupted: set[str] = set()
         """The points that were not passed since their last try. The calls after them may still be unknown."""
@@ -31,10 +33,14 @@ class PointOrder:
     def seen(self) -> list[str]:
         return list(self._seen_at)
 
-    def add_passes(self, passes: Mapping[str, int], now: float) -> None:
+    def add_passes(self, passes: Mapping[str, int], now: float, is_working: bool) -> None:
+        """Count passes. `is_working` says whether the clients have changed data since the last fault."""
         self._passes.update(passes)
         self._seen_at.update(dict.fromkeys(passes, now))
         self._interrupted.difference_update(passes)
+        if is_working:
+            self._passes_since_try.update(passes)
+            self._frequent.update(point for point in passes if self._passes_since_try[point] >= _FREQUENT_COUNT)
 
     def add_try(self, point: str, now: float) -> None:
         if not self._tries[point]:
@@ -42,6 +48,7 @@ class PointOrder:
         self._tries[point] += 1
         self._seen_at[point] = now
         self._interrupted.add(point)
+        self._passes_since_try.clear()
 
     def rank(self, point: str) -> tuple[int, int]:
         """Return a key that sorts the most urgent point first."""
@@ -56,10 +63,9 @@ class PointOrder:
         if self._expects_new and now - self._last_new_at <= 2 * _PATIENCE_SECONDS:
             fewest = 0
         skipped = {point for point, tries in self._tries.items() if tries > fewest}
-        frequent = {point for point, passes in self._passes.items() if passes >= _FREQUENT_COUNT}
         if worked_seconds < _WORK_SECONDS:
-            return skipped | frequent
+            return skipped | self._frequent
         if worked_seconds >= _PATIENCE_SECONDS:
-            current = [point for point in frequent if now - self._seen_at[point] <= _WORK_SECONDS]
+            current = [point for point in self._frequent if now - self._seen_at[point] <= _WORK_SECONDS]
             skipped.discard(min(current, key=self.rank, default=""))
         return skipped

@@ -51,7 +51,7 @@ class PointStream(TriggeredStream):
         self._other_points: set[str] = set()
         self._used: list[HeldCall] = []
         self._healed_ns = 0
-        self._work_began: float | None = None
+        self._work_began: float | None = 0.0
         """When the clients first changed data after the last fault, or None if they have not yet."""
         self._faults_without_work = 0
 
@@ -146,7 +146,7 @@ class PointStream(TriggeredStream):
     def _count_passes(self, points: WatchedPoints) -> None:
         passes = points.take_passed()
         selected = {point: count for point, count in passes.items() if self._is_selected(point)}
-        self._order.add_passes(selected, self._now())
+        self._order.add_passes(selected, self._now(), is_working=self._work_began is not None)
         self._other_points.update(passes.keys() - selected.keys())
 
     def _wait_for_work(self) -> None:
