@@ -74,6 +74,8 @@ class FileCall(NamedTuple):
 
     verb: str
     names: Sequence[str]
+    may_create: bool = False
+    """Whether the call would create the file if it did not exist."""
 
     def __str__(self) -> str:
         return f"{self.verb} {' to '.join(self.names)}"
@@ -115,15 +117,17 @@ class FileLocation:
         verb, positions, has_directories = _PATH_CALLS[call.number]
         paths = [_path_argument(call, memory, position, has_directories) for position in positions]
         exists = os.path.lexists(paths[0])
+        may_create = False
         if verb == "open":
             flags = _open_flags(call, memory, positions[0] + 1)
             if not flags & (os.O_TRUNC if exists else os.O_CREAT):
                 return None
             verb = "truncate" if exists and not flags & os.O_EXCL else "create"
+            may_create = bool(flags & os.O_CREAT)
         if exists == (verb == "create"):  # the call will fail
             return None
         names = [self._name_of_entry(path) for path in paths]
-        return FileCall(verb, [name or "elsewhere" for name in names]) if any(names) else None
+        return FileCall(verb, [name or "elsewhere" for name in names], may_create) if any(names) else None
 
     def _name_of_entry(self, path: Path) -> str | None:
         """Return the name of a directory entry that may not exist yet."""

@@ -40,14 +40,14 @@ class PointNames:
     def point_of(self, change: FileCall, thread: int) -> str:
         kind = self._kind_of(change)
         if change.verb != "rename" and self._is_scratch_by_name.get(name := _base_name(kind)):
-            return f"{change.verb} *{name}"
+            return f"{kind.verb} *{name}"
         earlier = self._last_structural
         if change.verb in _CONTENT_CALLS and thread != self._thread_after_structural:
             earlier = self._last_by_file.get(change.names[0], START)
         point = f"{kind} after {earlier}"
         if len(self._points) < MAX_POINTS:
             self._points.add(point)
-        return point if point in self._points else f"{change.verb} *"
+        return point if point in self._points else f"{kind.verb} *"
 
     def add(self, change: FileCall, thread: int) -> None:
         """Remember a call that is executed."""
@@ -57,11 +57,11 @@ class PointNames:
             return
         if change.verb not in _CONTENT_CALLS:
             self._last_structural = str(kind)
-            self._thread_after_structural = None if change.verb == "create" else thread
+            self._thread_after_structural = None if kind.verb == "create" else thread
         elif thread == self._thread_after_structural:
             self._thread_after_structural = None
         self._last_by_file.pop(change.names[-1], None)
-        self._last_by_file[change.names[-1]] = change.verb
+        self._last_by_file[change.names[-1]] = kind.verb
         if len(self._last_by_file) > _MAX_REMEMBERED_FILES:
             del self._last_by_file[next(iter(self._last_by_file))]
 
@@ -78,7 +78,8 @@ class PointNames:
         return self._is_scratch_by_name.get(name, False)
 
     def _kind_of(self, change: FileCall) -> FileCall:
-        return FileCall(change.verb, [self._masked(name) for name in change.names])
+        verb = "create" if change.may_create else change.verb  # an earlier crash may have left the file behind
+        return FileCall(verb, [self._masked(name) for name in change.names])
 
     def _masked(self, path: str) -> str:
         """Mask the numbers in a path. In a directory with very many names, such as random ones, mask the new names too."""

@@ -85,7 +85,8 @@ class Nemesis(InjectionListener):
         self.verified: set[int] = set()
         """The numbers of the injections whose effect was measured."""
         self._when_injected: dict[int, Callable[[], object]] = {}
-        self._killed: set[str] = set()
+        self.killed_at: dict[str, float] = {}
+        """When a fault last killed each replica, in seconds on the history's clock."""
         self._running = 0
         self._finished = 0
 
@@ -179,9 +180,6 @@ class Nemesis(InjectionListener):
         """Descriptions of the active faults, the oldest first."""
         with self._lock:
             return [self._descriptions[number] for number in sorted(self._descriptions)]
-
-    def has_killed(self, replica: str) -> bool:
-        return replica in self._killed
 
     def finished_injections(self) -> int | None:
         """Return the number of injections that are over, or None while a fault is active or being healed."""
@@ -277,7 +275,7 @@ class Nemesis(InjectionListener):
         self._describe(planned, f"{planned.fault} {injection.description}")
         self._record_step("inject", planned)
         if recorded_fault_traits(planned.fault).kills_target:
-            self._killed.update(injection.targets)
+            self.killed_at.update(dict.fromkeys(injection.targets, self._injector.now()))
         if callback := self._when_injected.pop(planned.number, None):
             callback()
 

@@ -8,6 +8,7 @@ Unlike other triggers, this one keeps watching a replica while it restarts. `poi
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import cache, partial
@@ -16,7 +17,7 @@ from rashomon.faults.cluster import ClusterError
 from rashomon.faults.services import services_of
 from rashomon.harness.checkers.run.fault_evidence import never_triggered
 from rashomon.harness.clusters.disks.points import WatchedPoints
-from rashomon.harness.crash_points import ANY, HeldCall, is_selected
+from rashomon.harness.crash_points import ANY, START, HeldCall, is_selected
 from rashomon.harness.engine.injector import Cause
 from rashomon.harness.engine.nemesis import Nemesis
 from rashomon.harness.engine.point_order import PointOrder
@@ -104,7 +105,7 @@ class PointStream(TriggeredStream):
     def _use(self, nemesis: Nemesis, points: WatchedPoints, began: float, held: HeldCall) -> Task[None]:
         """Inject and heal a fault at a held call."""
         held_ns = self._history.now()
-        is_recovering = self._cluster.last_status(held.replica) is None and nemesis.has_killed(held.replica)
+        is_recovering = self._is_recovering(nemesis, held.replica)
         choice = self._choose_fault()
         hits_all = choice.options.get("target") == "all"
         others = [replica for replica in points.replicas if replica != held.replica]
@@ -145,6 +146,8 @@ class PointStream(TriggeredStream):
 
     def _count_passes(self, points: WatchedPoints) -> None:
         passes = points.take_passed()
+        if not (self._order.seen or self._other_points):  # the calls before the first ones were not watched
+            passes = Counter({point: count for point, count in passes.items() if not point.endswith(f" after {START}")})
         selected = {point: count for point, count in passes.items() if self._is_selected(point)}
         self._order.add_passes(selected, self._now(), is_working=self._work_began is not None)
         self._other_points.update(passes.keys() - selected.keys())
@@ -162,6 +165,11 @@ class PointStream(TriggeredStream):
             self._work_began = self._now()
             self._faults_without_work = 0
         return self._now() - self._work_began
+
+    def _is_recovering(self, nemesis: Nemesis, replica: str) -> bool:
+        if replica not in nemesis.killed_at or self._cluster.last_status(replica) is not None:
+            return False
+        return not self._activity.has_served(replica, since=nemesis.killed_at[replica] * 1e9)
 
     def _is_any_replica_down(self) -> bool:
         return any(self._cluster.state(replica) == "down" for replica in self._cluster.known_members)

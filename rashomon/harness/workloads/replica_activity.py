@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 import threading
 from collections.abc import Collection
@@ -101,9 +102,9 @@ class ReplicaActivity:
         self.faults_began(time)
         self._healed_at = time
 
-    def has_served(self, replica: str) -> bool:
-        """Return whether the replica has completed an operation successfully at any time of the run."""
-        return replica in self._served
+    def has_served(self, replica: str, since: float = -math.inf) -> bool:
+        """Return whether the replica has completed an operation successfully that began after `since`."""
+        return replica in self._served and self._served[replica] >= since
 
     def is_healthy_response(self, outcome: Outcome) -> bool:
         """Return whether an outcome is normal for a healthy replica: a success, a redirect to the leader, or a
