@@ -42,7 +42,7 @@ def store(search, is_damaged=lambda case, points: False, points=POINTS):
             LOST if is_damaged(case, {held.point for held in crashes}) else VALID,
             moments={DUMP: 5},
             points=PointCoverage.of([], crashes),
-            suspects={0: suspects_of(Finding("linearizable", "lost write", "gone"), injections)},
+            suspects={0: suspects_of([Finding("linearizable", "lost write", "gone")], injections)},
         )
 
     return outcome_of

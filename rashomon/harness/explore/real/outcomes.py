@@ -11,6 +11,7 @@ from rashomon.harness.checkers.flows.finding_keys import FindingKey
 from rashomon.harness.checkers.guarantees import LOSSES
 from rashomon.harness.checkers.isolation.of_runs import Isolation
 from rashomon.harness.checkers.linearizable.checker import Linearizable
+from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.run.client_errors import OVERLOAD
 from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
 from rashomon.harness.explore.real.coverage import measure_coverage
@@ -61,7 +62,7 @@ def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence
     )
     history = SavedHistory(result.directory / "history.jsonl")
     if case.nemesis.point_streams:
-        suspects = {item.finding: suspects_of(result.findings[item.finding], result.injections) for item in damage}
+        suspects = {item.finding: suspects_of(_proofs_like(item.finding, result), result.injections) for item in damage}
         outcome = replace(outcome, points=PointCoverage.in_history(history), suspects=suspects)
     if trial.purpose != "flow" and not case.has_request_steps:  # other runs have only an estimated duration
         overhead = (result.seconds.total or 0.0) - expected_seconds(trial.entry)
@@ -108,6 +109,11 @@ def _with_measurements(
         failover_seconds=result.failover_seconds,
         coverage=outcome.coverage and measure_coverage(case, result.injections, writes),
     )
+
+
+def _proofs_like(index: int, result: RunResult) -> list[Finding]:
+    anomaly = result.findings[index].anomaly
+    return [finding for finding in result.findings if finding.anomaly == anomaly]
 
 
 def _order_anomalies(result: RunResult) -> list[str]:

@@ -8,6 +8,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from functools import partial
 
 from rashomon.faults.randomness import rng_for
 from rashomon.harness.crash_points import ANY
@@ -156,9 +157,16 @@ class PointSearch:
             use_as_example(finding, outcome, sighting)
             finding.best = version
             finding.changes = list(trial.entry["faults"])
-            isolation.suspects = outcome.suspects.get(sighting.finding, [[]])
-            isolation.crashes = isolation.suspects[-1]
+            suspects = outcome.suspects.get(sighting.finding, [[]])
+            isolation.crashes = suspects[-1]
+            isolation.suspects = sorted(suspects, key=partial(_has_passed, isolation))
             isolation.misses = 0
         elif isolation.has_tried_timer:
             isolation.misses += 1
+            isolation.harmless.append(points_in(trial.entry))
         isolation.has_tried_timer = True
+
+
+def _has_passed(isolation: PointIsolation, suspects: Suspects) -> bool:
+    points = {held.point for held in suspects}
+    return any(points.issubset(harmless) for harmless in isolation.harmless)

@@ -12,32 +12,50 @@ from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.spec.trigger import MAX_CALL_PATTERNS
 
 _FEW = 3
+_RANK_BY_PREVIOUS = {"delete": 0, "truncate": 0, "rename": 1}
 
 Suspects = list[HeldCall]
-"""Crashes at distinct points, in the order in which they occurred."""
+"""Crashes at distinct points."""
 
 
-def suspects_of(finding: Finding, injections: Sequence[RecordedInjection]) -> list[Suspects]:
-    """Return the sets of crashes that may suffice to cause a finding, the likeliest first. The last set has them all."""
-    calls = [operation["call"] for operation in finding.operations if operation.get("call") is not None]
-    end = finding.prefix_end if finding.prefix_end and (calls or finding.anomaly == CRASHED) else math.inf
-    earlier = [fault for fault in injections if fault.begun_at <= end]
-    crashes = [fault.held for fault in earlier if fault.held]
-    if calls:  # the data was intact when the proof began
-        likely = [fault.held for fault in earlier if fault.held and fault.began >= min(calls)]
-    elif finding.anomaly in (CRASHED, NO_PROGRESS):
-        last_outage = max((number for number, held in enumerate(crashes) if not held.is_recovering), default=0)
-        likely = crashes[last_outage:]
-    else:
-        likely = []
-    likely = _distinct(likely)
-    everything = _distinct(crashes[::-1])[:MAX_CALL_PATTERNS][::-1]
-    guesses = [likely[:1], likely[-1:], *_parts(likely), likely, *_parts(everything)]
+def suspects_of(findings: Sequence[Finding], injections: Sequence[RecordedInjection]) -> list[Suspects]:
+    """Return the sets of crashes that may suffice to cause an anomaly, the likeliest first. The last set has them all.
+
+    `findings` are the proofs of that anomaly in one run.
+    """
+    windows = [_distinct(_crashes_behind(finding, injections)) for finding in findings]
+    window = min(filter(None, windows), key=len, default=[])
+    end = max(map(_end_of, findings))
+    crashes = [fault.held for fault in injections if fault.held and fault.begun_at <= end]
+    everything = _distinct([*window, *crashes])[:MAX_CALL_PATTERNS]
+    likely = _riskiest_first(window)
+    guesses = [likely[:1], window[:1], *_parts(likely), window, *_parts(_riskiest_first(everything))]
     by_points: dict[frozenset[str], Suspects] = {}
     for suspects in guesses:
         if 0 < len(suspects) < len(everything):
             by_points.setdefault(frozenset(held.point for held in suspects), suspects)
-    return [*by_points.values(), likely if len(likely) == len(everything) else everything]
+    return [*by_points.values(), everything]
+
+
+def _end_of(finding: Finding) -> float:
+    has_time = finding.operations or finding.anomaly == CRASHED
+    return finding.prefix_end if finding.prefix_end and has_time else math.inf
+
+
+def _crashes_behind(finding: Finding, injections: Sequence[RecordedInjection]) -> list[HeldCall]:
+    """Return the crashes between the last two operations of a proof, or those of the outage before a replica failed."""
+    calls = sorted(operation["call"] for operation in finding.operations if operation.get("call") is not None)
+    earlier = [fault for fault in injections if fault.begun_at <= _end_of(finding)]
+    if len(calls) > 1:
+        return [fault.held for fault in earlier if fault.held and fault.began >= calls[-2]]
+    crashes = [fault.held for fault in earlier if fault.held and finding.anomaly in (CRASHED, NO_PROGRESS)]
+    last_outage = max((number for number, held in enumerate(crashes) if not held.is_recovering), default=0)
+    return crashes[last_outage:]
+
+
+def _riskiest_first(suspects: Suspects) -> Suspects:
+    """Put first the crashes that came just after a file was removed, emptied or replaced."""
+    return sorted(suspects, key=lambda held: _RANK_BY_PREVIOUS.get(held.previous.partition(" ")[0], math.inf))
 
 
 def _distinct(crashes: Sequence[HeldCall]) -> Suspects:

@@ -167,7 +167,9 @@ class PointIsolation(BaseModel):
     """The result of `suspects_of` for the latest run that showed the finding."""
     has_tried_timer: bool = False
     misses: int = Field(default=0, ge=0)
-    """The number of runs since then."""
+    """The number of runs with `suspects` that did not show the finding."""
+    harmless: list[list[str]] = []
+    """The points of each run that did not show the finding."""
     crashes: list[HeldCall] = []
     """One crash for each point of the smallest run that has shown the finding again."""
 
