@@ -58,6 +58,7 @@ nav:
       - how-to/find-races.md
       - how-to/test-a-maelstrom-program.md
       - how-to/test-crash-recovery.md
+      - how-to/crash-at-every-step.md
       - how-to/check-a-history.md
       - how-to/explore.md
       - how-to/shrink-and-replay.md

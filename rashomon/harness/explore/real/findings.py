@@ -6,6 +6,7 @@ Damage belongs to a known finding under these rules:
 - Otherwise they must violate the same guarantee, under faults that act alike. A partition, a pause and a crash all cause a
   failover, but only a stop of all replicas tests what they have stored.
 - A finding with steps has its own cause, so it needs the same anomaly, and a run with all of its faults.
+- At crash points, chance decides which changes are lost, so all lost or wrong data of such runs is one finding.
 
 Other damage joins a finding of the same run if both are lost or wrong data, or both are failures to recover, and if it has the
 same faults and no separate cause. The rest becomes new findings.
@@ -28,7 +29,7 @@ from rashomon.harness.checkers.guarantees import (
 )
 from rashomon.harness.checkers.run.conditions import REPLICA_BEHIND
 from rashomon.harness.engine.phase_inputs import KnownDamage
-from rashomon.harness.explore.real.entries import has_steps
+from rashomon.harness.explore.real.entries import has_steps, points_in
 from rashomon.harness.explore.real.state import RealFinding, SearchState, StepIsolation, Version
 from rashomon.harness.explore.real.subject import Entry, load_entry, split_named
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
@@ -135,6 +136,8 @@ def _may_be_same(finding: RealFinding, damage: Damage) -> bool:
 def _is_same(finding: RealFinding, trial: Trial, damage: Damage) -> bool:
     if finding.subject != trial.subject or finding.is_final:
         return False
+    if _is_same_loss(finding, trial, damage):
+        return True
     if finding.isolation is not None or has_steps(trial.entry):
         return damage.anomaly in finding.anomalies and _fault_names(finding.best.entry) <= _fault_names(trial.entry)
     if finding.cause and finding.cause == damage.cause:
@@ -142,6 +145,15 @@ def _is_same(finding: RealFinding, trial: Trial, damage: Damage) -> bool:
     if not _may_be_same(finding, damage):
         return False
     return damage.guarantee == READS_CURRENT or _acts_alike(finding, trial, damage)
+
+
+def _is_same_loss(finding: RealFinding, trial: Trial, damage: Damage) -> bool:
+    """Return whether the finding and the damage are both data that was lost at crash points."""
+    if finding.points is None or not (points_in(trial.entry) or trial.purpose == "point isolation"):
+        return False
+    is_alone = trial.entry["replicas"] == finding.best.entry["replicas"] == 1  # a single replica cannot lag
+    guarantees = {*DATA_GUARANTEES, READS_CURRENT} if is_alone else {*DATA_GUARANTEES}
+    return {finding.guarantee, damage.guarantee} <= guarantees
 
 
 def _acts_alike(finding: RealFinding, trial: Trial, damage: Damage) -> bool:
@@ -224,7 +236,8 @@ def _add_sighting(finding: RealFinding, trial: Trial, outcome: RunOutcome, damag
         finding.anomalies.insert(0 if is_worse else len(finding.anomalies), damage.anomaly)
     finding.was_awaited = finding.was_awaited or not outcome.was_interrupted
     if is_worse or (is_better_explained and damage.guarantee == finding.guarantee and not trial.examines_finding):
-        if finding.folder != outcome.folder or is_worse:
+        keeps_points = bool(finding.confirmed_crashes) or trial.purpose == "point isolation"
+        if (finding.folder != outcome.folder or is_worse) and not keeps_points:
             finding.start_over(trial.entry)
         use_as_example(finding, outcome, damage)
 
@@ -240,6 +253,8 @@ def _note_recurrence(state: SearchState, trial: Trial, damage: Damage, number: i
 def sighting_in(finding: RealFinding, trial: Trial, outcome: RunOutcome) -> Damage | None:
     """Return the damage with which a version of a finding has shown it. Milder damage does not stand in for a loss."""
     for damage in damage_of(trial, outcome):
+        if _is_same_loss(finding, trial, damage):
+            return damage
         is_main = damage.anomaly in finding.main_anomalies or not damage.is_confirmed
         if is_main and damage.guarantee == finding.guarantee and _may_be_same(finding, damage):
             return damage
@@ -258,7 +273,7 @@ def count_attempt(version: Version, finding: RealFinding, trial: Trial, outcome:
 
 def use_as_example(finding: RealFinding, outcome: RunOutcome, damage: Damage) -> None:
     """Make a run that has shown a finding the run from which the finding is reported, unless it did not wait in full."""
-    if not damage.is_confirmed:
+    if not damage.is_confirmed or (finding.points and damage.guarantee != finding.guarantee):
         return
     found = next((found for anomaly, found in outcome.step_findings.items() if anomaly in finding.anomalies), None)
     finding.folder = outcome.folder

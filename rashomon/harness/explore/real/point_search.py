@@ -34,6 +34,7 @@ from rashomon.harness.history.point_coverage import PointCoverage
 _FIRST_RUN_SECONDS = 12
 _RUN_SECONDS = 25
 _ISOLATION_SECONDS = 8
+_MAX_OVERHEAD_SECONDS = 15  # beyond that, a run has waited for missing data
 _HEAD_START_SECONDS = 120
 """How long the fault patterns have the search almost for themselves, because they find the commonest bugs."""
 _SHARE_OF_TIME = 0.45
@@ -66,18 +67,22 @@ class PointSearch:
     def coverage(self, subject: int) -> PointCoverage:
         return sum((self._progress(subject, name).coverage for name in POINT_RUNS), PointCoverage())
 
+    @property
+    def is_head_start_over(self) -> bool:
+        return self._state.seconds > _HEAD_START_SECONDS
+
     def due_trial(self) -> Trial | None:
         """Return the next run at crash points, unless such runs have had their share of the time."""
         candidates = [trial for subject in range(len(self._plans)) for trial in self._candidates(subject)]
 
         def order(trial: Trial) -> tuple[bool, float]:
             progress = self._progress(trial.subject, trial.words)
-            return not progress.has_new_points, progress.seconds / POINT_RUNS[trial.words].weight
+            return not progress.is_promising, progress.seconds / POINT_RUNS[trial.words].weight
 
         if (trial := min(candidates, key=order, default=None)) is None:
             return None
-        has_new_points = self._progress(trial.subject, trial.words).has_new_points
-        share = _SHARE_OF_TIME if has_new_points else _SHARE_WITHOUT_NEW_POINTS
+        is_promising = self._progress(trial.subject, trial.words).is_promising
+        share = _SHARE_OF_TIME if is_promising else _SHARE_WITHOUT_NEW_POINTS
         spent = sum(progress.seconds for progress in self._state.point_runs.values())
         return trial if spent <= share * max(0, self._state.seconds - _HEAD_START_SECONDS) else None
 
@@ -103,10 +108,11 @@ class PointSearch:
             self._record_isolation(self._state.findings[trial.number], trial, outcome)
             return
         progress = self._state.point_runs.setdefault(trial.shape_key, PointProgress())
-        progress.seconds += trial.entry["duration_seconds"] + (outcome.overhead_seconds or 0)
-        progress.has_new_points = not set(outcome.points.tried).issubset(progress.coverage.tried)
+        progress.seconds += trial.entry["duration_seconds"] + min(outcome.overhead_seconds or 0, _MAX_OVERHEAD_SECONDS)
+        has_new_points = not set(outcome.points.tried).issubset(progress.coverage.tried)
+        progress.is_promising = has_new_points and outcome.verdict != "violation"
         progress.coverage += outcome.points
-        repeats_finding = outcome.verdict == "violation" and not progress.has_new_points
+        repeats_finding = outcome.verdict == "violation" and not has_new_points
         progress.is_over = repeats_finding or not progress.coverage.seen
         if not (self.coverage(trial.subject).seen or POINT_RUNS[trial.words].is_alone):
             for name in POINT_RUNS:

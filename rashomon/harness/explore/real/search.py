@@ -124,12 +124,13 @@ class Search:
         searches = [purpose for purpose in purposes if purpose in ("shape", "moment")]
         busy_shapes = {trial.shape_key for trial in running}
         first_pass = [trial for trial in self.first_pass() if trial.shape_key not in busy_shapes]
-        if openings := [trial for trial in first_pass if trial.is_opening]:
+        openings = [trial for trial in first_pass if trial.is_opening]
+        if (self.points.is_head_start_over or not openings) and (trial := self.points.due_trial()):
+            return trial
+        if openings:
             return openings[0]
         value_tests = (trial for trial in self.value_tests() if trial not in running)
         if trial := next(chain(self.first_tries(), value_tests), None):
-            return trial
-        if trial := self.points.due_trial():
             return trial
         busy_events = {trial.number for trial in running if trial.purpose == "moment"}
         triggered = (trial for trial in self._triggered_trials() if trial.number not in busy_events)

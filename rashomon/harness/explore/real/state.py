@@ -154,8 +154,8 @@ class PointProgress(BaseModel):
 
     seconds: float = Field(default=0.0, ge=0, le=1e9)
     coverage: PointCoverage = PointCoverage()
-    has_new_points: bool = True
-    """Whether the latest run has tried a point for the first time."""
+    is_promising: bool = True
+    """Whether the latest run has tried a point for the first time, and had no finding."""
     is_over: bool = False
     """Whether such runs have no points, or only repeat a finding."""
 
