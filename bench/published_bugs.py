@@ -40,7 +40,9 @@ class Release(NamedTuple):
 
 RELEASES = {
     "etcd-3.5.1": Release(
-        "etcd", {"14370": shows("lost write", case="the only replica"), "14685": shows("assertion failed")}, True
+        "etcd",
+        {"14370": shows("lost write", "resurrected key", case="the only replica"), "14685": shows("failed assertion")},
+        True,
     ),
     "nats-2.12.1": Release("nats", {"7564": shows("lost write", "no progress", case="all lose power")}, True),
     "galera-flush": Release({"galera": {"flush": 0}}, {"lost commits": shows("lost write")}),
