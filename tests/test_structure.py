@@ -128,7 +128,6 @@ SHARED_CLASS_NAMES = {
     ),
     "the same bookkeeping in several protocols": "Candidacy PeerState Progress Proposal",
     "a failed compare-and-set in clients that must each be a single file": "Changed",
-    "a stream of triggered faults, on real and on simulated replicas": "_TriggeredStream",
 }
 
 

@@ -28,6 +28,15 @@ _NUMBERED_NAME = re.compile(r"(?![a-f]+\d)([a-z]{3,})\d+")
 _SPECIAL = re.compile(r"[^\w./@$%+=,:~-]")
 
 
+class PassedPoint(NamedTuple):
+    """A point that a replica has reached without being held."""
+
+    point: str
+    times: int
+    is_minor: bool = False
+    """Whether it has only ever followed a sync or the start. A kill at an earlier point then leaves the same files."""
+
+
 class HeldCall(NamedTuple):
     """A call at which a replica was stopped. Unlike `point`, `call` and `previous` have the real names of the files."""
 

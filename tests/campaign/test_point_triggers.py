@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.harness.campaign import point_triggers
 from rashomon.harness.campaign.load import parse_campaign
+from rashomon.harness.clusters import capabilities
 from rashomon.harness.crash_points import is_selected
 from rashomon.harness.errors import BadInput
 from rashomon.harness.spec.run import RunSpec
@@ -17,7 +17,7 @@ ANY = {"trigger": {"call": "any"}}
 
 @pytest.fixture(autouse=True)
 def has_points(monkeypatch):
-    monkeypatch.setattr(point_triggers, "why_no_disk_errors", lambda: None)
+    monkeypatch.setattr(capabilities, "why_no_disk_errors", lambda: None)
 
 
 def load(faults, **keys):

@@ -97,7 +97,7 @@ def running(server, home, code):
 def test_only_changes_of_the_replicas_files_are_points(server, home, points, code, expected):
     with running(server, home, code) as process:
         assert process.wait() == 0
-    assert list(points.take_passed()) == expected
+    assert [passed.point for passed in points.take_passed()] == expected
     assert all(is_selected(point, [point]) for point in expected)
 
 
@@ -106,7 +106,7 @@ def test_random_names_do_not_make_endless_points(server, home, points):
     with running(server, home, code) as process:
         assert process.wait() == 0
     passed = points.take_passed()
-    assert passed.total() == 1000
+    assert sum(point.times for point in passed) == 1000
     assert len(passed) < 50
 
 

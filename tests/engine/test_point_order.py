@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
+from rashomon.harness.crash_points import PassedPoint
 from rashomon.harness.engine.point_order import PointOrder
 
 LOG = ["write log", "sync log"]
@@ -11,10 +12,13 @@ SNAPSHOT = ["create new", "write new", "rename new", "delete old"]
 RECOVERY = ["truncate log", "write pid"]
 
 
-def crashes(count, postponed=()):
+def crashes(count, postponed=(), minor=()):
     """Return the points at which a store is crashed that takes a snapshot after each second of work."""
     order = PointOrder(postponed, expects_new=True)
-    order.add_passes(dict.fromkeys(LOG, 100), 0, is_working=True)
+    for point in LOG:
+        order.add_passes(PassedPoint(point, 100), 0, is_working=True)
+    for point in minor:
+        order.add_passes(PassedPoint(point, 1, True), 0, is_working=True)
     life = [*RECOVERY, *(LOG * 50 + SNAPSHOT) * 10]
     now = 0
     used = []
@@ -25,12 +29,17 @@ def crashes(count, postponed=()):
                 order.add_try(point, now)
                 used.append(point)
                 break
-            order.add_passes({point: 1}, now, is_working=point not in RECOVERY)
+            order.add_passes(PassedPoint(point, 1, point in minor), now, is_working=point not in RECOVERY)
     return used
 
 
 def test_each_point_is_tried_before_any_is_repeated():
     assert sorted(crashes(8)) == sorted(LOG + SNAPSHOT + RECOVERY)
+
+
+def test_minor_points_come_after_the_others():
+    minor = ["truncate log", "rename new"]
+    assert set(list(dict.fromkeys(crashes(12, minor=minor)))[6:]) == set(minor)
 
 
 def test_rare_points_get_about_as_many_tries_as_frequent_points():

@@ -8,9 +8,10 @@ from dataclasses import replace
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.campaign import point_triggers
 from rashomon.harness.checkers.result import Finding
+from rashomon.harness.clusters import capabilities
 from rashomon.harness.crash_points import HeldCall, is_selected
+from rashomon.harness.explore.real import subject
 from rashomon.harness.explore.real.entries import faults_of, points_in
 from rashomon.harness.explore.real.playbook import POINT_RUNS
 from rashomon.harness.explore.real.point_suspects import suspects_of
@@ -18,7 +19,8 @@ from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.stored_entries import rebuild_entry
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.point_coverage import PointCoverage
-from tests.explore.test_real_search import DUMP, LOST, VALID, describe, has_strace, play, search_of  # noqa: F401
+from tests.explore.test_real_search import DUMP, LOST, VALID, describe, play, search_of
+from tests.support.wired import require_networks
 
 pytestmark = pytest.mark.slow
 
@@ -27,7 +29,9 @@ POINTS = [f"write {letter} after sync" for letter in "abcdefghijklmnop"]
 
 @pytest.fixture(autouse=True)
 def has_points(monkeypatch):
-    monkeypatch.setattr(point_triggers, "why_no_disk_errors", lambda: None)
+    require_networks()
+    monkeypatch.setattr(subject, "why_no_tracing", lambda: None)
+    monkeypatch.setattr(capabilities, "why_no_disk_errors", lambda: None)
 
 
 def store(search, is_damaged=lambda case, points: False, points=POINTS):
@@ -57,10 +61,8 @@ def test_points_replace_file_triggers_and_leave_most_of_the_time_to_the_patterns
     assert "moment" not in seconds
     assert 0.1 < seconds["points"] / seconds.total() < 0.45
     runs = [(trial, case) for trial, case in done if trial.purpose == "points"]
-    assert [(trial.words, case.replicas) for trial, case in runs[:4]] == list(
-        zip(POINT_RUNS, [1, 3, 3, 3], strict=True)
-    )
-    assert runs[4][1].nemesis.point_streams[0].trigger.postponed == POINTS
+    assert {trial.words: case.replicas for trial, case in runs} == dict(zip(POINT_RUNS, [1, 3, 3, 3], strict=True))
+    assert runs[2][1].nemesis.point_streams[0].trigger.postponed == POINTS
     assert all(rebuild_entry(trial.entry, search.plans[0].subject) == trial.entry for trial, _ in runs)
 
 
@@ -98,7 +100,7 @@ def test_file_triggers_remain_where_no_point_is_seen(tmp_path):
 
 
 def test_a_machine_without_points_gives_one_reason(tmp_path, monkeypatch):
-    monkeypatch.setattr(point_triggers, "why_no_disk_errors", lambda: "the kernel is too old")
+    monkeypatch.setattr(capabilities, "why_no_disk_errors", lambda: "the kernel is too old")
     search = search_of(describe(tmp_path))
     assert search.points.why_unavailable(0).endswith("crash points are unavailable, because the kernel is too old")
     assert {trial.purpose for trial, _ in play(search, store(search), 12)} == {"shape", "moment"}

@@ -15,6 +15,7 @@ from rashomon.harness.campaign.load import load_campaign, names_external_system
 from rashomon.harness.cli.explore import explore_command
 from rashomon.harness.engine.watched_triggers import contains
 from rashomon.harness.errors import BadInput
+from rashomon.harness.explore.real import point_search
 from rashomon.harness.explore.real import subject as subject_module
 from rashomon.harness.explore.real.playbook import SHAPES
 from rashomon.harness.explore.real.reduce import smaller_versions
@@ -44,6 +45,7 @@ LOST = RunOutcome("violation", "gone", "folder", ["lost write"])
 def has_strace(monkeypatch):
     require_networks()
     monkeypatch.setattr(subject_module, "why_no_tracing", lambda: None)
+    monkeypatch.setattr(point_search, "why_impossible", lambda entry: "no points")  # see test_real_points.py
 
 
 def describe(directory, methods="read write role", leader="leader_role: leader\n"):

@@ -8,7 +8,7 @@ from collections.abc import Collection, Sequence
 from rashomon.harness.call_server.files import FileCall
 from rashomon.harness.call_server.notifications import SuspendedCall
 from rashomon.harness.call_server.point_names import PointNames
-from rashomon.harness.crash_points import START, HeldCall, digest_of, is_selected
+from rashomon.harness.crash_points import ANY, START, HeldCall, PassedPoint, digest_of, is_selected
 
 
 class PointWatch:
@@ -22,6 +22,7 @@ class PointWatch:
         self._replica = replica
         self._patterns: Sequence[str] = ()
         self._skipped: Collection[int] = ()
+        self._is_minor_by_point: dict[str, bool] = {}
         self._is_selected_by_point: dict[str, bool] = {}
         self._names = PointNames()
         self._waiting_by_thread: dict[int, SuspendedCall] = {}
@@ -29,7 +30,10 @@ class PointWatch:
         self.held: HeldCall | None = None
 
     def select(self, patterns: Sequence[str], skipped: Collection[int]) -> None:
-        """Hold the next point that matches a pattern, unless its digest is among `skipped`."""
+        """Hold the next point that matches a pattern, unless its digest is among `skipped`.
+
+        If all points match, a minor point is passed the first time, so that the harness can put it last.
+        """
         if patterns != self._patterns:
             self._is_selected_by_point.clear()
         self._patterns = patterns
@@ -39,7 +43,10 @@ class PointWatch:
         """Return whether the call has to wait. Otherwise it counts as executed."""
         if self.held is None:
             point = self._names.point_of(change, call.tid)
-            if not self._is_wanted(point):
+            is_minor = self._names.last is None or self._names.last.verb == "sync"
+            is_new = point not in self._is_minor_by_point
+            self._is_minor_by_point[point] = is_minor and self._is_minor_by_point.get(point, True)
+            if (is_minor and is_new and ANY in self._patterns) or not self._is_wanted(point):
                 self._passed[point] += 1
                 self._names.add(change, call.tid)
                 return False
@@ -47,10 +54,10 @@ class PointWatch:
         self._waiting_by_thread[call.tid] = call
         return True
 
-    def take_passed(self) -> Counter[str]:
-        """Return how often each point was passed since the last call."""
-        passed = self._passed
-        self._passed = Counter()
+    def take_passed(self) -> list[PassedPoint]:
+        """Return the points that were passed since the last call."""
+        passed = [PassedPoint(point, count, self._is_minor_by_point[point]) for point, count in self._passed.items()]
+        self._passed.clear()
         return passed
 
     def release(self) -> list[SuspendedCall]:

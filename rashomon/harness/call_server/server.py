@@ -11,7 +11,7 @@
 | `release` | `replica`, whose crash points are counted from now on | null |
 | `select`  | `replica`, and the arguments of `PointWatch.select` | null |
 | `held`    | `replica` | its `HeldCall`, or null |
-| `passed`  | `replica` | how often it has passed each crash point since the last such request |
+| `passed`  | `replica` | each `PassedPoint` since the last such request |
 """
 
 from __future__ import annotations

@@ -2,28 +2,27 @@
 
 from __future__ import annotations
 
-from rashomon.harness.clusters.capabilities import why_no_container_interception
-from rashomon.harness.clusters.disks.support import why_no_disk_errors
+from rashomon.faults.fault import RunContext
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.system import System
 
 
-def point_problem(case: RunSpec, system: System) -> str | None:
+def point_problem(case: RunSpec, system: System, context: RunContext) -> str | None:
     """Return why the case's trigger with `call` cannot work and what to do, or None if it can."""
     stream, *others = case.nemesis.point_streams
     if case.cluster_kind.is_simulated or not case.cluster_kind.has_local_processes:
         return f"a {case.cluster} cluster has no crash points: use `cluster: local`"
     if not system.can_be_watched:
         return "crash points need replicas that Rashomon starts: use a description with `run` or `compose`"
-    if problem := why_no_container_interception() if system.needs_docker else why_no_disk_errors():
+    if problem := context.why_no_disk_errors():
         return f"crash points are unavailable, because {problem}"
     if others:
         return "only one fault can have a trigger with `call`: list several points under `call`, or use a `mix`"
-    services = system.services(case.replicas)
+    services = context.services
     for choice in stream.choices:
         traits = fault_traits(choice.fault)
-        if traits.category not in ("crash", "pause") or traits.loses_data:
+        if not (traits.kills_target or traits.target_state == "paused") or traits.loses_data:
             return f"a crash point cannot trigger {choice.fault}: use `kill` or `pause`"
         target = choice.options["target"] if "target" in choice.stated else "all"
         if target not in ("all", *case.replica_names, *services.others) and not services.resolve(target):

@@ -430,7 +430,7 @@ def _check_trigger(case: RunSpec, system: System, trigger: Trigger | None, *key_
     if trigger.step:
         if not (problem := step_problem(case, system, trigger)):
             return
-    elif trigger.call and (reason := point_problem(case, system)):
+    elif trigger.call and (reason := point_problem(case, system, fault_context(case, system))):
         problem = reason
     elif not system.can_be_watched:
         problem = (

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
+
+from rashomon.harness.crash_points import PassedPoint
 
 _FREQUENT_COUNT = 10
 """A point that the clients' work passes this often between two faults will come again, so it waits for more data."""
@@ -11,18 +13,20 @@ _WORK_SECONDS = 0.4
 _PATIENCE_SECONDS = 2.0
 """How long the clients work while a less tried point is awaited. It may occur only during the next recovery."""
 _RECENT_SECONDS = 12.0
+_ROUNDS_PER_MINOR_TRY = 3
 
 
 class PointOrder:
     """Counts how often each point was passed and tried. A point that has never been seen is never skipped."""
 
     def __init__(self, postponed: Iterable[str], expects_new: bool) -> None:
-        """With `expects_new`, no point is repeated as long as new points keep appearing."""
+        """With `expects_new`, minor points and repetitions wait as long as new points keep appearing."""
         self._tries = Counter(set(postponed))
         self._expects_new = expects_new
         self._passes: Counter[str] = Counter()
         self._passes_since_try: Counter[str] = Counter()
         self._frequent: set[str] = set()
+        self._is_minor_by_point: dict[str, bool] = {}
         self._seen_at: dict[str, float] = {}
         self._interrupted: set[str] = set()
         """The points that were not passed since their last try. The calls after them may still be unknown."""
@@ -33,36 +37,44 @@ class PointOrder:
     def seen(self) -> list[str]:
         return list(self._seen_at)
 
-    def add_passes(self, passes: Mapping[str, int], now: float, is_working: bool) -> None:
+    def add_passes(self, passed: PassedPoint, now: float, is_working: bool) -> None:
         """Count passes. `is_working` says whether the clients have changed data since the last fault."""
-        self._passes.update(passes)
-        self._seen_at.update(dict.fromkeys(passes, now))
-        self._interrupted.difference_update(passes)
+        point = passed.point
+        self._passes[point] += passed.times
+        self._seen_at[point] = now
+        self._interrupted.discard(point)
+        self._is_minor_by_point[point] = passed.is_minor and self._is_minor_by_point.get(point, self._expects_new)
         if is_working:
-            self._passes_since_try.update(passes)
-            self._frequent.update(point for point in passes if self._passes_since_try[point] >= _FREQUENT_COUNT)
+            self._passes_since_try[point] += passed.times
+            if self._passes_since_try[point] >= _FREQUENT_COUNT:
+                self._frequent.add(point)
 
     def add_try(self, point: str, now: float) -> None:
-        if not self._tries[point]:
+        if not self._turn(point):
             self._last_new_at = now
         self._tries[point] += 1
         self._seen_at[point] = now
         self._interrupted.add(point)
         self._passes_since_try.clear()
 
-    def rank(self, point: str) -> tuple[int, int]:
+    def rank(self, point: str) -> tuple[float, int]:
         """Return a key that sorts the most urgent point first."""
-        return self._tries[point], self._passes[point]
+        return self._turn(point), self._passes[point]
+
+    def _turn(self, point: str) -> float:
+        """Return the round in which a point is due. A frequent point is never minor, because requests wait for its call."""
+        is_minor = self._is_minor_by_point.get(point) and point not in self._frequent
+        return _ROUNDS_PER_MINOR_TRY * self._tries[point] + 0.5 if is_minor else self._tries[point]
 
     def skipped(self, now: float, worked_seconds: float) -> set[str]:
         """Return the points that have to wait. The clients have worked for `worked_seconds` since the last fault."""
         if worked_seconds >= 2 * _PATIENCE_SECONDS:
             return set()
         recent = [point for point, seen_at in self._seen_at.items() if now - seen_at <= _RECENT_SECONDS]
-        fewest = min((self._tries[point] - (point in self._interrupted) for point in recent), default=0)
+        fewest = min((self._turn(point) - (point in self._interrupted) for point in recent), default=0)
         if self._expects_new and now - self._last_new_at <= 2 * _PATIENCE_SECONDS:
             fewest = 0
-        skipped = {point for point, tries in self._tries.items() if tries > fewest}
+        skipped = {point for point in (*self._tries, *self._seen_at) if self._turn(point) > fewest}
         if worked_seconds < _WORK_SECONDS:
             return skipped | self._frequent
         if worked_seconds >= _PATIENCE_SECONDS:

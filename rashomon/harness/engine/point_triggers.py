@@ -8,7 +8,6 @@ Unlike other triggers, this one keeps watching a replica while it restarts. `poi
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import cache, partial
@@ -145,12 +144,14 @@ class PointStream(TriggeredStream):
         points.select(replicas, self._trigger.call if may_continue else (), skipped)
 
     def _count_passes(self, points: WatchedPoints) -> None:
-        passes = points.take_passed()
-        if not (self._order.seen or self._other_points):  # the calls before the first ones were not watched
-            passes = Counter({point: count for point, count in passes.items() if not point.endswith(f" after {START}")})
-        selected = {point: count for point, count in passes.items() if self._is_selected(point)}
-        self._order.add_passes(selected, self._now(), is_working=self._work_began is not None)
-        self._other_points.update(passes.keys() - selected.keys())
+        is_first = not (self._order.seen or self._other_points)
+        for passed in points.take_passed():
+            if is_first and passed.point.endswith(f" after {START}"):
+                continue  # the call before it was not watched
+            if self._is_selected(passed.point):
+                self._order.add_passes(passed, self._now(), is_working=self._work_began is not None)
+            else:
+                self._other_points.add(passed.point)
 
     def _wait_for_work(self) -> None:
         self._healed_ns = self._history.now()

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
 from rashomon.harness.clusters.call_connection import CallServers
-from rashomon.harness.crash_points import HeldCall, digest_of
+from rashomon.harness.crash_points import HeldCall, PassedPoint, digest_of
 from rashomon.harness.systems.redact import redact
 
 
@@ -41,12 +40,10 @@ class WatchedPoints:
         calls = [HeldCall(*response) for response in responses if response]
         return [held._replace(call=_printable(held.call), previous=_printable(held.previous)) for held in calls]
 
-    def take_passed(self) -> Counter[str]:
-        """Return how often the replicas have passed each point since the last call."""
-        passed: Counter[str] = Counter()
-        for replica in self.replicas:
-            passed.update(self._server.request("passed", replica=replica))
-        return passed
+    def take_passed(self) -> list[PassedPoint]:
+        """Return the points that the replicas have passed since the last call."""
+        responses = [self._server.request("passed", replica=replica) for replica in self.replicas]
+        return [PassedPoint(*fields) for response in responses for fields in response]
 
 
 def _printable(call: str) -> str:

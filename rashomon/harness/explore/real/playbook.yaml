@@ -162,12 +162,12 @@ reactions:
 # and hide damage, so most of these runs leave none running.
 point_runs:
   the only replica crashes at each point:
-    {fault: kill, options: {target: all, power: false, for_seconds: 0.05}, is_alone: true, weight: 3}
+    {fault: kill, options: {target: all, power: false, for_seconds: 0.05}, is_alone: true, weight: 4}
   one replica crashes at each point:
     fault: kill
     options: {power: false, for_seconds: 0.05}
-    outage: {power: false, first_seconds: 1, every_seconds: 10, for_seconds: 5}
-    weight: 2
+    outage: {power: false, first_seconds: 1, every_seconds: 6.5, for_seconds: 4}
+    weight: 3
   all crash at each point:
     {fault: kill, options: {target: all, power: false, for_seconds: 0.05}, weight: 2}
   all lose power at each point:

@@ -31,14 +31,16 @@ from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.real.trigger_events import sees_files
 from rashomon.harness.history.point_coverage import PointCoverage
 
-_FIRST_RUN_SECONDS = 12
+_FIRST_RUN_SECONDS = 15
 _RUN_SECONDS = 25
 _ISOLATION_SECONDS = 8
 _MAX_OVERHEAD_SECONDS = 15  # beyond that, a run has waited for missing data
 _HEAD_START_SECONDS = 120
 """How long the fault patterns have the search almost for themselves, because they find the commonest bugs."""
-_SHARE_OF_TIME = 0.45
-_SHARE_WITHOUT_NEW_POINTS = 0.15
+_SHARE_OF_TIME = 0.5
+_SECONDS_PER_POINT = 5
+"""Once the runs have had this much time for each point that they have seen, they get only `_LATER_SHARE`."""
+_LATER_SHARE = 0.15
 _MAX_MISSES = 10
 _REPETITIONS_AT_ONCE = 3
 
@@ -77,13 +79,13 @@ class PointSearch:
 
         def order(trial: Trial) -> tuple[bool, float]:
             progress = self._progress(trial.subject, trial.words)
-            return not progress.is_promising, progress.seconds / POINT_RUNS[trial.words].weight
+            return not progress.is_promising, (progress.seconds + _RUN_SECONDS) / POINT_RUNS[trial.words].weight
 
         if (trial := min(candidates, key=order, default=None)) is None:
             return None
-        is_promising = self._progress(trial.subject, trial.words).is_promising
-        share = _SHARE_OF_TIME if is_promising else _SHARE_WITHOUT_NEW_POINTS
         spent = sum(progress.seconds for progress in self._state.point_runs.values())
+        seen = sum(len(self.coverage(subject).seen) for subject in range(len(self._plans)))
+        share = _SHARE_OF_TIME if spent < seen * _SECONDS_PER_POINT else _LATER_SHARE
         return trial if spent <= share * max(0, self._state.seconds - _HEAD_START_SECONDS) else None
 
     def _candidates(self, subject: int) -> Iterator[Trial]:
