@@ -96,7 +96,6 @@ SPECIAL_CASES = {
     ("compose", "harness/campaign/validate.py"): 1,
     ("compose", "harness/cli/explore_real.py"): 1,
     ("compose", "harness/clusters/capabilities.py"): 5,
-    ("compose", "harness/explore/real/trigger_events.py"): 1,
     ("compose", "harness/runner/choice.py"): 1,
 }
 

@@ -30,12 +30,19 @@ class PointNames:
     def begin_again(self) -> None:
         """Forget the calls of the replica's previous start."""
         self.last: FileCall | None = None
+        self.last_verb = START
+        """The verb of the last call, or `scratch` if that call changed a scratch file."""
         self._last_structural = START
         self._thread_after_structural: int | None = None
         """The thread whose next call is the first after a rename, a truncation or a deletion."""
         self._last_by_file: dict[str, str] = {}
         self._new_file = ""
         """The file that was just created, if no other file has changed since."""
+
+    def forget_points(self) -> None:
+        """Make room for new names. The first start of a database can use up the limits."""
+        self._points.clear()
+        self._names_by_directory.clear()
 
     def point_of(self, change: FileCall, thread: int) -> str:
         kind = self._kind_of(change)
@@ -54,7 +61,9 @@ class PointNames:
         self.last = change
         kind = self._kind_of(change)
         if self._learn_scratch_file(change, _base_name(kind)):
+            self.last_verb = "scratch"
             return
+        self.last_verb = change.verb
         if change.verb not in _CONTENT_CALLS:
             self._last_structural = str(kind)
             self._thread_after_structural = None if kind.verb == "create" else thread

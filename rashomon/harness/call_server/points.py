@@ -10,6 +10,9 @@ from rashomon.harness.call_server.notifications import SuspendedCall
 from rashomon.harness.call_server.point_names import PointNames
 from rashomon.harness.crash_points import ANY, START, HeldCall, PassedPoint, digest_of, is_selected
 
+_BEFORE_MINOR_POINTS = (START, "sync", "scratch")
+_BEFORE_RISKY_POINTS = ("rename", "truncate", "delete")
+
 
 class PointWatch:
     """The crash points of one replica.
@@ -29,10 +32,17 @@ class PointWatch:
         self._passed: Counter[str] = Counter()
         self.held: HeldCall | None = None
 
+    def begin(self) -> None:
+        """Count from now on. The earlier calls have only served to name the later ones."""
+        self._names.forget_points()
+        self._passed.clear()
+        self._is_minor_by_point.clear()
+
     def select(self, patterns: Sequence[str], skipped: Collection[int]) -> None:
         """Hold the next point that matches a pattern, unless its digest is among `skipped`.
 
-        If all points match, a minor point is passed the first time, so that the harness can put it last.
+        If all points match, only a risky point is held the first time. The first crash in a sequence of calls then
+        follows the call that destroys the old state, and the harness learns which of the earlier points are minor.
         """
         if patterns != self._patterns:
             self._is_selected_by_point.clear()
@@ -43,10 +53,11 @@ class PointWatch:
         """Return whether the call has to wait. Otherwise it counts as executed."""
         if self.held is None:
             point = self._names.point_of(change, call.tid)
-            is_minor = self._names.last is None or self._names.last.verb == "sync"
+            is_minor = self._names.last_verb in _BEFORE_MINOR_POINTS
+            is_risky = self._names.last_verb in _BEFORE_RISKY_POINTS
             is_new = point not in self._is_minor_by_point
             self._is_minor_by_point[point] = is_minor and self._is_minor_by_point.get(point, True)
-            if (is_minor and is_new and ANY in self._patterns) or not self._is_wanted(point):
+            if (is_new and not is_risky and ANY in self._patterns) or not self._is_wanted(point):
                 self._passed[point] += 1
                 self._names.add(change, call.tid)
                 return False

@@ -8,7 +8,8 @@
 | `observe` | `replica`, `clock` | see `ReplicaOffsets.observe` |
 | `disk`    | `replica`, and `settings` for its `InterceptedDisk` | the faults of the disk, and its counters |
 | `refusal` | `replica` | the seconds since its current processes were last denied io_uring, or null |
-| `release` | `replica`, whose crash points are counted from now on | null |
+| `watch`   | `replica`, whose crash points are counted from now on | null |
+| `release` | `replica` | null |
 | `select`  | `replica`, and the arguments of `PointWatch.select` | null |
 | `held`    | `replica` | its `HeldCall`, or null |
 | `passed`  | `replica` | each `PassedPoint` since the last such request |
@@ -100,7 +101,7 @@ class CallServer:
             call.pass_to_kernel()
 
     def _release(self, replica: str) -> None:
-        for call in self._watches.setdefault(replica, PointWatch(replica)).release():
+        for call in self._watches[replica].release():
             self._serve_file_call(replica, call)
 
     def _forget_processes(self, replica: str) -> None:
@@ -150,6 +151,9 @@ class CallServer:
                 self._respond(None)
             case {"request": "observe", "replica": name, "clock": clock}:
                 self._respond(self._replicas[name].observe(ClockKind[clock.upper()]))
+            case {"request": "watch", "replica": name}:
+                self._watches.setdefault(name, PointWatch(name)).begin()
+                self._respond(None)
             case {"request": "release", "replica": name}:
                 self._release(name)
                 self._respond(None)

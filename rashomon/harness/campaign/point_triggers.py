@@ -22,7 +22,7 @@ def point_problem(case: RunSpec, system: System, context: RunContext) -> str | N
     services = context.services
     for choice in stream.choices:
         traits = fault_traits(choice.fault)
-        if not (traits.kills_target or traits.target_state == "paused") or traits.loses_data:
+        if not (traits.kills_target or traits.target_state == "paused"):
             return f"a crash point cannot trigger {choice.fault}: use `kill` or `pause`"
         target = choice.options["target"] if "target" in choice.stated else "all"
         if target not in ("all", *case.replica_names, *services.others) and not services.resolve(target):

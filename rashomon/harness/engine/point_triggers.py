@@ -8,6 +8,7 @@ Unlike other triggers, this one keeps watching a replica while it restarts. `poi
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import cache, partial
@@ -16,7 +17,7 @@ from rashomon.faults.cluster import ClusterError
 from rashomon.faults.services import services_of
 from rashomon.harness.checkers.run.fault_evidence import never_triggered
 from rashomon.harness.clusters.disks.points import WatchedPoints
-from rashomon.harness.crash_points import ANY, START, HeldCall, is_selected
+from rashomon.harness.crash_points import ANY, HeldCall, is_selected
 from rashomon.harness.engine.injector import Cause
 from rashomon.harness.engine.nemesis import Nemesis
 from rashomon.harness.engine.point_order import PointOrder
@@ -33,7 +34,8 @@ from rashomon.harness.workloads.replica_activity import ReplicaActivity
 _POLL_SECONDS = 0.03
 _WARM_UP_SECONDS = 1.0
 """How long the points are only counted at first. That shows which are frequent, and gives the replicas data to lose."""
-_MAX_FAULTS_WITHOUT_WORK = 6
+_MAX_OUTAGE_SECONDS = 2.0
+"""After crashing a recovery again and again for this long, the clients get their turn."""
 _MAX_STALL_SECONDS = 10.0
 _SECONDS_WITHOUT_POINTS = 8.0
 
@@ -53,7 +55,7 @@ class PointStream(TriggeredStream):
         self._healed_ns = 0
         self._work_began: float | None = 0.0
         """When the clients first changed data after the last fault, or None if they have not yet."""
-        self._faults_without_work = 0
+        self._outage_began = math.inf
 
     def lacks_points(self) -> bool:
         """Return whether the clients have worked for a while without any call that changes a file."""
@@ -123,7 +125,7 @@ class PointStream(TriggeredStream):
         def watch_recovery() -> None:
             self._injected += 1
             self._used.append(recorded)
-            self._faults_without_work += 1
+            self._outage_began = min(self._outage_began, self._now())
             self._wait_for_work()
             with suppress(ClusterError):  # the next request reports it, after the fault has been healed
                 self._count_passes(points)
@@ -140,14 +142,11 @@ class PointStream(TriggeredStream):
     def _select(self, points: WatchedPoints, replicas: Sequence[str]) -> None:
         self._count_passes(points)
         skipped = self._order.skipped(self._now(), self._worked_seconds())
-        may_continue = self._faults_without_work < _MAX_FAULTS_WITHOUT_WORK
+        may_continue = self._now() < self._outage_began + _MAX_OUTAGE_SECONDS
         points.select(replicas, self._trigger.call if may_continue else (), skipped)
 
     def _count_passes(self, points: WatchedPoints) -> None:
-        is_first = not (self._order.seen or self._other_points)
         for passed in points.take_passed():
-            if is_first and passed.point.endswith(f" after {START}"):
-                continue  # the call before it was not watched
             if self._is_selected(passed.point):
                 self._order.add_passes(passed, self._now(), is_working=self._work_began is not None)
             else:
@@ -164,7 +163,7 @@ class PointStream(TriggeredStream):
             if not has_changed and self._now() < self._healed_ns / 1e9 + _MAX_STALL_SECONDS:
                 return 0.0
             self._work_began = self._now()
-            self._faults_without_work = 0
+            self._outage_began = math.inf
         return self._now() - self._work_began
 
     def _is_recovering(self, nemesis: Nemesis, replica: str) -> bool:

@@ -191,6 +191,8 @@ class System(ABC):
     """Whether the system is a database that runs in the process of its client, so that replicas receive no requests."""
     needs_client_check: ClassVar[bool] = True
     """Whether a client with a `client_interface` must pass `rashomon check-client` before its first campaign."""
+    has_local_files: ClassVar[bool] = True
+    """Whether the files of started replicas are in directories whose changes the harness can watch."""
     can_be_watched: ClassVar[bool] = True
     """Whether the replicas' log lines can trigger faults, and also their file changes unless they are containers."""
     needs_docker: ClassVar[bool] = False

@@ -139,6 +139,12 @@ class LocalDisks:
 
     # Crash points
 
+    def watch_first_start(self, replica: str) -> None:
+        """Let the call server learn from a replica's first start which files are scratch files."""
+        if self._points is None and self.server is not None:
+            with suppress(ClusterError):  # a container without a volume
+                WatchedPoints(self.server, {replica: self._disks[replica].files.location()})
+
     def watch_points(self, replicas: Sequence[str]) -> WatchedPoints:
         """Begin to count the crash points of the replicas whose files can be reached. Raises `ClusterError` if none can."""
         location_by_replica = {}

@@ -19,7 +19,7 @@ class WatchedPoints:
         self._selection_by_replica: dict[str, dict[str, Any]] = {}
         for replica, location in location_by_replica.items():
             server.request("disk", replica=replica, settings=location)
-        self.release(self.replicas)
+            server.request("watch", replica=replica)
 
     def select(self, replicas: Collection[str], patterns: Sequence[str], skipped: Collection[str] = ()) -> None:
         """Hold each of the replicas at its next point that matches a pattern and is not skipped."""

@@ -80,6 +80,8 @@ class Processes(Host):
         if self._server is None:
             self._start_call_server(system)
         self._disks.before_start(place.replica, directory, programs.record, system.harness_files)
+        if Interception.POINTS in system.interceptions.get(place.replica, Interception(0)):
+            self._disks.watch_first_start(place.replica)
         if self._disks.calls(place.replica).errors:
             self._log_offsets[place.replica] = self._children.log_path(place.replica).stat().st_size
         self._spawn(place.replica, place.replica, programs)

@@ -86,6 +86,8 @@ class Interceptors:
             except ClusterError as error:
                 raise ClusterError(f"cannot start {name}: {error}", replica=name) from error
             self._files[name].mounts, self._files[name].has_own_volume = found["mounts"], bool(found["own_volumes"])
+            if Interception.POINTS in self._needs[name]:
+                self.disks.watch_first_start(name)
 
     def begin_tracing(self) -> bool:
         """Start to trace the containers that can lose unsynced data. Returns whether there are any."""

@@ -28,7 +28,6 @@ from rashomon.harness.explore.real.state import (
 )
 from rashomon.harness.explore.real.subject import Entry, why_impossible
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
-from rashomon.harness.explore.real.trigger_events import sees_files
 from rashomon.harness.history.point_coverage import PointCoverage
 
 _FIRST_RUN_SECONDS = 15
@@ -91,7 +90,7 @@ class PointSearch:
     def _candidates(self, subject: int) -> Iterator[Trial]:
         plan = self._plans[subject]
         has_files = any(event.subject == subject and "file" in event.trigger for event in self._state.moments)
-        if sees_files(plan.subject.system) and not has_files:
+        if plan.subject.system.has_local_files and not has_files:
             return
         seconds = _RUN_SECONDS if self._state.point_runs else _FIRST_RUN_SECONDS
         for name, run in POINT_RUNS.items():

@@ -23,7 +23,6 @@ from rashomon.harness.report.log_lines import readable
 from rashomon.harness.systems.death import ANSI_COLOR
 from rashomon.harness.systems.executables.clients import PROBE_KEY
 from rashomon.harness.systems.redact import redact
-from rashomon.harness.systems.system import System
 from rashomon.harness.workloads.client_process import Task, Wait
 
 _log = logging.getLogger(__name__)
@@ -55,7 +54,7 @@ class TriggerEventCounter:
         try:
             with ExitStack() as stack:
                 host = cluster.host
-                with_files = cluster.replicas if sees_files(cluster.system) else ()
+                with_files = cluster.replicas if cluster.system.has_local_files else ()
                 logs = [stack.enter_context(closing(LogWatch(host.log_file(name)))) for name in targets_of(cluster)]
                 directories = [stack.enter_context(closing(DirectoryWatch(host.paths(name)[1]))) for name in with_files]
                 while not (yield Wait(_POLL_SECONDS)):
@@ -72,11 +71,6 @@ class TriggerEventCounter:
     def _count(self, key: TriggerKey) -> None:
         if key in self.counts or len(self.counts) < MAX_TRIGGER_EVENTS:
             self.counts[key] += 1
-
-
-def sees_files(system: System) -> bool:
-    """Return whether the changes of a system's files are observed in ordinary runs."""
-    return not system.needs_docker
 
 
 def is_from_harness(*texts: str) -> bool:

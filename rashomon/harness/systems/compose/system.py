@@ -37,6 +37,7 @@ def _warn_once(path: Path, warning: str) -> None:
 class ComposeSystem(ExternalSystem):
     """The base class of systems that run as a Compose project."""
 
+    has_local_files = False
     new_image = ""
     """The image that an upgrade has named."""
 
