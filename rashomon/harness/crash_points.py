@@ -56,6 +56,10 @@ class HeldCall(NamedTuple):
             return f"{recovery}before `{self.call}`"
         return f"{recovery}between `{self.previous}` and `{self.call}`"
 
+    def describe_as_last(self) -> str:
+        """Describe the crash without implying that it is the cause."""
+        return f"The last crash hit {self.replica} {self.position}."
+
     def describe_kill(self) -> str:
         return f"{self.replica} was killed {self.position}."
 

@@ -65,7 +65,8 @@ def test_a_paused_replica_makes_its_call_afterwards(tmp_path):
 
 
 def test_a_point_that_never_comes_is_unknown_and_lists_similar_points(tmp_path):
-    results, _ = run_until(tmp_path, lambda _: False, f"{STORE} none", faults=[at("sync jornal")], duration_seconds=4)
+    faults = {"both": [at("sync jornal"), {"kill": {"at_seconds": [3], "for_seconds": 0.1}}]}
+    results, _ = run_until(tmp_path, lambda _: False, f"{STORE} none", faults=faults, duration_seconds=4)
     assert results["verdict"] == "unknown"
     assert '"sync journal after write"' in results["reason"]
 

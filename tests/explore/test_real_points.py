@@ -15,7 +15,7 @@ from rashomon.harness.explore.real import subject
 from rashomon.harness.explore.real.entries import faults_of, points_in
 from rashomon.harness.explore.real.playbook import POINT_RUNS
 from rashomon.harness.explore.real.point_suspects import suspects_of
-from rashomon.harness.explore.real.state import SearchState
+from rashomon.harness.explore.real.state import EarlierFinding, SearchState
 from rashomon.harness.explore.real.stored_entries import rebuild_entry
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.point_coverage import PointCoverage
@@ -111,3 +111,22 @@ def test_a_campaign_can_rule_out_crash_points(tmp_path, campaign):
     search = search_of(describe(tmp_path), **campaign)
     assert search.points.why_unavailable(0) is None
     assert "points" not in {trial.purpose for trial, _ in play(search, store(search), 15)}
+
+
+def test_no_point_is_named_if_the_run_with_a_timer_proves_nothing(tmp_path):
+    search = search_of(describe(tmp_path))
+    system = store(search, lambda case, points: points)
+    undecided = replace(VALID, verdict="unknown")
+    done = play(search, lambda case: undecided if "timer" in case.case else system(case), 12)
+    assert [case.nemesis.name for trial, case in done if trial.examines_finding] == ["kill on a timer"] * 2
+    assert not search.state.findings[0].confirmed_crashes
+
+
+def test_a_finding_whose_point_is_gone_is_repeated_with_all_points(tmp_path):
+    search = search_of(describe(tmp_path))
+    play(search, store(search, lambda case, points: POINTS[0] in points), 12)
+    fixed = search_of(tmp_path / "mine.yaml")
+    fixed.state.earlier_findings = [EarlierFinding(finding=search.state.findings[0], number=0)]
+    unreached = replace(VALID, verdict="unknown", faults_took_effect=False)
+    play(fixed, lambda case: VALID if case.nemesis.streams[0].trigger.call == ["any"] else unreached, 3)
+    assert not fixed.state.earlier_findings[0].is_pending

@@ -10,6 +10,7 @@ from rashomon.harness.call_server.notifications import SuspendedCall
 from rashomon.harness.call_server.point_names import PointNames
 from rashomon.harness.crash_points import ANY, START, HeldCall, PassedPoint, digest_of, is_selected
 
+_MAX_POINTS_PER_RESPONSE = 60
 _BEFORE_MINOR_POINTS = (START, "sync", "scratch")
 _BEFORE_RISKY_POINTS = ("rename", "truncate", "delete")
 
@@ -26,6 +27,7 @@ class PointWatch:
         self._patterns: Sequence[str] = ()
         self._skipped: Collection[int] = ()
         self._is_minor_by_point: dict[str, bool] = {}
+        self._reported: set[str] = set()
         self._is_selected_by_point: dict[str, bool] = {}
         self._names = PointNames()
         self._waiting_by_thread: dict[int, SuspendedCall] = {}
@@ -55,7 +57,7 @@ class PointWatch:
             point = self._names.point_of(change, call.tid)
             is_minor = self._names.last_verb in _BEFORE_MINOR_POINTS
             is_risky = self._names.last_verb in _BEFORE_RISKY_POINTS
-            is_new = point not in self._is_minor_by_point
+            is_new = point not in self._reported
             self._is_minor_by_point[point] = is_minor and self._is_minor_by_point.get(point, True)
             if (is_new and not is_risky and ANY in self._patterns) or not self._is_wanted(point):
                 self._passed[point] += 1
@@ -66,10 +68,10 @@ class PointWatch:
         return True
 
     def take_passed(self) -> list[PassedPoint]:
-        """Return the points that were passed since the last call."""
-        passed = [PassedPoint(point, count, self._is_minor_by_point[point]) for point, count in self._passed.items()]
-        self._passed.clear()
-        return passed
+        """Return the points that were passed since the last call, as far as they fit into a response."""
+        points = list(self._passed)[:_MAX_POINTS_PER_RESPONSE]
+        self._reported.update(points)
+        return [PassedPoint(point, self._passed.pop(point), self._is_minor_by_point[point]) for point in points]
 
     def release(self) -> list[SuspendedCall]:
         """Stop holding any point. Return the calls that are still waiting, which the caller has to handle again."""

@@ -270,9 +270,7 @@ def _describe_coverage(search: Search) -> Iterator[str]:
             yield f"Not tried yet on {plan.subject.name}: {join_names(flows)}."
         if steps := [trial.words for trial in pending if trial.purpose == "step"]:
             yield f"Not tried yet on {plan.subject.name}: the steps of a request ({', '.join(steps)})."
-        if (points := search.points.coverage(number)).seen:
-            system = f" {plan.subject.name}" if len(search.plans) > 1 else ""
-            yield f"Crashed{system} at {points}."
+        yield from filter(None, [search.points.describe_coverage(number)])
         yield from describe_changed_values(plan)
         valid = [run for run in search.state.runs if run.subject == number and run.verdict == "valid"]
         measured = [run.coverage for run in valid if run.coverage]  # earlier versions measured nothing

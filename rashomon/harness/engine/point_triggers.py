@@ -73,11 +73,12 @@ class PointStream(TriggeredStream):
                 points.release(points.replicas)
         except ClusterError as error:
             problem = str(error)
+        if self._order.seen:
+            self._history.append(PointCoverage.of(map(redact, self._order.seen), self._used).as_event())
         if not self._injected:
-            self._history.append(never_triggered(self._why_never(problem)))
-            return
-        self._history.append(PointCoverage.of(map(redact, self._order.seen), self._used).as_event())
-        if problem:
+            # Other faults often serve only to reach the point, so they do not make the run valid.
+            self._history.append({**never_triggered(self._why_never(problem)), "is_essential": True})
+        elif problem:
             self._history.note(f"{self._faults} can no longer be triggered: {problem}")
 
     def _use_points(self, nemesis: Nemesis, points: WatchedPoints) -> Task[None]:

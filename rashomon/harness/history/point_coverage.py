@@ -38,7 +38,7 @@ class PointCoverage:
 
     def __str__(self) -> str:
         share = f"{len(self.tried)} of the {len(self.seen)} points that were seen"
-        if len(self.seen) == 1:
+        if len(self.seen) == len(self.tried) == 1:
             return "the only point that was seen"
         return f"{share}, {len(self.tried_in_recovery)} of them during a recovery" if self.tried_in_recovery else share
 

@@ -43,6 +43,9 @@ class FaultsChecker(Checker):
         verdict, sentence = _verdict(injections, options.faults_expected)
         if not injections and (missed := [str(event["value"]) for event in history if event.get("never_triggered")]):
             verdict, sentence = "unknown", f"no fault took effect: {'; '.join(missed)}"
+        elif unreached := [str(event["value"]) for event in history if event.get("is_essential")]:
+            verdict = "unknown"
+            sentence = unreached[0]
         if failure := describe_failed_healings(injections):
             sentence += f"; {failure}"
         unmet = None if verdict == "valid" else TEST_SOUND

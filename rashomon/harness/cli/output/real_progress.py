@@ -136,7 +136,9 @@ def print_cause(out: Console, label: str, finding: RealFinding, indent: str = ""
     print_indented(out, f"{indent}{label}: {escape(title)}", f"{indent}    ")
     proof = [finding.sentence] if with_proof and not (explanation and explanation.replaces_proof) else []
     crashes = [held.describe_kill() for held in finding.confirmed_crashes]
-    for sentence in dict.fromkeys([*crashes, *proof, *(explanation.sentences if explanation else ())]):
+    repeated = {held.describe_as_last() for held in finding.confirmed_crashes}
+    facts = [fact for fact in explanation.sentences if fact not in repeated] if explanation else []
+    for sentence in (*crashes, *proof, *facts):
         print_indented(out, f"{indent}  {escape(sentence)}", f"{indent}    ")
 
 

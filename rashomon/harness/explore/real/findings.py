@@ -149,7 +149,10 @@ def _is_same(finding: RealFinding, trial: Trial, damage: Damage) -> bool:
 
 def _is_same_loss(finding: RealFinding, trial: Trial, damage: Damage) -> bool:
     """Return whether the finding and the damage are both data that was lost at crash points."""
-    if finding.points is None or not (points_in(trial.entry) or trial.purpose == "point isolation"):
+    are_both_at_points = points_in(trial.entry) and points_in(finding.best.entry)
+    if finding.points is None or not (are_both_at_points or trial.purpose == "point isolation"):
+        return False
+    if load_entry(finding.best.entry)[0].loses_power and not load_entry(trial.entry)[0].loses_power:
         return False
     is_alone = trial.entry["replicas"] == finding.best.entry["replicas"] == 1  # a single replica cannot lag
     guarantees = {*DATA_GUARANTEES, READS_CURRENT} if is_alone else {*DATA_GUARANTEES}

@@ -64,6 +64,8 @@ def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence
     if case.nemesis.point_streams:
         suspects = {item.finding: suspects_of(_proofs_like(item.finding, result), result.injections) for item in damage}
         outcome = replace(outcome, points=PointCoverage.in_history(history), suspects=suspects)
+        if not outcome.points.tried:
+            outcome = replace(outcome, faults_took_effect=False)
     if trial.purpose != "flow" and not case.has_request_steps:  # other runs have only an estimated duration
         overhead = (result.seconds.total or 0.0) - expected_seconds(trial.entry)
         outcome = replace(outcome, overhead_seconds=round(max(0.0, overhead), 1))

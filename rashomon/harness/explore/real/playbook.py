@@ -62,6 +62,8 @@ class PointRun(NamedTuple):
     weight: float
     """The share of the time that such runs get, relative to the others."""
     is_alone: bool = False
+    avoids_transfers: bool = False
+    """Whether a system with maintenance keeps its usual thresholds. The transfer of a snapshot would replace damaged files."""
     outage: Mapping[str, Any] | None = None
     """The options with which the fault also keeps the leader down, so that it has to catch up as a follower."""
 

@@ -169,6 +169,6 @@ point_runs:
     outage: {power: false, first_seconds: 1, every_seconds: 6.5, for_seconds: 4}
     weight: 3
   all crash at each point:
-    {fault: kill, options: {target: all, power: false, for_seconds: 0.05}, weight: 2}
+    {fault: kill, options: {target: all, power: false, for_seconds: 0.05}, avoids_transfers: true, weight: 2}
   all lose power at each point:
     {fault: kill, options: {target: all, power: true, for_seconds: 0.05}, weight: 1}

@@ -11,9 +11,10 @@ from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import POINT_RUNS
 from rashomon.harness.explore.real.subject import SINGLE_WRITE, Entry, FaultItem, Subject, named, split_named
 
+RUN_SECONDS = 25
 MANY_SINGLE_WRITES = 10
 """The weight of writes to keys that are never written again, so that no later write hides their loss."""
-_PLAIN_KILLS = {"first_seconds": 1.5, "every_seconds": 2.5}
+_PLAIN_KILLS = {"first_seconds": 1.5, "every_seconds": 2}
 
 
 def point_run(plan: Plan, name: str, seconds: float, seed: int, postponed: Sequence[str] = ()) -> Entry | None:
@@ -25,6 +26,8 @@ def point_run(plan: Plan, name: str, seconds: float, seed: int, postponed: Seque
         return None
     options = item[run.fault]
     if options.get("target") == "one":
+        if subject.system.services(subject.cases[0].replicas).others:
+            return None  # without a target, the fault would hit these services too
         del options["target"]
     hits_only_replicas = options.get("target") == "all"
     if (run.is_alone and not subject.can_be_alone) or (hits_only_replicas and plan.has_independent_replicas):
@@ -36,6 +39,10 @@ def point_run(plan: Plan, name: str, seconds: float, seed: int, postponed: Seque
     entry["seeds"] = seed
     if "dedicated_readers" not in subject.fixed_keys.get("clients", {}):
         entry["clients"].pop("dedicated_readers", None)
+    if run.avoids_transfers and entry.get("maintenance"):
+        system, chosen = split_named(entry["systems"])
+        lowered = subject.search_options.keys() - subject.system_options.keys() - subject.explore.options.keys()
+        entry["systems"] = named(system, {option: value for option, value in chosen.items() if option not in lowered})
     if run.is_alone:
         entry["replicas"] = 1
     elif entry["replicas"] == 1 and hits_only_replicas and not options.get("power"):
@@ -55,17 +62,27 @@ def _with_single_writes(subject: Subject, workload: Any) -> Any:
     return named(name, options)
 
 
-def with_points(entry: Entry, points: Sequence[str], needs_restarts: bool) -> Entry:
-    """Return a run that uses only these crash points. If it has none, or `needs_restarts`, its fault follows a timer."""
+def with_all_points(entry: Entry) -> Entry:
+    faults = faults_of(with_points(entry, [ANY]))
+    return {**with_faults(entry, "crashes at each point", faults), "duration_seconds": RUN_SECONDS}
+
+
+def with_points(entry: Entry, points: Sequence[str], needs_restarts: bool = False, service: str = "") -> Entry:
+    """Return a run that uses only these crash points. If it has none, or `needs_restarts`, its fault follows a timer.
+
+    The timer hits the replicas, unless another `service` is given.
+    """
     faults = faults_of(entry)
     triggered = next(item for item in faults if points_of(item))
     others = [item for item in faults if item is not triggered]
     fault, options = split_named(triggered)
     trigger = {key: value for key, value in options.pop("trigger").items() if key != "postponed"}
     timed: FaultItem = {fault: {**options, **_PLAIN_KILLS}}
+    if service:
+        timed[fault]["target"] = service
     if not points:
         return with_faults(entry, f"{fault} on a timer", others if timed in others else [timed, *others])
-    if needs_restarts and not others:
-        others = [timed]
+    if needs_restarts and timed not in others and (service or not others):
+        others.append(timed)
     name = f"{fault} at one crash point" if len(points) == 1 else f"{fault} at {len(points)} crash points"
     return with_faults(entry, name, [{fault: {**options, "trigger": {**trigger, "call": list(points)}}}, *others])

@@ -11,12 +11,13 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 
 from rashomon.faults.randomness import rng_for
+from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.crash_points import ANY
 from rashomon.harness.explore.real.entries import faults_of, points_in
 from rashomon.harness.explore.real.findings import count_attempt, sighting_in, use_as_example
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import POINT_RUNS
-from rashomon.harness.explore.real.point_runs import point_run, with_points
+from rashomon.harness.explore.real.point_runs import RUN_SECONDS, point_run, with_points
 from rashomon.harness.explore.real.point_suspects import Suspects
 from rashomon.harness.explore.real.state import (
     PointIsolation,
@@ -26,12 +27,11 @@ from rashomon.harness.explore.real.state import (
     SearchState,
     Version,
 )
-from rashomon.harness.explore.real.subject import Entry, why_impossible
+from rashomon.harness.explore.real.subject import Entry, load_entry, why_impossible
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.point_coverage import PointCoverage
 
 _FIRST_RUN_SECONDS = 15
-_RUN_SECONDS = 25
 _ISOLATION_SECONDS = 8
 _MAX_OVERHEAD_SECONDS = 15  # beyond that, a run has waited for missing data
 _HEAD_START_SECONDS = 120
@@ -41,6 +41,7 @@ _SECONDS_PER_POINT = 5
 """Once the runs have had this much time for each point that they have seen, they get only `_LATER_SHARE`."""
 _LATER_SHARE = 0.15
 _MAX_MISSES = 10
+_TRIES = 2
 _REPETITIONS_AT_ONCE = 3
 
 
@@ -57,7 +58,7 @@ class PointSearch:
 
     def why_unavailable(self, subject: int) -> str | None:
         """Return why the machine or the kind of cluster has no crash points, if the campaign would allow them."""
-        entries = filter(None, (point_run(self._plans[subject], name, _RUN_SECONDS, 1) for name in POINT_RUNS))
+        entries = filter(None, (point_run(self._plans[subject], name, RUN_SECONDS, 1) for name in POINT_RUNS))
         reasons = [why_impossible(entry) for entry in entries]
         return reasons[0] if reasons and all(reasons) else None
 
@@ -68,20 +69,30 @@ class PointSearch:
     def coverage(self, subject: int) -> PointCoverage:
         return sum((self._progress(subject, name).coverage for name in POINT_RUNS), PointCoverage())
 
+    def describe_coverage(self, subject: int) -> str:
+        """Return a sentence for the summary, or an empty string if there has been no run at crash points."""
+        system = f" in {self._plans[subject].subject.name}" if len(self._plans) > 1 else ""
+        if (coverage := self.coverage(subject)).seen:
+            return f"Crashed{system} at {coverage}."
+        reasons = filter(None, (self._progress(subject, name).why_no_points for name in POINT_RUNS))
+        return next((f"No crash point was tried{system}: {reason}" for reason in reasons), "")
+
     @property
     def is_head_start_over(self) -> bool:
         return self._state.seconds > _HEAD_START_SECONDS
 
-    def due_trial(self) -> Trial | None:
+    def due_trial(self, has_spare_time: bool = False) -> Trial | None:
         """Return the next run at crash points, unless such runs have had their share of the time."""
         candidates = [trial for subject in range(len(self._plans)) for trial in self._candidates(subject)]
 
         def order(trial: Trial) -> tuple[bool, float]:
             progress = self._progress(trial.subject, trial.words)
-            return not progress.is_promising, (progress.seconds + _RUN_SECONDS) / POINT_RUNS[trial.words].weight
+            return not progress.is_promising, (progress.seconds + RUN_SECONDS) / POINT_RUNS[trial.words].weight
 
         if (trial := min(candidates, key=order, default=None)) is None:
             return None
+        if has_spare_time and self._progress(trial.subject, trial.words).is_promising:
+            return trial
         spent = sum(progress.seconds for progress in self._state.point_runs.values())
         seen = sum(len(self.coverage(subject).seen) for subject in range(len(self._plans)))
         share = _SHARE_OF_TIME if spent < seen * _SECONDS_PER_POINT else _LATER_SHARE
@@ -92,14 +103,21 @@ class PointSearch:
         has_files = any(event.subject == subject and "file" in event.trigger for event in self._state.moments)
         if plan.subject.system.has_local_files and not has_files:
             return
-        seconds = _RUN_SECONDS if self._state.point_runs else _FIRST_RUN_SECONDS
-        for name, run in POINT_RUNS.items():
+        seconds = RUN_SECONDS if self._state.point_runs else _FIRST_RUN_SECONDS
+        for name in POINT_RUNS:
             progress = self._progress(subject, name)
-            known = self.coverage(subject) if run.outage else progress.coverage
             seed = rng_for(self._state.seed, name, round(progress.seconds)).randrange(1, 1_000_000)
-            entry = None if progress.is_over else point_run(plan, name, seconds, seed, known.tried)
+            entry = None if progress.is_over else point_run(plan, name, seconds, seed, self._postponed(subject, name))
             if entry is not None and not why_impossible(entry):
                 yield Trial("points", subject, entry, name)
+
+    def _postponed(self, subject: int, name: str) -> list[str]:
+        """Return the points to try last. A recovery hardly depends on the other replicas, but it does on a power loss."""
+        own = self._progress(subject, name).coverage.tried
+        if POINT_RUNS[name].options.get("power"):
+            return own
+        total = self.coverage(subject)
+        return total.tried if POINT_RUNS[name].outage else sorted({*own, *total.tried_in_recovery})
 
     def _progress(self, subject: int, name: str) -> PointProgress:
         return self._state.point_runs.get(f"{subject} {name}", PointProgress())
@@ -114,8 +132,12 @@ class PointSearch:
         progress.is_promising = has_new_points and outcome.verdict != "violation"
         progress.coverage += outcome.points
         repeats_finding = outcome.verdict == "violation" and not has_new_points
-        progress.is_over = repeats_finding or not progress.coverage.seen
-        if not (self.coverage(trial.subject).seen or POINT_RUNS[trial.words].is_alone):
+        progress.failures = progress.failures + 1 if outcome.verdict == "failed" else 0
+        progress.why_no_points = "" if outcome.points.seen else first_line(outcome.reason)
+        is_alone = POINT_RUNS[trial.words].is_alone  # many systems fail to start alone
+        may_be_bad_luck = 0 < progress.failures < _TRIES and not is_alone
+        progress.is_over = repeats_finding or not (progress.coverage.seen or may_be_bad_luck)
+        if not (self.coverage(trial.subject).seen or is_alone or may_be_bad_luck):
             for name in POINT_RUNS:
                 self._state.point_runs.setdefault(f"{trial.subject} {name}", PointProgress()).is_over = True
 
@@ -142,17 +164,22 @@ class PointSearch:
         """Return the next version to try. Each set of suspects gets a short run, and later one of the full length."""
         best = finding.best.entry
         suspects: Suspects = []
-        seconds = _ISOLATION_SECONDS
-        if isolation.has_tried_timer:
+        seconds = best["duration_seconds"]
+        if isolation.has_survived_timer:
             current = points_in(best)
             smaller = [some for some in isolation.suspects if some and (ANY in current or len(some) < len(current))]
-            if isolation.misses >= min(_MAX_MISSES, 2 * len(smaller)):
+            if isolation.misses >= min(_MAX_MISSES, _TRIES * len(smaller)):
                 return None
             turn, index = divmod(isolation.misses, len(smaller))
             suspects = smaller[index]
-            seconds = _RUN_SECONDS if turn else _ISOLATION_SECONDS * len(faults_of(best)) + len(suspects)
-        entry = with_points(best, [held.point for held in suspects], all(held.is_recovering for held in suspects))
-        limit = self._plans[finding.subject].subject.fixed_keys.get("duration_seconds", _RUN_SECONDS)
+            seconds = RUN_SECONDS if turn else _ISOLATION_SECONDS * len(faults_of(best)) + len(suspects)
+        elif isolation.misses >= _TRIES:
+            return None
+        likeliest = [held.replica for held in (suspects or isolation.suspects[0])[:1]]
+        service = next((name for name in likeliest if name not in load_entry(best)[0].replica_names), "")
+        needs_restarts = all(held.is_recovering for held in suspects)
+        entry = with_points(best, [held.point for held in suspects], needs_restarts, service)
+        limit = self._plans[finding.subject].subject.fixed_keys.get("duration_seconds", RUN_SECONDS)
         entry |= {"duration_seconds": min(seconds, limit), "seeds": best["seeds"] + isolation.misses + 1}
         return None if why_impossible(entry) else entry
 
@@ -168,10 +195,15 @@ class PointSearch:
             isolation.crashes = suspects[-1]
             isolation.suspects = sorted(suspects, key=partial(_has_passed, isolation))
             isolation.misses = 0
-        elif isolation.has_tried_timer:
-            isolation.misses += 1
+            return
+        isolation.misses += 1
+        if outcome.verdict == "unknown" or not outcome.faults_took_effect:
+            return
+        if isolation.has_survived_timer:
             isolation.harmless.append(points_in(trial.entry))
-        isolation.has_tried_timer = True
+        else:
+            isolation.has_survived_timer = True
+            isolation.misses = 0
 
 
 def _has_passed(isolation: PointIsolation, suspects: Suspects) -> bool:

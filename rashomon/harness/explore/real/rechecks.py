@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 
+from rashomon.harness.explore.real.entries import points_in
+from rashomon.harness.explore.real.point_runs import with_all_points
 from rashomon.harness.explore.real.state import EarlierFinding, Purpose, SearchState
 from rashomon.harness.explore.real.subject import load_entry
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
@@ -33,6 +35,8 @@ class Rechecks:
             if earlier.is_pending and self._attempts[index] < _ATTEMPTS_PER_REPEAT * earlier.needed:
                 finding = earlier.finding
                 entry = {**finding.best.entry, "seeds": _next_seed(earlier)}
+                if points_in(entry) and earlier.attempts > earlier.valid:  # a fix often removes or renames the point
+                    entry = with_all_points(entry)
                 yield Trial("recheck", finding.subject, entry, ", ".join(finding.anomalies), index)
 
     def record(self, trial: Trial, outcome: RunOutcome) -> None:

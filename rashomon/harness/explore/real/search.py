@@ -62,7 +62,7 @@ from rashomon.harness.explore.real.state import (
 from rashomon.harness.explore.real.step_search import StepSearch
 from rashomon.harness.explore.real.subject import Entry, Subject, load_entry, why_impossible
 from rashomon.harness.explore.real.trials import RunOutcome, TargetedSearch, Trial
-from rashomon.harness.explore.real.trigger_events import MAX_TRIGGER_EVENTS, is_from_harness
+from rashomon.harness.explore.real.trigger_events import has_room_for, is_from_harness
 from rashomon.harness.outcome import CommandOutcome, conclude, settings_of
 
 RUNS_BEFORE_TRIGGER = 4
@@ -150,7 +150,9 @@ class Search:
         if searches[-1:] == ["shape"]:
             sources.reverse()
         sources.insert(len(sources) if purposes[-1:] == ["reduction"] else 0, reductions)
-        return next((trial for source in sources for trial in source), None)
+        return next((trial for source in sources for trial in source), None) or self.points.due_trial(
+            has_spare_time=True
+        )
 
     def record(self, trial: Trial, outcome: RunOutcome) -> None:
         """Record the outcome of a run."""
@@ -370,7 +372,7 @@ class Search:
                 known[key].count += count
                 if keeps and not known[key].keeps_faults:
                     known[key].seen_in, known[key].keeps_faults = trial.entry, True
-            elif len(known) < MAX_TRIGGER_EVENTS:
+            elif has_room_for(key, known):
                 known[key] = SavedTrigger(
                     subject=trial.subject, trigger=dict(key), count=count, seen_in=trial.entry, keeps_faults=keeps
                 )

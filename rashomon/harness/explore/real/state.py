@@ -156,6 +156,9 @@ class PointProgress(BaseModel):
     coverage: PointCoverage = PointCoverage()
     is_promising: bool = True
     """Whether the latest run has tried a point for the first time, and had no finding."""
+    failures: int = 0
+    why_no_points: str = ""
+    """The reason of the latest run that saw no point."""
     is_over: bool = False
     """Whether such runs have no points, or only repeat a finding."""
 
@@ -165,9 +168,10 @@ class PointIsolation(BaseModel):
 
     suspects: list[list[HeldCall]]
     """The result of `suspects_of` for the latest run that showed the finding."""
-    has_tried_timer: bool = False
+    has_survived_timer: bool = False
+    """Whether kills on a timer have taken effect without showing the finding."""
     misses: int = Field(default=0, ge=0)
-    """The number of runs with `suspects` that did not show the finding."""
+    """The number of runs that have not advanced the isolation since it last did."""
     harmless: list[list[str]] = []
     """The points of each run that did not show the finding."""
     crashes: list[HeldCall] = []

@@ -11,6 +11,7 @@ from __future__ import annotations
 import logging
 import re
 from collections import Counter
+from collections.abc import Collection
 from contextlib import ExitStack, closing
 from functools import lru_cache
 
@@ -28,6 +29,7 @@ from rashomon.harness.workloads.client_process import Task, Wait
 _log = logging.getLogger(__name__)
 
 MAX_TRIGGER_EVENTS = 300
+_SPARE_FILE_EVENTS = 20
 _POLL_SECONDS = 0.2
 _MAX_LINES = 200  # per replica and poll, so that a flood of log lines does not take CPU time from the clients
 _MAX_WORDS = 8
@@ -69,8 +71,13 @@ class TriggerEventCounter:
             _log.info("cannot learn trigger events: %s", error)
 
     def _count(self, key: TriggerKey) -> None:
-        if key in self.counts or len(self.counts) < MAX_TRIGGER_EVENTS:
+        if key in self.counts or has_room_for(key, self.counts):
             self.counts[key] += 1
+
+
+def has_room_for(key: TriggerKey, known: Collection[TriggerKey]) -> bool:
+    """Return whether another event is kept. A varied log must not hide that the system changes files."""
+    return len(known) < MAX_TRIGGER_EVENTS + (_SPARE_FILE_EVENTS if "file" in dict(key) else 0)
 
 
 def is_from_harness(*texts: str) -> bool:

@@ -42,7 +42,7 @@ def _only_stops(fault: RecordedInjection) -> bool:
 
 
 def _explain(replica: str, fault: RecordedInjection) -> MessageExplanation:
-    facts = [fault.held.describe_kill()] if fault.held else []
+    facts = [fault.held.describe_as_last()] if fault.held else []
     cause = f"{replica} could not start again after {'a crash' if fault.held else f'{fault.fault} #{fault.number}'}"
     if loss := fault.unsynced_loss_of(replica):
         cause = f"{replica} could not start after a power loss had discarded its unsynced writes"
