@@ -34,7 +34,7 @@ class PassedPoint(NamedTuple):
     point: str
     times: int
     is_minor: bool = False
-    """Whether it has only ever followed a sync or the start. A kill at an earlier point then leaves the same files."""
+    """Whether a kill there is unlikely to leave files that no other point leaves."""
 
 
 class HeldCall(NamedTuple):
@@ -44,7 +44,7 @@ class HeldCall(NamedTuple):
     point: str
     call: str
     previous: str
-    """The replica's last change of any file, or `START`."""
+    """The replica's last change of any file, not counting syncs, or `START`."""
     is_recovering: bool = False
     """Whether the replica had not responded yet since it was restarted."""
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from enum import Enum, auto
 
 from rashomon.harness.call_server.files import FileCall
 from rashomon.harness.crash_points import MAX_POINTS, START, masked_path
@@ -10,6 +11,14 @@ from rashomon.harness.crash_points import MAX_POINTS, START, masked_path
 _CONTENT_CALLS = ("write", "sync")
 _MAX_NAMES_PER_DIRECTORY = 40
 _MAX_REMEMBERED_FILES = 10_000
+
+
+class Risk(Enum):
+    MINOR = auto()
+    """A kill at another point leaves the same files, or the call only begins a sequence of calls."""
+    NORMAL = auto()
+    HIGH = auto()
+    """The previous change has destroyed some old state."""
 
 
 class PointNames:
@@ -30,11 +39,12 @@ class PointNames:
     def begin_again(self) -> None:
         """Forget the calls of the replica's previous start."""
         self.last: FileCall | None = None
-        self.last_verb = START
-        """The verb of the last call, or `scratch` if that call changed a scratch file."""
+        """The last call other than a sync."""
+        self._last_verb = START
+        """The verb of that call, or `START` if it has only changed a scratch file."""
         self._last_structural = START
         self._thread_after_structural: int | None = None
-        """The thread whose next call is the first after a rename, a truncation or a deletion."""
+        """The thread whose next write is the first after a rename, a truncation or a deletion."""
         self._last_by_file: dict[str, str] = {}
         self._new_file = ""
         """The file that was just created, if no other file has changed since."""
@@ -56,18 +66,27 @@ class PointNames:
             self._points.add(point)
         return point if point in self._points else f"{kind.verb} *"
 
+    def risk_of(self, change: FileCall) -> Risk:
+        """Estimate from the previous change how likely a crash before this call is to do harm."""
+        if change.verb == "sync" or self._last_verb == START:
+            return Risk.MINOR
+        if self._last_verb in ("rename", "truncate", "delete"):
+            return Risk.HIGH
+        return Risk.MINOR if (self._last_verb, change.verb) == ("write", "create") else Risk.NORMAL
+
     def add(self, change: FileCall, thread: int) -> None:
         """Remember a call that is executed."""
-        self.last = change
+        if change.verb != "sync":
+            self.last = change
+            self._last_verb = change.verb
         kind = self._kind_of(change)
         if self._learn_scratch_file(change, _base_name(kind)):
-            self.last_verb = "scratch"
+            self._last_verb = START
             return
-        self.last_verb = change.verb
         if change.verb not in _CONTENT_CALLS:
             self._last_structural = str(kind)
             self._thread_after_structural = None if kind.verb == "create" else thread
-        elif thread == self._thread_after_structural:
+        elif change.verb == "write" and thread == self._thread_after_structural:
             self._thread_after_structural = None
         self._last_by_file.pop(change.names[-1], None)
         self._last_by_file[change.names[-1]] = kind.verb

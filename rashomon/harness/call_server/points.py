@@ -7,12 +7,10 @@ from collections.abc import Collection, Sequence
 
 from rashomon.harness.call_server.files import FileCall
 from rashomon.harness.call_server.notifications import SuspendedCall
-from rashomon.harness.call_server.point_names import PointNames
+from rashomon.harness.call_server.point_names import PointNames, Risk
 from rashomon.harness.crash_points import ANY, START, HeldCall, PassedPoint, digest_of, is_selected
 
 _MAX_POINTS_PER_RESPONSE = 60
-_BEFORE_MINOR_POINTS = (START, "sync", "scratch")
-_BEFORE_RISKY_POINTS = ("rename", "truncate", "delete")
 
 
 class PointWatch:
@@ -55,11 +53,10 @@ class PointWatch:
         """Return whether the call has to wait. Otherwise it counts as executed."""
         if self.held is None:
             point = self._names.point_of(change, call.tid)
-            is_minor = self._names.last_verb in _BEFORE_MINOR_POINTS
-            is_risky = self._names.last_verb in _BEFORE_RISKY_POINTS
+            risk = self._names.risk_of(change)
             is_new = point not in self._reported
-            self._is_minor_by_point[point] = is_minor and self._is_minor_by_point.get(point, True)
-            if (is_new and not is_risky and ANY in self._patterns) or not self._is_wanted(point):
+            self._is_minor_by_point[point] = risk is Risk.MINOR and self._is_minor_by_point.get(point, True)
+            if (is_new and risk is not Risk.HIGH and ANY in self._patterns) or not self._is_wanted(point):
                 self._passed[point] += 1
                 self._names.add(change, call.tid)
                 return False

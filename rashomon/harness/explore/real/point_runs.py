@@ -11,7 +11,7 @@ from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import POINT_RUNS
 from rashomon.harness.explore.real.subject import SINGLE_WRITE, Entry, FaultItem, Subject, named, split_named
 
-RUN_SECONDS = 25
+RUN_SECONDS = 28
 MANY_SINGLE_WRITES = 10
 """The weight of writes to keys that are never written again, so that no later write hides their loss."""
 _PLAIN_KILLS = {"first_seconds": 1.5, "every_seconds": 2}
