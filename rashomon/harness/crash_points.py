@@ -54,6 +54,8 @@ class HeldCall(NamedTuple):
         recovery = "during its recovery, " if self.is_recovering else ""
         if self.previous == START:
             return f"{recovery}before `{self.call}`"
+        if self.previous == self.call:
+            return f"{recovery}between two calls of `{self.call}`"
         return f"{recovery}between `{self.previous}` and `{self.call}`"
 
     def describe_as_last(self) -> str:

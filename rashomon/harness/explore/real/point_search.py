@@ -164,7 +164,7 @@ class PointSearch:
         """Return the next version to try. Each set of suspects gets a short run, and later one of the full length."""
         best = finding.best.entry
         suspects: Suspects = []
-        seconds = best["duration_seconds"]
+        seconds = 2 * _ISOLATION_SECONDS
         if isolation.has_survived_timer:
             current = points_in(best)
             smaller = [some for some in isolation.suspects if some and (ANY in current or len(some) < len(current))]
