@@ -32,6 +32,10 @@ def shows(*anomalies: str, case: str = "") -> Symptom:
     return lambda run: case in run["case"] and not set(anomalies).isdisjoint(run["anomalies"])
 
 
+def loses_data_alone(run: Mapping[str, Any]) -> bool:
+    return "several replicas" not in run["settings"] and shows("lost write", "resurrected key")(run)
+
+
 class Release(NamedTuple):
     system: Any
     symptom_by_bug: Mapping[str, Symptom]
@@ -41,7 +45,7 @@ class Release(NamedTuple):
 RELEASES = {
     "etcd-3.5.1": Release(
         "etcd",
-        {"14370": shows("lost write", "resurrected key", case="the only replica"), "14685": shows("failed assertion")},
+        {"14370": loses_data_alone, "14685": shows("failed assertion")},
         True,
     ),
     "nats-2.12.1": Release("nats", {"7564": shows("lost write", "no progress", case="all lose power")}, True),
