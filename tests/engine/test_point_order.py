@@ -49,3 +49,11 @@ def test_rare_points_get_about_as_many_tries_as_frequent_points():
 
 def test_the_points_of_earlier_runs_wait_for_new_points():
     assert crashes(4, postponed=LOG + RECOVERY) == SNAPSHOT
+
+
+def test_a_point_of_a_recovery_is_tried_once_more_if_normal_work_reaches_it():
+    order = PointOrder([], expects_new=True)
+    for is_due in (True, False):
+        order.add_try("rename new", 1, is_recovering=True)
+        order.add_passes(PassedPoint("rename new", 1), 2, is_working=True)
+        assert ("rename new" not in order.skipped(2, 1)) == is_due

@@ -62,7 +62,7 @@ def test_points_replace_file_triggers_and_leave_most_of_the_time_to_the_patterns
     assert 0.1 < seconds["points"] / seconds.total() < 0.45
     runs = [(trial, case) for trial, case in done if trial.purpose == "points"]
     assert {trial.words: case.replicas for trial, case in runs} == dict(zip(POINT_RUNS, [1, 3, 3, 3], strict=True))
-    assert runs[2][1].nemesis.point_streams[0].trigger.postponed == POINTS
+    assert runs[1][1].nemesis.point_streams[0].trigger.postponed == POINTS
     assert all(rebuild_entry(trial.entry, search.plans[0].subject) == trial.entry for trial, _ in runs)
 
 
@@ -130,3 +130,16 @@ def test_a_finding_whose_point_is_gone_is_repeated_with_all_points(tmp_path):
     unreached = replace(VALID, verdict="unknown", faults_took_effect=False)
     play(fixed, lambda case: VALID if case.nemesis.streams[0].trigger.call == ["any"] else unreached, 3)
     assert not fixed.state.earlier_findings[0].is_pending
+
+
+def test_a_loss_is_not_attributed_to_the_point_of_a_failed_assertion(tmp_path):
+    search = search_of(describe(tmp_path))
+    system = store(search, lambda case, points: POINTS[case.replicas] in points)
+
+    def with_two_bugs(case):
+        outcome = system(case)
+        return replace(outcome, anomalies=["failed assertion"]) if outcome.anomalies and case.replicas == 1 else outcome
+
+    play(search, with_two_bugs, 30)
+    found = [(finding.anomalies, points_in(finding.best.entry)) for finding in search.state.findings]
+    assert found[:2] == [(["failed assertion"], [POINTS[1]]), (["lost write"], [POINTS[3]])]

@@ -25,6 +25,7 @@ class PointWatch:
         self._patterns: Sequence[str] = ()
         self._skipped: Collection[int] = ()
         self._is_minor_by_point: dict[str, bool] = {}
+        self._passed_at_first: set[Risk] = set()
         self._reported: set[str] = set()
         self._is_selected_by_point: dict[str, bool] = {}
         self._names = PointNames()
@@ -38,16 +39,20 @@ class PointWatch:
         self._passed.clear()
         self._is_minor_by_point.clear()
 
-    def select(self, patterns: Sequence[str], skipped: Collection[int]) -> None:
+    def select(self, patterns: Sequence[str], skipped: Collection[int], is_eager: bool = False) -> None:
         """Hold the next point that matches a pattern, unless its digest is among `skipped`.
 
         If all points match, only a risky point is held the first time. The first crash in a sequence of calls then
         follows the call that destroys the old state, and the harness learns which of the earlier points are minor.
+        With `is_eager`, the sequence may not come again, so only minor points are passed.
         """
         if patterns != self._patterns:
             self._is_selected_by_point.clear()
         self._patterns = patterns
         self._skipped = set(skipped)
+        self._passed_at_first = set()
+        if ANY in patterns:
+            self._passed_at_first = {Risk.MINOR} if is_eager else {Risk.MINOR, Risk.NORMAL}
 
     def holds(self, call: SuspendedCall, change: FileCall) -> bool:
         """Return whether the call has to wait. Otherwise it counts as executed."""
@@ -56,7 +61,7 @@ class PointWatch:
             risk = self._names.risk_of(change)
             is_new = point not in self._reported
             self._is_minor_by_point[point] = risk is Risk.MINOR and self._is_minor_by_point.get(point, True)
-            if (is_new and risk is not Risk.HIGH and ANY in self._patterns) or not self._is_wanted(point):
+            if (is_new and risk in self._passed_at_first) or not self._is_wanted(point):
                 self._passed[point] += 1
                 self._names.add(change, call.tid)
                 return False

@@ -30,6 +30,9 @@ class PointOrder:
         self._seen_at: dict[str, float] = {}
         self._interrupted: set[str] = set()
         """The points that were not passed since their last try. The calls after them may still be unknown."""
+        self._tried_in_recovery: set[str] = set()
+        self._second_chances: set[str] = set()
+        """The points that also occur in normal work. Their try in a recovery may have met redundant files."""
         self._last_new_at = 0.0
         """When a point was last tried for the first time."""
 
@@ -44,12 +47,17 @@ class PointOrder:
         self._seen_at[point] = now
         self._interrupted.discard(point)
         self._is_minor_by_point[point] = passed.is_minor and self._is_minor_by_point.get(point, self._expects_new)
+        if is_working and point in self._tried_in_recovery and point not in self._second_chances:
+            self._second_chances.add(point)
+            self._tries[point] -= 1
         if is_working:
             self._passes_since_try[point] += passed.times
             if self._passes_since_try[point] >= _FREQUENT_COUNT:
                 self._frequent.add(point)
 
-    def add_try(self, point: str, now: float) -> None:
+    def add_try(self, point: str, now: float, is_recovering: bool = False) -> None:
+        if is_recovering and not self._tries[point]:
+            self._tried_in_recovery.add(point)
         if not self._turn(point):
             self._last_new_at = now
         self._tries[point] += 1
@@ -65,6 +73,10 @@ class PointOrder:
         """Return the round in which a point is due. A frequent point is never minor, because requests wait for its call."""
         is_minor = self._is_minor_by_point.get(point) and point not in self._frequent
         return _ROUNDS_PER_MINOR_TRY * self._tries[point] + 0.5 if is_minor else self._tries[point]
+
+    def all_but_new(self) -> set[str]:
+        """Return the points that are frequent, minor, or have been tried."""
+        return self._frequent | {point for point in (*self._tries, *self._seen_at) if self._turn(point)}
 
     def skipped(self, now: float, worked_seconds: float) -> set[str]:
         """Return the points that have to wait. The clients have worked for `worked_seconds` since the last fault."""

@@ -37,6 +37,7 @@ _WARM_UP_SECONDS = 1.0
 _MAX_OUTAGE_SECONDS = 2.0
 """After crashing a recovery again and again for this long, the clients get their turn."""
 _MAX_STALL_SECONDS = 10.0
+_CATCH_UP_SECONDS = 2.0
 _SECONDS_WITHOUT_POINTS = 8.0
 
 
@@ -52,6 +53,9 @@ class PointStream(TriggeredStream):
         self._order = PointOrder(self._trigger.postponed, expects_new=ANY in self._trigger.call)
         self._other_points: set[str] = set()
         self._used: list[HeldCall] = []
+        self._known_kills: dict[str, float] = {}
+        self._catching_up: Sequence[str] = ()
+        """The replicas that another fault has just kept down. Only they are watched, because their next calls are rare."""
         self._healed_ns = 0
         self._work_began: float | None = 0.0
         """When the clients first changed data after the last fault, or None if they have not yet."""
@@ -86,7 +90,9 @@ class PointStream(TriggeredStream):
         delay_seconds = max(self._stream.first_seconds, _WARM_UP_SECONDS)
         while not (yield Wait(delay_seconds)):
             delay_seconds = _POLL_SECONDS
-            self._select(points, points.replicas)
+            if ANY in self._trigger.call:
+                yield from self._follow_other_kills(nemesis, points)
+            self._select(points, self._catching_up or points.replicas)
             held = min(points.held(), key=lambda held: self._order.rank(held.point), default=None)
             if held is None:
                 continue
@@ -97,12 +103,27 @@ class PointStream(TriggeredStream):
                 # A second outage could stop the cluster, and the first replica would have nothing to catch up with.
                 self._unused += 1
                 points.release(points.replicas)
-                while self._is_any_replica_down() and not (yield Wait(_POLL_SECONDS)):
-                    self._wait_for_work()
+                yield from self._await_restarts()
                 delay_seconds = 0
             else:
                 yield from self._use(nemesis, points, began, held)
                 delay_seconds = self._trigger.cooldown_seconds
+
+    def _follow_other_kills(self, nemesis: Nemesis, points: WatchedPoints) -> Task[None]:
+        killed = [name for name in points.replicas if nemesis.killed_at.get(name) != self._known_kills.get(name)]
+        self._known_kills |= {name: nemesis.killed_at[name] for name in killed}
+        if 0 < len(killed) < len(points.replicas):
+            self._catching_up = killed
+            points.release(points.replicas)
+            yield from self._await_restarts()
+        elif self._worked_seconds() > _CATCH_UP_SECONDS:
+            self._catching_up = ()
+
+    def _await_restarts(self) -> Task[None]:
+        while self._is_any_replica_down() and not (yield Wait(_POLL_SECONDS)):
+            pass
+        self._outage_began = math.inf
+        self._wait_for_work()
 
     def _use(self, nemesis: Nemesis, points: WatchedPoints, began: float, held: HeldCall) -> Task[None]:
         """Inject and heal a fault at a held call."""
@@ -110,6 +131,7 @@ class PointStream(TriggeredStream):
         is_recovering = self._is_recovering(nemesis, held.replica)
         choice = self._choose_fault()
         hits_all = choice.options.get("target") == "all"
+        targets = points.replicas if hits_all else [held.replica]
         others = [replica for replica in points.replicas if replica != held.replica]
         if hits_all:  # replicas that stop at the same point cannot repair each other
             points.release({*others} - {other.replica for other in points.held() if other.point == held.point})
@@ -126,14 +148,15 @@ class PointStream(TriggeredStream):
         def watch_recovery() -> None:
             self._injected += 1
             self._used.append(recorded)
+            self._known_kills |= {name: nemesis.killed_at[name] for name in targets if name in nemesis.killed_at}
             self._outage_began = min(self._outage_began, self._now())
             self._wait_for_work()
             with suppress(ClusterError):  # the next request reports it, after the fault has been healed
                 self._count_passes(points)
-                self._order.add_try(held.point, self._now())
+                self._order.add_try(held.point, self._now(), is_recovering)
                 points.release(points.replicas)
                 if fault_traits(choice.fault).kills_target and not self._trigger.cooldown_seconds:
-                    self._select(points, points.replicas if hits_all else [held.replica])
+                    self._select(points, targets)
 
         event = f"{held.replica} was held {recorded.position}"
         cause = Cause(event, held_ns, self._cluster_for(planned), held=recorded)
@@ -142,9 +165,10 @@ class PointStream(TriggeredStream):
 
     def _select(self, points: WatchedPoints, replicas: Sequence[str]) -> None:
         self._count_passes(points)
-        skipped = self._order.skipped(self._now(), self._worked_seconds())
-        may_continue = self._now() < self._outage_began + _MAX_OUTAGE_SECONDS
-        points.select(replicas, self._trigger.call if may_continue else (), skipped)
+        worked_seconds = self._worked_seconds()
+        skipped = self._order.all_but_new() if self._catching_up else self._order.skipped(self._now(), worked_seconds)
+        may_continue = bool(self._catching_up) or self._now() < self._outage_began + _MAX_OUTAGE_SECONDS
+        points.select(replicas, self._trigger.call if may_continue else (), skipped, is_eager=bool(self._catching_up))
 
     def _count_passes(self, points: WatchedPoints) -> None:
         for passed in points.take_passed():

@@ -21,9 +21,11 @@ class WatchedPoints:
             server.request("disk", replica=replica, settings=location)
             server.request("watch", replica=replica)
 
-    def select(self, replicas: Collection[str], patterns: Sequence[str], skipped: Collection[str] = ()) -> None:
+    def select(
+        self, replicas: Collection[str], patterns: Sequence[str], skipped: Collection[str] = (), is_eager: bool = False
+    ) -> None:
         """Hold each of the replicas at its next point that matches a pattern and is not skipped."""
-        selection = {"patterns": list(patterns), "skipped": sorted(map(digest_of, skipped))}
+        selection = {"patterns": list(patterns), "skipped": sorted(map(digest_of, skipped)), "is_eager": is_eager}
         for replica in replicas:
             if self._selection_by_replica.get(replica) != selection:
                 self._selection_by_replica[replica] = selection

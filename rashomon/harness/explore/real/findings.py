@@ -18,6 +18,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from rashomon.harness.checkers.guarantees import (
+    ASSERTIONS_HOLD,
     DATA_GUARANTEES,
     DELETES_KEPT,
     LOSSES,
@@ -156,7 +157,7 @@ def _is_same_loss(finding: RealFinding, trial: Trial, damage: Damage) -> bool:
         return False
     is_alone = trial.entry["replicas"] == finding.best.entry["replicas"] == 1  # a single replica cannot lag
     guarantees = {*DATA_GUARANTEES, READS_CURRENT} if is_alone else {*DATA_GUARANTEES}
-    return {finding.guarantee, damage.guarantee} <= guarantees
+    return {finding.guarantee, damage.guarantee} <= guarantees - {ASSERTIONS_HOLD}
 
 
 def _acts_alike(finding: RealFinding, trial: Trial, damage: Damage) -> bool:
@@ -239,7 +240,7 @@ def _add_sighting(finding: RealFinding, trial: Trial, outcome: RunOutcome, damag
         finding.anomalies.insert(0 if is_worse else len(finding.anomalies), damage.anomaly)
     finding.was_awaited = finding.was_awaited or not outcome.was_interrupted
     if is_worse or (is_better_explained and damage.guarantee == finding.guarantee and not trial.examines_finding):
-        keeps_points = bool(finding.confirmed_crashes) or trial.purpose == "point isolation"
+        keeps_points = finding.points is not None and trial.examines_finding
         if (finding.folder != outcome.folder or is_worse) and not keeps_points:
             finding.start_over(trial.entry)
         use_as_example(finding, outcome, damage)

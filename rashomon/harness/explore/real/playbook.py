@@ -59,8 +59,8 @@ class PointRun(NamedTuple):
 
     fault: str
     options: Mapping[str, Any]
-    weight: float
-    """The share of the time that such runs get, relative to the others."""
+    turns: Sequence[int]
+    """The positions of such runs in each round."""
     is_alone: bool = False
     avoids_transfers: bool = False
     """Whether a system with maintenance keeps its usual thresholds. The transfer of a snapshot would replace damaged files."""

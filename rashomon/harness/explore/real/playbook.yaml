@@ -162,13 +162,13 @@ reactions:
 # and hide damage, so most of these runs leave none running.
 point_runs:
   the only replica crashes at each point:
-    {fault: kill, options: {target: all, power: false, for_seconds: 0.05}, is_alone: true, weight: 4}
+    {fault: kill, options: {target: all, power: false, for_seconds: 0.05}, is_alone: true, turns: [1, 2]}
   one replica crashes at each point:
     fault: kill
     options: {power: false, for_seconds: 0.05}
-    outage: {power: false, first_seconds: 1, every_seconds: 6.5, for_seconds: 4}
-    weight: 3
+    outage: {power: false, first_seconds: 1, every_seconds: 7, for_seconds: 4}
+    turns: [3, 5]
   all crash at each point:
-    {fault: kill, options: {target: all, power: false, for_seconds: 0.05}, avoids_transfers: true, weight: 2}
+    {fault: kill, options: {target: all, power: false, for_seconds: 0.05}, avoids_transfers: true, turns: [4]}
   all lose power at each point:
-    {fault: kill, options: {target: all, power: true, for_seconds: 0.05}, weight: 1}
+    {fault: kill, options: {target: all, power: true, for_seconds: 0.05}, turns: [6]}

@@ -85,9 +85,11 @@ class PointSearch:
         """Return the next run at crash points, unless such runs have had their share of the time."""
         candidates = [trial for subject in range(len(self._plans)) for trial in self._candidates(subject)]
 
-        def order(trial: Trial) -> tuple[bool, float]:
+        def order(trial: Trial) -> tuple[bool, int, int]:
             progress = self._progress(trial.subject, trial.words)
-            return not progress.is_promising, (progress.seconds + RUN_SECONDS) / POINT_RUNS[trial.words].weight
+            turns = POINT_RUNS[trial.words].turns
+            round_number, index = divmod(progress.runs, len(turns))
+            return not progress.is_promising, round_number, turns[index]
 
         if (trial := min(candidates, key=order, default=None)) is None:
             return None
@@ -106,7 +108,7 @@ class PointSearch:
         seconds = RUN_SECONDS if self._state.point_runs else _FIRST_RUN_SECONDS
         for name in POINT_RUNS:
             progress = self._progress(subject, name)
-            seed = rng_for(self._state.seed, name, round(progress.seconds)).randrange(1, 1_000_000)
+            seed = rng_for(self._state.seed, name, progress.runs).randrange(1, 1_000_000)
             entry = None if progress.is_over else point_run(plan, name, seconds, seed, self._postponed(subject, name))
             if entry is not None and not why_impossible(entry):
                 yield Trial("points", subject, entry, name)
@@ -127,6 +129,7 @@ class PointSearch:
             self._record_isolation(self._state.findings[trial.number], trial, outcome)
             return
         progress = self._state.point_runs.setdefault(trial.shape_key, PointProgress())
+        progress.runs += 1
         progress.seconds += trial.entry["duration_seconds"] + min(outcome.overhead_seconds or 0, _MAX_OVERHEAD_SECONDS)
         has_new_points = not set(outcome.points.tried).issubset(progress.coverage.tried)
         progress.is_promising = has_new_points and outcome.verdict != "violation"

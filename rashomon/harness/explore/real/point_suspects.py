@@ -29,7 +29,8 @@ def suspects_of(findings: Sequence[Finding], injections: Sequence[RecordedInject
     crashes = [fault.held for fault in injections if fault.held and fault.begun_at <= end]
     everything = _distinct([*window, *crashes])[:MAX_CALL_PATTERNS]
     likely = _riskiest_first(window)
-    guesses = [likely[:1], window[:1], *_parts(likely), window, *_parts(_riskiest_first(everything))]
+    outages = [held for held in everything if not held.is_recovering]
+    guesses = [likely[:1], window[:1], outages, *_parts(likely), window, *_parts(_riskiest_first(everything))]
     by_points: dict[frozenset[str], Suspects] = {}
     for suspects in guesses:
         if 0 < len(suspects) < len(everything):

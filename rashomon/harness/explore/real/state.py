@@ -156,6 +156,7 @@ class PointProgress(BaseModel):
     coverage: PointCoverage = PointCoverage()
     is_promising: bool = True
     """Whether the latest run has tried a point for the first time, and had no finding."""
+    runs: int = 0
     failures: int = 0
     why_no_points: str = ""
     """The reason of the latest run that saw no point."""
