@@ -25,6 +25,9 @@ run: |
     rm -rf copy
     pg_basebackup --host n1 --pgdata copy --checkpoint fast --write-recovery-conf && mv copy data || sleep 0.1
   done 2>/dev/null
+  for lock in data/postmaster.pid .s.PGSQL.5432.lock; do  # a crash during a start can leave them empty
+    [ -s $lock ] || rm -f $lock  # PostgreSQL leaves that to the operator
+  done
   exec postgres -D data
 assemble: |
   PATH=$(ls -d /usr/lib/postgresql/*/bin | sort -V | tail -n 1):$PATH  # Debian's wrapper reads the files of other clusters
