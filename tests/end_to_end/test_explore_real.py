@@ -17,7 +17,7 @@ from tests.support.file_store_runs import DESCRIPTION, STORE
 from tests.support.snapshots import wording
 from tests.support.trial import RECOVERY_SECONDS, Trial, ended
 from tests.support.waiting import wait_for
-from tests.support.wired import require_networks
+from tests.support.wired import require_disk_errors, require_networks
 
 pytestmark = pytest.mark.long
 
@@ -46,7 +46,8 @@ def state_of(trial):
     return json.loads(path.read_text())
 
 
-def test_trigger_events_are_learned_and_used_by_the_next_call(tmp_path):
+def test_file_changes_are_learned_and_the_next_call_uses_crash_points(tmp_path):
+    require_disk_errors()
     trial, command = prepare(tmp_path, f"run: exec {STORE}{DESCRIPTION}", 8)
     code, output = trial.run(*command, "--runs", "1")
     assert code == 0, output
@@ -58,8 +59,8 @@ def test_trigger_events_are_learned_and_used_by_the_next_call(tmp_path):
     code, output = trial.run(*command, "--runs", "1")
     assert code == 0, output
     assert snapshot("resuming after 1 run") in wording(output)
-    assert snapshot("killed when data/store.dump is replaced") in wording(output)
-    assert trial.has_happened('"fault":"kill"', "n1 replaced data/store.dump")
+    assert snapshot("one replica crashes at each point") in wording(output)
+    assert trial.has_happened('"fault":"kill"', "n1 was held")
 
 
 def test_ctrl_c_keeps_a_finding_and_its_campaign_shows_it(tmp_path):
