@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import signal
 import sys
 from pathlib import Path
@@ -12,6 +13,7 @@ import yaml
 from inline_snapshot import snapshot
 
 from rashomon.harness.history.faults import find_injections
+from tests.end_to_end.test_external_systems import skip_client_check
 from tests.support.file_store_runs import CAMPAIGN, DESCRIPTION, completed, run_until, verdict_of_checkers
 from tests.support.snapshots import wording
 from tests.support.trial import Trial, ended
@@ -37,6 +39,7 @@ def prepare(directory, bug, campaign):
     (directory / "store.yaml").write_text(f"run: {STORE} {bug}{DESCRIPTION}")
     (directory / "plan.yaml").write_text(json.dumps({"systems": "store.yaml", "replicas": 1, **campaign}))
     trial = Trial(directory)
+    skip_client_check(trial, str(directory / "store.yaml"))
     return trial, [str(directory / "plan.yaml"), "--results", str(trial.results)]
 
 
@@ -97,12 +100,12 @@ def test_the_search_reduces_a_finding_to_its_point(tmp_path):
         process.send_signal(signal.SIGINT)
         output = wording(process.stdout.read())
     position = "between `rename snapshot.new to snapshot` and `rename generation.new to generation`"
-    assert f"n1 was killed {position}." in output
+    assert re.search(f"n1 was killed (during its recovery, )?{re.escape(position)}", output)
     assert "generation mismatch" in output
     assert snapshot("points that were seen") in output
 
     (saved,) = trial.results.glob("plan/*-explore/finding-1.yaml")
-    ((fault,),) = yaml.safe_load(saved.read_text())["faults"].values()
+    ((fault, *_),) = yaml.safe_load(saved.read_text())["faults"].values()
     assert fault["kill"]["trigger"] == {
         "call": ["rename generation.new to generation after rename snapshot.new to snapshot"]
     }

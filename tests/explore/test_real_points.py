@@ -54,7 +54,8 @@ def store(search, is_damaged=lambda case, points: False, points=POINTS):
 
 def test_points_replace_file_triggers_and_leave_most_of_the_time_to_the_patterns(tmp_path):
     search = search_of(describe(tmp_path))
-    done = play(search, store(search), 40)
+    many = sorted(f"{verb} {letter}" for verb in ("write", "sync", "delete") for letter in "abcdefghijklmnop")
+    done = play(search, store(search, points=many), 30)
     seconds = Counter()
     for trial, case in done:
         seconds[trial.purpose] += case.duration_seconds
@@ -62,7 +63,7 @@ def test_points_replace_file_triggers_and_leave_most_of_the_time_to_the_patterns
     assert 0.1 < seconds["points"] / seconds.total() < 0.45
     runs = [(trial, case) for trial, case in done if trial.purpose == "points"]
     assert {trial.words: case.replicas for trial, case in runs} == dict(zip(POINT_RUNS, [1, 3, 3, 3], strict=True))
-    assert runs[1][1].nemesis.point_streams[0].trigger.postponed == POINTS
+    assert runs[1][1].nemesis.point_streams[0].trigger.postponed == many
     assert all(rebuild_entry(trial.entry, search.plans[0].subject) == trial.entry for trial, _ in runs)
 
 
@@ -127,8 +128,9 @@ def test_a_finding_whose_point_is_gone_is_repeated_with_all_points(tmp_path):
     play(search, store(search, lambda case, points: POINTS[0] in points), 12)
     fixed = search_of(tmp_path / "mine.yaml")
     fixed.state.earlier_findings = [EarlierFinding(finding=search.state.findings[0], number=0)]
+    runs = 1 + fixed.state.earlier_findings[0].needed
     unreached = replace(VALID, verdict="unknown", faults_took_effect=False)
-    play(fixed, lambda case: VALID if case.nemesis.streams[0].trigger.call == ["any"] else unreached, 3)
+    play(fixed, lambda case: VALID if case.nemesis.streams[0].trigger.call == ["any"] else unreached, runs)
     assert not fixed.state.earlier_findings[0].is_pending
 
 
