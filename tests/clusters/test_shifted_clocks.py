@@ -192,11 +192,12 @@ def test_an_inherited_seccomp_listener_is_named() -> None:
     require_clock_shifts()
     source = """if True:
         import struct
+        from rashomon.harness.clusters.call_connection import NEW_LISTENER
         from rashomon.harness.clusters.disks.support import why_no_disk_errors
         from rashomon.harness.clusters.executables.call_filter import install
         from rashomon.harness.clusters.shifted_clocks import why_no_clock_shifts
         RETURN, ALLOW = 0x06, 0x7FFF0000
-        install(struct.pack("HBBI", RETURN, 0, 0, ALLOW))
+        install(struct.pack("HBBI", RETURN, 0, 0, ALLOW), NEW_LISTENER)
         print(why_no_clock_shifts(), why_no_disk_errors(), sep="\\n")
     """
     of_clocks, of_disks = subprocess.check_output([sys.executable, "-c", source], text=True).splitlines()

@@ -18,7 +18,6 @@ BEHIND = ReplicaDigest("index 8", {"hash": 3})
         ([CURRENT], False),
         ([DIVERGED], True),
         ([BEHIND, DIVERGED], True),
-        ([BEHIND], False),
         ([DIVERGED, CURRENT], False),
         ([ReplicaDigest("index 9", {"another hash": 2})], False),
         ([], False),
@@ -36,3 +35,9 @@ def test_only_a_lasting_difference_at_the_same_position_counts(monkeypatch, resp
         return CURRENT if host == "n1" else next(remaining, responses[-1])
 
     assert find_difference(read, ["n1", "n2"]) == "at index 9, the hash is 1 on n1 and 2 on n2" * differs
+
+
+def test_replicas_at_different_positions_prove_nothing(monkeypatch):
+    monkeypatch.setattr(agreement, "CATCH_UP_SECONDS", 0)
+    with pytest.raises(RuntimeError, match="no two replicas"):
+        find_difference({"n1": CURRENT, "n2": BEHIND}.get, ["n1", "n2"])

@@ -157,8 +157,8 @@ class CallServer:
             case {"request": "release", "replica": name}:
                 self._release(name)
                 self._respond(None)
-            case {"request": "select", "replica": name, **selection}:
-                self._watches[name].select(**selection)
+            case {"request": "select", "replica": name, "patterns": patterns, "skipped": skipped, "is_eager": is_eager}:
+                self._watches[name].select(patterns, skipped, is_eager)
                 self._respond(None)
             case {"request": "held", "replica": name}:
                 self._respond(self._watches[name].held)
