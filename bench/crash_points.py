@@ -9,13 +9,14 @@ from __future__ import annotations
 
 import argparse
 import tempfile
+import threading
 from pathlib import Path
 from statistics import median
 from typing import Any
 
 from rashomon.harness.campaign.load import parse_campaign
 from rashomon.harness.history.events import SavedHistory
-from rashomon.harness.runs.run import run
+from rashomon.harness.runs.run import NoProgress, run
 
 WATCHED = [{"kill": {"trigger": {"call": "delete no-such-file"}}}]
 
@@ -24,7 +25,7 @@ def operations_per_second(faults: Any, seconds: float) -> float:
     campaign = {"systems": "etcd", "replicas": 3, "faults": faults, "duration_seconds": seconds}
     (case,) = parse_campaign(campaign, Path("bench"))
     with tempfile.TemporaryDirectory() as directory:
-        result = run(case, Path(directory, "run"))
+        result = run(case, Path(directory, "run"), NoProgress(), threading.Event())
         history = SavedHistory(result.directory / "history.jsonl")
         return sum(event["type"] == "ok" and event["time"] < seconds * 1e9 for event in history) / seconds
 
