@@ -30,7 +30,12 @@ class Listener(NamedTuple):
 
 
 def read_listeners(process: int | str = "self", protocols: tuple[str, ...] = ("tcp", "udp")) -> list[Listener]:
-    """Return the sockets on which programs listen in the network namespace of a process."""
+    """Return the sockets on which programs listen in the network namespace of a process.
+
+    A process that has just been started is still in the caller's namespace, whose sockets are not its own. It has none.
+    """
+    if process != "self" and not _has_own_network(process):
+        return []
     listeners = []
     for protocol in protocols:
         table = ""
@@ -41,6 +46,13 @@ def read_listeners(process: int | str = "self", protocols: tuple[str, ...] = ("t
         for address, port, inode in re.findall(row, table, re.MULTILINE):
             listeners.append(Listener(_parse_address(address), int(port, 16), int(inode)))
     return [listener for listener in listeners if listener.address != _DOCKER_DNS and listener.port != ECHO_PORT]
+
+
+def _has_own_network(process: int | str) -> bool:
+    try:
+        return not Path(f"/proc/{process}/ns/net").samefile("/proc/self/ns/net")
+    except OSError:  # it has exited
+        return False
 
 
 def read_own_listeners() -> list[Listener]:

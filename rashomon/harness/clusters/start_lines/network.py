@@ -62,12 +62,7 @@ class SharedLocalhost(Namespaces):
     def listeners(self, replica: str) -> list[Listener]:
         """Return the sockets on which a replica listens. Empty if it has not entered its network yet."""
         child = self._children.get(replica)
-        try:
-            if child is None or Path(f"/proc/{child.pid}/ns/net").samefile("/proc/self/ns/net"):
-                return []
-        except OSError:  # it has exited
-            return []
-        return read_listeners(child.pid)
+        return read_listeners(child.pid) if child else []
 
     def random_ports(self, replica: str) -> range:
         """Return the ports that a replica gets if it leaves the choice to the kernel."""
