@@ -232,11 +232,14 @@ def test_maelstrom_transactions_get_final_reads_if_their_level_forbids_lost_writ
     assert (result.verdict != "valid") == has_final_reads
 
 
-@pytest.mark.parametrize("store", [SecondRefusesOldKeys, SecondRefusesNewKeys])
-def test_a_replica_that_refuses_only_some_keys_has_not_caught_up(tmp_path, store):
+@pytest.mark.parametrize(
+    ("store", "error"), [(SecondRefusesOldKeys, "status 500"), (SecondRefusesNewKeys, "status 404")]
+)
+def test_a_replica_that_refuses_only_some_keys_has_not_caught_up(tmp_path, store, error):
     faults = {"kill": {"target": "n2", "at_seconds": [2], "for_seconds": 0.2}}
     result = run(tmp_path, store, replicas=3, faults=faults)
     assert (result.verdict, result.unmet) == ("unknown", CAUGHT_UP)
+    assert error in result.reason
 
 
 def test_runs_can_switch_conditions_off(tmp_path):
