@@ -314,6 +314,20 @@ def test_the_journal_size_is_bounded_by_the_decided_values() -> None:
     assert net.call("n3", "c", 50, "write", "k49", 49).result is True, "the request is retried"
 
 
+@pytest.mark.parametrize("snapshot_every", [1, 2, 100])
+def test_an_acceptor_recovers_its_promise_and_its_accepted_proposal(snapshot_every: int) -> None:
+    net = network(3, snapshot_every=snapshot_every)
+    accept_on_one_replica(net)
+    on_first_message(net, "prepare-ok", lambda source, target, message: net.kill("n3"))
+    net.ask("n3", "d", 1, "write", "x", "second")
+    assert net.run_until(lambda: net.hosts["n3"].state == "down", 1.0)
+    promised, accepted, value = _known(net, "n2")
+    assert promised > accepted and value == "first"
+    net.kill("n2")
+    net.restart("n2")
+    assert _known(net, "n2") == (promised, accepted, value)
+
+
 def test_a_second_write_to_a_decided_key_fails_definitely() -> None:
     net = FakeNetwork(Paxos, 3, 1)
     assert net.call("n1", "c", 1, "write", "x", 5).type == "ok"

@@ -11,7 +11,7 @@ from inline_snapshot import snapshot
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.explanation.failed_starts import explain_failed_starts
-from rashomon.harness.report.fault_timeline import RoleInterval
+from rashomon.harness.report.fault_timeline import RoleInterval, has_no_majority
 from rashomon.harness.report.headline import Causes, headline, read_causes
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.report.pictures.finding import read_findings
@@ -193,6 +193,13 @@ def test_a_replica_that_still_reaches_a_majority_was_not_cut_off():
     pair = RecordedInjection(1, "partition", 1, 1, healed_at=9, targets=["n1", "n2", "n3"], links=["n1->n2", "n2->n1"])
     roles = [leads("n3", 0, 10)]
     assert title("violation", read(finding("stale read")), roles=roles, faults=[pair]) == "Stale read"
+
+
+@pytest.mark.parametrize(("size", "lost", "is_cut_off"), [(2, 1, True), (4, 1, False), (4, 2, True), (5, 2, False)])
+def test_half_of_the_replicas_are_not_a_majority(size, lost, is_cut_off):
+    replicas = [f"n{number + 1}" for number in range(size)]
+    partition = RecordedInjection(1, "partition", 1, links=[f"n1->{peer}" for peer in replicas[-lost:]])
+    assert has_no_majority("n1", partition, replicas) == is_cut_off
 
 
 def test_followers_that_acknowledged_a_lost_write_may_have_rejected_it():
