@@ -90,9 +90,7 @@ def write_market(trial, modes="", entries=(*ANN, *BOB), database="postgresql", e
 @pytest.mark.parametrize("database", ["postgresql", "mariadb"] if ALL_SYSTEMS else ["postgresql"])
 def test_two_users_compete_for_the_last_item_and_the_finding_is_a_regression_test(trial, database):
     write_market(trial, "oversell", database=database)
-    code, output = trial.run(
-        "explore", str(trial.folder / "app.yaml"), "--runs", "1", "--results", str(trial.results), seconds=600
-    )
+    code, output = trial.run("explore", str(trial.folder / "app.yaml"), "--runs", "1", "--results", str(trial.results))
     assert (code, "1 distinct finding" in output) == (1, True), output
     assert "Recorded as request 3, by user1 to /carts/1/checkout, and as request 6, by user2" in " ".join(
         output.split()
