@@ -29,6 +29,21 @@ Proof = Literal["verified", "ineffective", "unverified", "failed", "unfinished"]
 """
 
 
+@dataclass(frozen=True)
+class PowerReach:
+    """Whether a power loss reached the store's data, so that it would have discarded a write that was not synced."""
+
+    outcome: Literal["reached", "untracked", "no data"]
+    """For all replicas that lost power together:
+
+        reached      the files with the store's data were tracked
+        untracked    some of the data is, or may be, in a file that could not be rolled back
+        no data      no file changed with the clients' writes, other than files of log messages
+    """
+    files: tuple[str, ...] = ()
+    """The data files that were reached, or the files that could not be tracked, such as `n1/data/journal`."""
+
+
 @dataclass
 class RecordedInjection:
     """One injected fault and its healing. Times are nanoseconds since the start of the run, or None if the step did not
@@ -69,6 +84,8 @@ class RecordedInjection:
     """Whether `proof` and `detail` describe the effect over the fault's whole duration."""
     held: HeldCall | None = field(default=None, kw_only=True)
     """The call at which a replica was held, if a crash point triggered the fault."""
+    power_reach: PowerReach | None = field(default=None, kw_only=True)
+    """None if the fault is no power loss, or if the history does not record what the power loss reached."""
 
     @property
     def began(self) -> int:
@@ -193,10 +210,18 @@ def _complete_injection(injection: RecordedInjection, event: Event, time: int) -
     injection.trigger_delay_ms = delay if isinstance(delay, int | float) else None
     if isinstance(held := event.get("held"), dict) and held.keys() == set(HeldCall._fields):
         injection.held = HeldCall(**held)
+    injection.power_reach = _power_reach(event.get("power_reach"))
     injection.lost_unsynced_data = _UNSYNCED in injection.detail
     if injection.proof != "failed":
         injection.applied_at = _applied_at(event, time)
         injection.completed_at = completed if _is_time(completed := event.get("completed")) else None
+
+
+def _power_reach(recorded: object) -> PowerReach | None:
+    if not isinstance(recorded, dict) or recorded.get("outcome") not in ("reached", "untracked", "no data"):
+        return None
+    files = recorded.get("files")
+    return PowerReach(recorded["outcome"], tuple(map(str, files)) if isinstance(files, list) else ())
 
 
 def _add_overall_evidence(injection: RecordedInjection, event: Event) -> None:
