@@ -129,6 +129,22 @@ class GuaranteeTest:
     """With `measured`, the staleness of the worst read, in milliseconds."""
     replicas: list[str] = field(default_factory=list)
     """With `silent`, the replicas."""
+    reason: str = ""
+    """With `unknown`, the name of the first rule for `held` that the run does not meet, such as `no later restart`."""
+    detail: str = ""
+    """With `held`, what the result rests on. Otherwise, the facts behind `reason`, if any. Version 0.4.0 stored none."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class MissedTest:
+    """A guarantee of which a run could not have seen a violation under one kind of fault."""
+
+    guarantee: str
+    """The guarantee, such as `writes are kept`."""
+    faults: str
+    """The kind of fault, such as `crash`."""
+    reason: str
+    """The name of the first rule for `held` that the run does not meet, such as `all replicas down`."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -141,6 +157,20 @@ class RunGuarantees:
     """An entry for each guarantee and kind of fault for which the run could have seen a violation."""
     damage: list[Damage] = field(default_factory=list)
     """The violations, the worst first."""
+    missed: list[MissedTest] = field(default_factory=list)
+    """An entry for each other combination of a guarantee and a kind of fault that the run had."""
+    doubts: dict[str, str] = field(default_factory=dict)
+    """The unmet rules that concern the system or its client, and therefore its other runs too, each with its facts."""
+    passed: dict[str, list[str]] = field(default_factory=dict)
+    """For each guarantee, the kinds of fault that met all rules except those about the choice of faults."""
+
+    def passed_kinds(self, guarantee: str) -> set[str]:
+        """Return the kinds of fault under which the run is a conclusive repeat of a finding that it did not show."""
+        tests = (test for test in self.tests if test.guarantee == guarantee)
+        return {
+            *self.passed.get(guarantee, ()),
+            *(test.faults for test in tests if test.outcome in ("held", "measured")),
+        }
 
 
 @dataclass(frozen=True)

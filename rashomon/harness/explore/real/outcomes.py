@@ -156,7 +156,7 @@ def discount_own_load(outcome: RunOutcome) -> RunOutcome:
     if proved and {*proved} == {*outcome.anomalies}:
         return outcome
     if proved:
-        guarantees = outcome.guarantees and replace(outcome.guarantees, tests=[])
+        guarantees = outcome.guarantees and replace(outcome.guarantees, tests=[], passed={})
         return replace(outcome, anomalies=proved, set_aside="load", guarantees=guarantees)
     reason = f"to be repeated without the load of other clusters: {outcome.reason}"
     return replace(outcome, verdict="unknown", reason=reason, anomalies=(), set_aside="load", guarantees=None)
