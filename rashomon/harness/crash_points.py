@@ -93,6 +93,12 @@ def is_selected(point: str, patterns: Iterable[str]) -> bool:
     return False
 
 
+def files_of_point(point: str) -> set[str]:
+    """Return the masked paths in the name of a point."""
+    calls = (call.split() for call in point.split(" after ", 1))
+    return {path for words in calls for path in words[1::2]}  # as in `rename A to B`
+
+
 def digest_of(point: str) -> int:
     """Return a number that stands for a point in requests to the call server, whose size is limited."""
     return zlib.crc32(point.encode())

@@ -74,8 +74,8 @@ def test_a_loss_is_listed_above_a_stale_read_and_stops_counting_after_its_fix(tm
     assert sum("lost write" in found["anomalies"] for found in document["findings"]) == 1
 
     (tmp_path / "settings.py").write_text("FLAW = 'none'")
-    document, cells, output = explore(tmp_path, 4)
+    document, cells, output = explore(tmp_path, 7)
     assert "settings.py has changed" in output
-    assert document["earlier_findings"][0]["valid"] == 3
+    assert document["earlier_findings"][0]["valid"] == 6
     assert f"Earlier finding {number} (lost write" in output and "no longer counts" in output
     assert cells["writes are kept", "crash"]["text"] == "held"

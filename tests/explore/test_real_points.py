@@ -141,15 +141,22 @@ def test_no_point_is_named_if_the_run_with_a_timer_proves_nothing(tmp_path):
     assert not search.state.findings[0].confirmed_crashes
 
 
-def test_a_finding_whose_point_is_gone_is_repeated_with_all_points(tmp_path):
+@pytest.mark.parametrize(("new_points", "is_pending"), [(["write a after truncate a"], False), ([], True)])
+def test_a_finding_whose_point_is_gone_is_repeated_with_the_new_points_of_its_file(tmp_path, new_points, is_pending):
     search = search_of(describe(tmp_path))
     play(search, store(search, lambda case, points: POINTS[0] in points), 12)
     fixed = search_of(tmp_path / "mine.yaml")
-    fixed.state.earlier_findings = [EarlierFinding(finding=search.state.findings[0], number=0)]
-    runs = 1 + fixed.state.earlier_findings[0].needed
-    unreached = replace(VALID, verdict="unknown", faults_took_effect=False)
-    play(fixed, lambda case: VALID if case.nemesis.streams[0].trigger.call == ["any"] else unreached, runs)
-    assert not fixed.state.earlier_findings[0].is_pending
+    earlier = EarlierFinding(finding=search.state.findings[0], number=0, known_points=POINTS)
+    fixed.state.earlier_findings = [earlier]
+    points = [*new_points, *POINTS[1:]]
+    system = store(fixed, points=points)
+
+    def seeing_all_points(case):
+        outcome = system(case)
+        return replace(outcome, points=outcome.points + PointCoverage(seen=points))
+
+    play(fixed, seeing_all_points, 1 + earlier.needed)
+    assert earlier.is_pending == is_pending
 
 
 def test_a_loss_is_not_attributed_to_the_point_of_a_failed_assertion(tmp_path):

@@ -1,33 +1,283 @@
-"""Which repeats of an earlier finding count towards the confirmation of a fix."""
+"""Which repeats of an earlier finding count towards the confirmation of a fix, and how many it takes."""
 
 from __future__ import annotations
 
+import math
+from dataclasses import replace
+from itertools import product
+
 import pytest
+from inline_snapshot import snapshot
 
-from rashomon.harness.checkers.guarantees import guarantee_of
-from rashomon.harness.explore.real.rechecks import Rechecks
-from rashomon.harness.explore.real.state import EarlierFinding, RealFinding, SearchState, Version
-from rashomon.harness.explore.real.trials import RunOutcome
-from rashomon.harness.run_result import GuaranteeTest, RunGuarantees
+from rashomon.harness.checkers.guarantees import READS_CURRENT, WRITES_KEPT
+from rashomon.harness.crash_points import ANY, HeldCall
+from rashomon.harness.explore.real.entries import points_in
+from rashomon.harness.explore.real.findings import add_findings, count_attempt
+from rashomon.harness.explore.real.rechecks import Rechecks, describe_recheck
+from rashomon.harness.explore.real.state import (
+    REPETITIONS,
+    EarlierFinding,
+    PointIsolation,
+    RealFinding,
+    Run,
+    SearchState,
+    Version,
+)
+from rashomon.harness.explore.real.trials import RunOutcome, Trial
+from rashomon.harness.history.point_coverage import PointCoverage
+from rashomon.harness.run_result import Damage, GuaranteeTest, RunGuarantees
 
-KEPT, FRESH = guarantee_of("lost write"), guarantee_of("stale read")
-ENTRY = {"systems": "raft", "workloads": "register", "faults": {"both": [{"partition": {}}, {"pause": {}}]}, "seeds": 1}
+ENTRY = {"systems": "raft", "workloads": "register", "faults": {"both": [{"partition": {}}, {"pause": {}}]}, "seeds": 7}
+VALID = RunOutcome("valid", "", "", faults_took_effect=True)
+
+
+def lost_under(*kinds):
+    return Damage(guarantee=WRITES_KEPT, anomaly="lost write", faults=list(kinds))
+
+
+def earlier_loss(*sightings, entry=ENTRY, **fields):
+    best = Version(entry=entry)
+    finding = RealFinding(
+        subject=2, anomalies=["lost write"], sentence="", folder="", best=best, sightings=list(sightings), **fields
+    )
+    return EarlierFinding(finding=finding, number=3)
+
+
+def rechecks_of(*earlier):
+    return Rechecks(SearchState(fingerprint="", seed=1, earlier_findings=list(earlier)))
+
+
+def repeat(earlier, *outcomes):
+    """Record the outcomes of the next repeats, and return their trials."""
+    rechecks = rechecks_of(earlier)
+    trials = []
+    for outcome in outcomes:
+        trials.append(next(rechecks.trials()))
+        rechecks.record(trials[-1], outcome)
+    return trials
+
+
+def with_tests(outcome_by_kind, guarantee=WRITES_KEPT):
+    tests = [GuaranteeTest(guarantee=guarantee, faults=kind, outcome=word) for kind, word in outcome_by_kind.items()]
+    guarantees = RunGuarantees(names=[WRITES_KEPT, READS_CURRENT], tests=tests)
+    return replace(VALID, verdict="violation", anomalies=["stale read"], guarantees=guarantees)
+
+
+def untested(kinds):
+    return {f'"writes are kept" was not shown to hold under {kinds}': 1}
+
+
+STALE = Damage(guarantee=READS_CURRENT, anomaly="stale read", faults=["pause"])
+NETWORK_HELD = with_tests({"network": "held", "pause": "unknown"})
+NO_EFFECT = {"a fault did not take effect": 1}
 
 
 @pytest.mark.parametrize(
-    ("tests", "conclusive"),
+    ("sightings", "outcome", "reasons"),
     [
-        ([(KEPT, "network", "held"), (KEPT, "pause", "held"), (KEPT, "no fault", "held")], 1),
-        ([(KEPT, "network", "held"), (KEPT, "pause", "unknown")], 0),
-        ([(FRESH, "network", "held"), (FRESH, "pause", "held")], 0),
+        ([lost_under("network", "pause")], with_tests({"network": "held", "pause": "measured"}), {}),
+        ([lost_under("network", "pause")], NETWORK_HELD, untested("pause")),
+        ([lost_under("network"), lost_under("pause")], NETWORK_HELD, untested("pause")),
+        ([lost_under("network")], with_tests({"network": "held"}, READS_CURRENT), untested("network")),
+        pytest.param([lost_under("network")], NETWORK_HELD, {}, id="another fault of the run"),
+        pytest.param([lost_under("network"), STALE], NETWORK_HELD, {}, id="the fault of milder damage"),
+        pytest.param([lost_under("network"), lost_under("crash")], NETWORK_HELD, {}, id="the fault of another run"),
+        pytest.param([lost_under("crash")], with_tests({}), untested("network and pause"), id="only other faults"),
+        pytest.param([lost_under()], NETWORK_HELD, untested("no fault"), id="needs no fault"),
+        ([lost_under()], with_tests({"no fault": "held"}), {}),
+        ([lost_under("network")], replace(NETWORK_HELD, faults_took_effect=False), NO_EFFECT),
+        ([lost_under("network")], replace(NETWORK_HELD, faults_took_effect=False, ineffective_kinds=["pause"]), {}),
+        (
+            [lost_under("network")],
+            replace(NETWORK_HELD, faults_took_effect=False, ineffective_kinds=["network", "pause"]),
+            NO_EFFECT,
+        ),
+        ([], VALID, {}),
+        ([], replace(VALID, guarantees=RunGuarantees(names=[READS_CURRENT])), {}),
+        ([], replace(VALID, verdict="unknown"), {"the run was not valid": 1}),
+        ([], replace(VALID, verdict="violation"), {"the run was not valid": 1}),
     ],
 )
-def test_a_repeat_is_conclusive_if_the_guarantee_held_under_each_of_its_faults(tests, conclusive):
-    lost = RealFinding(subject=0, anomalies=["lost write"], sentence="", folder="", best=Version(entry=ENTRY))
-    earlier = EarlierFinding(finding=lost, number=0)
-    rechecks = Rechecks(SearchState(fingerprint="", seed=1, earlier_findings=[earlier]))
-    shown = [GuaranteeTest(guarantee=name, faults=faults, outcome=outcome) for name, faults, outcome in tests]
-    guarantees = RunGuarantees(names=[KEPT, FRESH], tests=shown)
-    outcome = RunOutcome("violation", "", "", ["stale read"], guarantees=guarantees, faults_took_effect=True)
-    rechecks.record(next(rechecks.trials()), outcome)
-    assert earlier.valid == conclusive
+def test_a_repeat_is_conclusive_if_the_guarantee_held_under_the_findings_own_faults(sightings, outcome, reasons):
+    earlier = earlier_loss(*sightings)
+    repeat(earlier, outcome)
+    assert (earlier.attempts, earlier.valid, earlier.inconclusive_by_reason) == (1, 0 if reasons else 1, reasons)
+
+
+def test_a_finding_that_was_reduced_to_no_fault_needs_none():
+    earlier = earlier_loss(lost_under("network"), entry={**ENTRY, "faults": "none"})
+    repeat(earlier, with_tests({"no fault": "held"}), with_tests({}))
+    assert (earlier.valid, earlier.inconclusive_by_reason) == (1, untested("no fault"))
+
+
+def test_repeats_begin_with_the_seeds_that_showed_the_finding():
+    assert [trial.entry["seeds"] for trial in repeat(earlier_loss(), *[VALID] * 3)] == [7, 8, 9]
+    earlier = earlier_loss()
+    earlier.finding.best = Version(entry=ENTRY, tried=4, showed=[30, 20])
+    assert [trial.entry["seeds"] for trial in repeat(earlier, *[VALID] * 4)] == [30, 20, 32, 33]
+
+
+def test_an_invocation_gives_up_on_a_finding_and_turns_to_the_next():
+    recurred, stuck, fixed = earlier_loss(), earlier_loss(), earlier_loss()
+    recurred.recurred_as = 0
+    fixed.finding.anomalies.append("stale read")
+    rechecks = rechecks_of(recurred, stuck, fixed)
+    assert list(rechecks.trials())[1] == Trial("recheck", 2, ENTRY, "lost write, stale read", 2)
+    numbers = []
+    for _ in range(20):
+        if trial := next(rechecks.trials(), None):
+            numbers.append(trial.number)
+            rechecks.record(trial, replace(VALID, faults_took_effect=trial.number == 2))
+    assert numbers == [1] * 12 + [2] * 6
+    assert (stuck.is_pending, fixed.is_pending) == (True, False)
+    assert [trial.number for trial in rechecks_of(recurred, stuck, fixed).trials()] == [1]
+
+
+# ---- the chance that an unfixed bug passes
+
+LOST = replace(VALID, verdict="violation", anomalies=["lost write"])
+
+
+def play(state, trial, outcome):
+    state.runs.append(Run(subject=0, purpose=trial.purpose, case="", verdict=outcome.verdict, reason="", folder=""))
+    add_findings(state, trial, outcome)
+
+
+def repeats_until_confirmed(repetitions):
+    """Discover a finding and repeat it with these outcomes. Return how many clean repeats then confirm a fix."""
+    before = SearchState(fingerprint="", seed=1)
+    play(before, Trial("shape", 0, ENTRY), LOST)
+    (finding,) = before.findings
+    for outcome in repetitions:
+        count_attempt(finding.best, finding, Trial("repetition", 0, finding.best.next_entry), outcome)
+    earlier = EarlierFinding(finding=finding, number=0)
+    while earlier.is_pending:
+        repeat(earlier, VALID)
+    return earlier.attempts
+
+
+@pytest.mark.parametrize("repetitions", range(REPETITIONS + 1))
+def test_an_unfixed_bug_that_shows_in_two_of_five_runs_passes_in_at_most_5_percent_of_the_attempts(repetitions):
+    """The calculation is exact. A budget can end after any number of repetitions."""
+    rate = 2 / 5
+    chance = 0.0
+    for outcomes in product([LOST, VALID], repeat=repetitions):
+        chance_of_outcomes = math.prod(rate if outcome is LOST else 1 - rate for outcome in outcomes)
+        chance_to_pass = (1 - rate) ** repeats_until_confirmed(outcomes)
+        assert chance_to_pass <= 0.05  # so neither a lucky reduction nor a change of the rate can raise the sum
+        chance += chance_of_outcomes * chance_to_pass
+    assert chance == pytest.approx([0.0467, 0.0287, 0.0312, 0.0374, 0.0307][repetitions], abs=0.0001)
+
+
+def test_one_repeat_that_shows_the_bug_ends_the_attempt():
+    earlier = earlier_loss(lost_under("network", "pause"))
+    repeat(earlier, *[VALID] * (earlier.needed - 1))
+    state = SearchState(fingerprint="", seed=1, earlier_findings=[earlier])
+    play(state, next(Rechecks(state).trials()), LOST)
+    assert not list(Rechecks(state).trials())
+    assert describe_recheck(earlier) == snapshot("Earlier finding 4 (lost write) occurred again, and is now finding 1.")
+
+
+# ---- crash points
+
+APPEND, SYNC = "write log after sync", "sync log after write"
+EARLY = "rename new to snap after truncate log"
+FIXED = ["rename new to snap after create new", "truncate log after rename new to snap"]
+IN_PLACE = "write log after truncate log"
+
+
+def crashes(*points):
+    return [HeldCall("n1", point, "", "") for point in points]
+
+
+def at_points(patterns, suspects, confirmed=()):
+    entry = {**ENTRY, "systems": "etcd", "faults": {"points": [{"kill": {"trigger": {"call": patterns}}}]}}
+    isolation = PointIsolation(suspects=[crashes(*points) for points in suspects], crashes=crashes(*confirmed))
+    earlier = earlier_loss(lost_under("crash"), entry={**entry, "duration_seconds": 9}, points=isolation)
+    earlier.known_points = [APPEND, SYNC, EARLY, IN_PLACE]
+    return earlier
+
+
+def crashing_at(tried, seen=()):
+    return replace(VALID, points=PointCoverage.of(seen, crashes(*tried)))
+
+
+@pytest.mark.parametrize(
+    ("point", "tried", "seen", "is_conclusive"),
+    [
+        (EARLY, [EARLY], [APPEND], True),
+        pytest.param(EARLY, FIXED, [APPEND], True, id="the fix has changed the order"),
+        pytest.param(EARLY, FIXED[:1], FIXED, False, id="a file is missing"),
+        pytest.param(EARLY, [APPEND], FIXED, False, id="the new points were only seen"),
+        pytest.param(EARLY, FIXED, [EARLY], False, id="the point itself was only seen"),
+        pytest.param(EARLY, [APPEND, SYNC], [], False, id="no snapshot any more"),
+        pytest.param(IN_PLACE, [APPEND, SYNC], [], False, id="no compaction of the same file any more"),
+        pytest.param(IN_PLACE, ["rename tmp to log after create tmp"], [], True, id="the fix uses another file"),
+        pytest.param(IN_PLACE, ["write other after sync"], [], False, id="an unrelated new point"),
+    ],
+)
+def test_a_repeat_has_to_crash_at_the_point_or_at_its_replacements(point, tried, seen, is_conclusive):
+    earlier = at_points([point], [[APPEND], ["delete old after start"]], [point])
+    repeat(earlier, crashing_at(tried, seen))
+    reasons = {} if is_conclusive else {f"no replica crashed at `{point}`, or at new points on the same files": 1}
+    assert (earlier.valid, earlier.inconclusive_by_reason) == (is_conclusive, reasons)
+
+
+def test_a_finding_with_two_points_needs_both():
+    earlier = at_points([APPEND, EARLY], [[APPEND]], [APPEND, EARLY])
+    repeat(earlier, crashing_at([APPEND]), crashing_at([EARLY]), crashing_at([APPEND, EARLY]))
+    assert earlier.valid == 1
+
+
+def test_the_replacements_are_added_only_while_the_point_is_absent():
+    earlier = at_points([EARLY], [[EARLY]], [EARLY])
+    changed = crashing_at([], [APPEND, *FIXED, "write other after sync"])
+    trials = repeat(earlier, changed, crashing_at(FIXED, [EARLY]), changed)
+    assert [points_in(trial.entry) for trial in trials] == [[EARLY], [EARLY, *FIXED], [EARLY]]
+    assert [trial.entry["duration_seconds"] for trial in trials] == [9, 28, 9]
+
+
+def test_a_finding_without_an_isolated_point_needs_the_likeliest_and_all_files():
+    earlier = at_points([ANY], [[EARLY], [EARLY, "write a after sync", "write b after sync"]])
+    others = ["sync a after write", "sync b after write"]
+    trials = repeat(earlier, crashing_at(others, FIXED), crashing_at([EARLY]), crashing_at([EARLY, *others]))
+    assert [points_in(trial.entry) for trial in trials] == [[ANY]] * 3
+    assert (earlier.valid, list(earlier.inconclusive_by_reason)) == snapshot(
+        (
+            1,
+            [
+                "no replica crashed at `rename new to snap after truncate log`, or at new points on the same files",
+                "no replica crashed at a call on a and b",
+            ],
+        )
+    )
+
+
+def test_a_finding_that_a_timer_shows_needs_no_point():
+    earlier = earlier_loss(points=PointIsolation(suspects=[crashes(EARLY)]))
+    repeat(earlier, VALID)
+    assert earlier.valid == 1
+
+
+# ---- the output
+
+
+def test_the_output_says_why_repeats_were_not_conclusive_and_what_to_do():
+    earlier = earlier_loss(lost_under("pause"))
+    earlier.finding.anomalies.append("stale read")
+    repeat(earlier, VALID)
+    assert describe_recheck(earlier) == snapshot(
+        "Earlier finding 4 (lost write, stale read) still counts: it was absent from 1 conclusive repeat, and needs 5 more. Run the same command again to continue."
+    )
+    repeat(earlier, NETWORK_HELD, replace(VALID, faults_took_effect=False), NETWORK_HELD)
+    assert describe_recheck(earlier) == snapshot(
+        'Earlier finding 4 (lost write, stale read) still counts: it was absent from 1 conclusive repeat, and needs 5 more. In 2 repeats, "writes are kept" was not shown to hold under pause. In 1 repeat, a fault did not take effect. Run the same command again to continue. If its condition can no longer occur, dismiss the earlier findings with --seed N.'
+    )
+    repeat(earlier, *[VALID] * 5)
+    assert describe_recheck(earlier) == snapshot(
+        "Earlier finding 4 (lost write, stale read) no longer counts: it was absent from 6 conclusive repeats."
+    )
+    earlier.finding.best = Version(entry=ENTRY, tried=4, showed=[1, 2, 3])
+    assert describe_recheck(earlier) == snapshot(
+        "Earlier finding 4 (lost write, stale read) no longer counts: it was absent from 6 conclusive repeats. Before the change, it occurred in 3 of 4 repeats."
+    )

@@ -69,14 +69,14 @@ def test_a_finding_is_tried_first_in_a_fresh_checkout_and_after_a_fix(explore, t
     assert [finding["sightings"][0]["were_all_down"] for finding in document["findings"]] == [False, True]
 
     Path("serve.sh").write_text("sleep 600")
-    trials, document, output = explore(VALID, "--runs", "7")
-    assert [trial.purpose for trial in trials if trial.purpose != "values"] == [*["recheck"] * 5, *["shape"] * 2]
+    trials, document, output = explore(VALID, "--runs", "14")
+    assert [trial.purpose for trial in trials if trial.purpose != "values"] == [*["recheck"] * 12, *["shape"] * 2]
     assert {**trials[0].entry, "seeds": moved["seeds"]} == moved
     assert "serve.sh has changed" in output and output.count("no longer counts") == 2
     assert (document["exit_code"], document["findings"]) == (0, [])
     trials, document, output = explore(VALID, "--runs", "4")
     assert [trial.purpose for trial in trials if trial.purpose != "values"] == [*["regression"] * 3, "shape"]
-    assert "resuming after 7 runs" in output and "Seeds that failed before: 3 valid" in output
+    assert "resuming after 14 runs" in output and "Seeds that failed before: 3 valid" in output
     assert (document["exit_code"], document["findings"]) == (0, [])
     assert [trial.purpose for trial in explore(VALID, "--seed", "1")[0]] == ["shape"]
 
@@ -84,19 +84,19 @@ def test_a_finding_is_tried_first_in_a_fresh_checkout_and_after_a_fix(explore, t
 def test_a_finding_counts_until_enough_repeats_with_effective_faults_are_valid(explore):
     explore(LOST)
     Path("serve.sh").write_text("sleep 600")
-    trials, document, output = explore(replace(VALID, faults_took_effect=False), "--runs", "7")
-    assert [trial.purpose for trial in trials if trial.purpose != "values"] == [*["recheck"] * 6, "shape"]
+    trials, document, output = explore(replace(VALID, faults_took_effect=False), "--runs", "13")
+    assert [trial.purpose for trial in trials if trial.purpose != "values"] == [*["recheck"] * 12, "shape"]
     assert document["exit_code"] == 1
     _, document, output = explore(VALID, "--runs", "2")
     assert document["exit_code"] == 1
     assert snapshot(
-        "Earlier finding 1 (lost write) still counts: it was absent from 2 conclusive repeats, and occurred in 1 of 1 run before the change. It needs 1 more."
+        "Earlier finding 1 (lost write) still counts: it was absent from 2 conclusive repeats, and needs 4 more. In 12 repeats, a fault did not take effect."
     ) in " ".join(output.split())
     Path("serve.sh").write_text("sleep 6000")  # another version has to earn its own repeats
-    assert explore(VALID, "--runs", "2")[1]["exit_code"] == 1
+    assert explore(VALID, "--runs", "5")[1]["exit_code"] == 1
     _, document, output = explore(VALID)
     assert document["exit_code"] == 0
-    assert "no longer counts: it was absent from 3 conclusive repeats" in " ".join(output.split())
+    assert "no longer counts: it was absent from 6 conclusive repeats" in " ".join(output.split())
     assert "fixed" not in output
 
 
@@ -107,9 +107,28 @@ def test_a_fix_is_confirmed_before_the_remaining_findings_are_repeated(explore):
     _, document, output = explore(LOST, "--runs", "1")
     assert len(document["findings"]) == 1
     assert snapshot("Earlier finding 2 (lost write) has not recurred, but needs more repeats.") in output
-    trials, _, output = explore(VALID, "--runs", "3")
-    assert [trial.purpose for trial in trials if trial.purpose != "values"] == ["recheck"] * 3
+    trials, _, output = explore(VALID, "--runs", "6")
+    assert [trial.purpose for trial in trials if trial.purpose != "values"] == ["recheck"] * 6
     assert "Earlier finding 2 (lost write) no longer counts" in output
+
+
+def test_a_new_seed_dismisses_the_earlier_findings_for_good(explore):
+    explore(LOST)
+    Path("serve.sh").write_text("sleep 600")
+    _, document, output = explore(replace(VALID, faults_took_effect=False))
+    assert document["exit_code"] == 1 and "--seed N" in " ".join(output.split())
+    assert explore(VALID, "--seed", "1")[1]["exit_code"] == 0
+    assert explore(VALID)[1]["exit_code"] == 0
+    Path("serve.sh").write_text("sleep 6000")
+    assert explore(VALID)[1]["exit_code"] == 0
+
+
+def test_the_end_of_the_budget_repeats_the_findings_even_in_the_first_pass(explore):
+    Path("plan.yaml").write_text("systems: mine.yaml\nworkloads: register\n")
+    stale = replace(LOST, anomalies=["stale read"])
+    trials, document, _ = explore(stale, "--runs", "10")
+    assert [trial.purpose for trial in trials if trial.purpose != "values"][-3:] == ["shape", *["repetition"] * 2]
+    assert document["findings"][0]["best"]["tried"] == 2
 
 
 def test_a_search_of_some_cases_does_not_clear_the_findings_of_the_others(explore):

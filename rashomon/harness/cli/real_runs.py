@@ -51,6 +51,8 @@ from rashomon.harness.runs.run import run
 _MAX_CONSECUTIVE_FAILURES = 3
 _TOO_MANY_CLIENTS = "to be repeated with fewer clients"
 _SIGNAL_SECONDS = 0.25  # the maximum delay before Ctrl-C is noticed
+_SHARE_FOR_REPETITIONS = 0.2
+"""The last part of the budget, in which the repetitions of findings precede the remaining fault patterns."""
 _OVERTIME_SHARE = 0.3
 """The share of the later runs' time that a recording may take. The rest is kept, above all for its faults."""
 _SHARE_FOR_RECORDED_TRIALS = 0.96
@@ -135,7 +137,14 @@ class SearchRunner:
             return None
         started = self._new_runs + len(running)
         is_used_up = (started and self._seconds_left <= 0) or started >= (self.budget.runs or math.inf)
-        return None if is_used_up and not self.search.confirmations else self.search.next_trial(running)
+        if is_used_up and not self.search.confirmations:
+            return None
+        return self.search.next_trial(running, is_budget_ending=self._is_budget_ending(started))
+
+    def _is_budget_ending(self, started: int) -> bool:
+        runs, minutes = self.budget.runs, self.budget.minutes
+        has_few_runs = runs is not None and runs - started <= _SHARE_FOR_REPETITIONS * runs
+        return has_few_runs or (minutes is not None and self._seconds_left <= _SHARE_FOR_REPETITIONS * minutes * 60)
 
     def _run_together(self, first: Trial) -> None:
         """Keep `jobs` clusters running, until the search asks for a run that needs the machine for itself."""

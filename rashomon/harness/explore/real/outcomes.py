@@ -30,6 +30,7 @@ from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.history.request_steps import find_steps
 from rashomon.harness.outcome import run_set_aside
 from rashomon.harness.report.explanation.request_steps import attribute_findings
+from rashomon.harness.report.fault_kinds import in_order, kind_of_fault, planned_kinds
 from rashomon.harness.report.summary import flow_notes
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.stale_read_chance import MISSED_CHANCE
@@ -43,6 +44,7 @@ def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence
     """Return the outcome of a run. `printed` are the findings of flows that were shown while it lasted."""
     caveats = result.caveats if result.verdict == "valid" else []
     damage = result.guarantees.damage if result.guarantees else []
+    ineffective_kinds = _ineffective_kinds(case, result)
     outcome = RunOutcome(
         result.verdict,
         _with_remarks(result.reason, result),
@@ -56,7 +58,8 @@ def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence
         order_anomalies=_order_anomalies(result),
         guarantees=result.guarantees,
         sentences={item.finding: _with_remarks(result.findings[item.finding].sentence, result) for item in damage},
-        faults_took_effect=_have_faults_taken_effect(case, result),
+        faults_took_effect=not ineffective_kinds,
+        ineffective_kinds=ineffective_kinds,
         was_interrupted=result.interrupted,
         coverage=measure_coverage(case, result.injections, []) if result.verdict == "valid" else None,
     )
@@ -135,13 +138,18 @@ def _with_remarks(sentence: str, result: RunResult) -> str:
     return "\n".join(lines)
 
 
-def _have_faults_taken_effect(case: RunSpec, result: RunResult) -> bool:
+def _ineffective_kinds(case: RunSpec, result: RunResult) -> list[str]:
+    """Return the kinds of fault of the streams that lack an injection with a measured effect."""
     verified = Counter(injection.fault for injection in result.injections if injection.proof == "verified")
     streams = case.nemesis.streams
     if case.has_request_steps:  # a request need not reach every step
-        return bool(verified)
+        return [] if verified else planned_kinds(case)
     needed = Counter(stream.choices[0].fault for stream in streams if len(stream.choices) == 1)
-    return needed <= verified and verified.total() >= len(streams)
+    mixes = [stream for stream in streams if len(stream.choices) > 1]
+    choices = [choice for stream in streams for choice in stream.choices if choice.fault in needed - verified]
+    if (verified - needed).total() < len(mixes):
+        choices += [choice for stream in mixes for choice in stream.choices]
+    return in_order(kind_of_fault(choice.fault, bool(choice.options.get("power"))) for choice in choices)
 
 
 def discount_own_load(outcome: RunOutcome) -> RunOutcome:

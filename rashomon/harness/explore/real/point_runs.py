@@ -6,10 +6,11 @@ from collections.abc import Sequence
 from typing import Any
 
 from rashomon.harness.crash_points import ANY, MAX_POINTS
-from rashomon.harness.explore.real.entries import faults_of, points_of, with_faults
+from rashomon.harness.explore.real.entries import faults_of, points_in, points_of, with_faults
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import POINT_RUNS
 from rashomon.harness.explore.real.subject import SINGLE_WRITE, Entry, FaultItem, Subject, named, split_named
+from rashomon.harness.spec.trigger import MAX_CALL_PATTERNS
 
 RUN_SECONDS = 28
 MANY_SINGLE_WRITES = 10
@@ -62,9 +63,9 @@ def _with_single_writes(subject: Subject, workload: Any) -> Any:
     return named(name, options)
 
 
-def with_all_points(entry: Entry) -> Entry:
-    faults = faults_of(with_points(entry, [ANY]))
-    return {**with_faults(entry, "crashes at each point", faults), "duration_seconds": RUN_SECONDS}
+def with_more_points(entry: Entry, points: Sequence[str]) -> Entry:
+    """Return a run of the full length that uses these crash points in addition to its own."""
+    return {**with_points(entry, [*points_in(entry), *points][:MAX_CALL_PATTERNS]), "duration_seconds": RUN_SECONDS}
 
 
 def with_points(entry: Entry, points: Sequence[str], needs_restarts: bool = False, service: str = "") -> Entry:

@@ -2,20 +2,27 @@
 
 Real runs are not deterministic, so one passing run says little. A finding counts until it has been absent from enough
 conclusive repeats (`EarlierFinding.needed`), and even then nothing proves that the bug is gone.
+
+A repeat is conclusive if it has reached the finding's condition, and the finding's guarantee has held there. The condition
+consists of the finding's own kinds of fault, and of its crash points. A fix often changes the calls around a crash point, so
+new points on the same files can replace a point that no longer occurs. A point that the earlier search knew cannot: the
+store may merely have stopped reaching the code with the bug.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
+from rashomon.harness.crash_points import ANY, files_of_point
 from rashomon.harness.explore.real.entries import points_in
-from rashomon.harness.explore.real.point_runs import with_all_points
-from rashomon.harness.explore.real.state import EarlierFinding, Purpose, SearchState
+from rashomon.harness.explore.real.point_runs import with_more_points
+from rashomon.harness.explore.real.state import EarlierFinding, Purpose, RealFinding, SearchState
 from rashomon.harness.explore.real.subject import load_entry
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
+from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.report.fault_kinds import NO_FAULT, planned_kinds
-from rashomon.harness.text import counted
+from rashomon.harness.text import counted, join_names
 
 _ATTEMPTS_PER_REPEAT = 2
 """An invocation gives up on a finding after this many attempts for each repeat that it needs, and goes on searching."""
@@ -35,16 +42,22 @@ class Rechecks:
             if earlier.is_pending and self._attempts[index] < _ATTEMPTS_PER_REPEAT * earlier.needed:
                 finding = earlier.finding
                 entry = {**finding.best.entry, "seeds": _next_seed(earlier)}
-                if points_in(entry) and earlier.attempts > earlier.valid:  # a fix often removes or renames the point
-                    entry = with_all_points(entry)
+                if earlier.new_points and ANY not in points_in(entry):
+                    entry = with_more_points(entry, earlier.new_points)
                 yield Trial("recheck", finding.subject, entry, ", ".join(finding.anomalies), index)
 
     def record(self, trial: Trial, outcome: RunOutcome) -> None:
         earlier = self._state.earlier_findings[trial.number]
         self._attempts[trial.number] += 1
         earlier.attempts += 1
-        if _is_conclusive(earlier, trial, outcome):
+        if reason := _why_points_were_missed(earlier, outcome.points) or _why_untested(earlier.finding, outcome):
+            earlier.inconclusive_by_reason[reason] = earlier.inconclusive_by_reason.get(reason, 0) + 1
+        else:
             earlier.valid += 1
+        seen = outcome.points.seen
+        earlier.new_points = sorted(
+            {new for point in _suspected_points(earlier.finding) for new in _replacements(earlier, point, seen)}
+        )
 
 
 def _next_seed(earlier: EarlierFinding) -> int:
@@ -54,17 +67,64 @@ def _next_seed(earlier: EarlierFinding) -> int:
     return int(seeds[earlier.attempts] if earlier.attempts < len(seeds) else max(seeds) + earlier.attempts)
 
 
-def _is_conclusive(earlier: EarlierFinding, trial: Trial, outcome: RunOutcome) -> bool:
-    """Return whether the faults took effect, and the finding's guarantee held. A milder bug may still violate another."""
-    if not outcome.faults_took_effect:
-        return False
-    guarantee = earlier.finding.guarantee
+def _suspected_points(finding: RealFinding) -> list[str]:
+    """Return the crash points that cause a finding, or the likeliest ones if they have not been isolated."""
+    if finding.points is None or not points_in(finding.best.entry):
+        return []
+    return [held.point for held in finding.confirmed_crashes or finding.points.suspects[0]]
+
+
+def _replacements(earlier: EarlierFinding, point: str, seen: list[str]) -> set[str]:
+    """Return the new points on the files of a point, unless that point was seen too."""
+    if point in seen:
+        return set()
+    return {new for new in seen if new not in earlier.known_points and files_of_point(new) & files_of_point(point)}
+
+
+def _files_of(points: Iterable[str]) -> set[str]:
+    return {file for point in points for file in files_of_point(point)}
+
+
+def _why_points_were_missed(earlier: EarlierFinding, coverage: PointCoverage) -> str:
+    """Return which crash of a finding a repeat has lacked, or an empty string."""
+    finding = earlier.finding
+    suspected = _suspected_points(finding)
+    for point in suspected:
+        replacements = _replacements(earlier, point, coverage.seen).intersection(coverage.tried)
+        if point not in coverage.tried and not files_of_point(point) <= _files_of(replacements):
+            return f"no replica crashed at `{point}`, or at new points on the same files"
+    if suspected and finding.points and not finding.confirmed_crashes:  # any crash of its run may be the cause
+        files = _files_of(held.point for crashes in finding.points.suspects for held in crashes)
+        if missed := files - _files_of(coverage.tried):
+            return f"no replica crashed at a call on {join_names(sorted(missed))}"
+    return ""
+
+
+def _own_kinds(finding: RealFinding) -> list[str]:
+    """Return the kinds of fault in a finding's run on which its worst damage has depended."""
+    (case,) = load_entry(finding.best.entry)
+    planned = planned_kinds(case)
+    sightings = [sighting for sighting in finding.sightings if sighting.guarantee == finding.guarantee]
+    if own := [kind for kind in planned if any(kind in sighting.faults for sighting in sightings)]:
+        return own
+    needs_no_fault = any(not sighting.faults for sighting in sightings)
+    return planned if planned and not needs_no_fault else [NO_FAULT]
+
+
+def _why_untested(finding: RealFinding, outcome: RunOutcome) -> str:
+    """Return why a repeat has not shown that the finding's guarantee holds under its faults, or an empty string.
+
+    A milder bug may still violate another guarantee.
+    """
+    kinds = _own_kinds(finding)
+    only_others_failed = outcome.ineffective_kinds and set(kinds).isdisjoint(outcome.ineffective_kinds)
+    if not (outcome.faults_took_effect or only_others_failed):
+        return "a fault did not take effect"
+    guarantee = finding.guarantee
     if outcome.guarantees is None or guarantee not in outcome.guarantees.names:
-        return outcome.verdict == "valid"
-    tests = [test for test in outcome.guarantees.tests if test.guarantee == guarantee]
-    held = {test.faults for test in tests if test.outcome in ("held", "measured")}
-    (case,) = load_entry(trial.entry)
-    return held.issuperset(planned_kinds(case) or [NO_FAULT])
+        return "" if outcome.verdict == "valid" else "the run was not valid"
+    untested = [kind for kind in kinds if kind not in outcome.guarantees.passed_kinds(guarantee)]
+    return f'"{guarantee}" was not shown to hold under {join_names(untested)}' if untested else ""
 
 
 def name_earlier_finding(earlier: EarlierFinding) -> str:
@@ -72,16 +132,20 @@ def name_earlier_finding(earlier: EarlierFinding) -> str:
 
 
 def describe_recheck(earlier: EarlierFinding) -> str:
-    """Say how the repeats of an earlier finding have ended, next to how often it occurred before."""
+    """Say how the repeats of an earlier finding have ended, and why some were not conclusive."""
     name = name_earlier_finding(earlier)
     if earlier.recurred_as is not None:
         return f"{name} occurred again, and is now finding {earlier.recurred_as + 1}."
-    showed, tried = earlier.finding.rate
-    figures = (
-        f"it was absent from {counted(earlier.valid, 'conclusive repeat')}, and occurred in {showed} of "
-        f"{counted(tried, 'run')} before the change"
-    )
+    absence = f"it was absent from {counted(earlier.valid, 'conclusive repeat')}"
     if not earlier.is_pending:
-        return f"{name} no longer counts: {figures}."
-    missing = earlier.needed - earlier.valid
-    return f"{name} still counts: {figures}. It needs {missing} more."
+        best = earlier.finding.best
+        rate = f" Before the change, it occurred in {len(best.showed)} of {counted(best.tried, 'repeat')}."
+        return f"{name} no longer counts: {absence}.{rate if best.tried else ''}"
+    sentences = [f"{name} still counts: {absence}, and needs {earlier.needed - earlier.valid} more."]
+    sentences += [
+        f"In {counted(repeats, 'repeat')}, {reason}." for reason, repeats in earlier.inconclusive_by_reason.items()
+    ]
+    sentences.append("Run the same command again to continue.")
+    if earlier.inconclusive_by_reason:
+        sentences.append("If its condition can no longer occur, dismiss the earlier findings with --seed N.")
+    return " ".join(sentences)

@@ -202,18 +202,24 @@ def _carry_over(
     saved: SearchState, current: SearchState, subjects: Sequence[Subject], directory: Path
 ) -> list[EarlierFinding]:
     """Return the findings of the previous search that still count, and that the campaign can repeat, the worst first."""
-    numbered = [(number, saved.findings[number]) for number in saved.worst_first()]
-    numbered += [(earlier.number, earlier.finding) for earlier in saved.earlier_findings if earlier.is_pending]
+    seen_points = sorted({point for progress in saved.point_runs.values() for point in progress.coverage.seen})
+    counting = [
+        EarlierFinding(finding=saved.findings[number], number=number, known_points=seen_points)
+        for number in saved.worst_first()
+    ]
+    counting += [earlier for earlier in saved.earlier_findings if earlier.is_pending]
     has_campaign_changed = saved.digests.get(SETTINGS) != current.digests[SETTINGS]
     carried = []
-    for number, finding in numbered:
+    for earlier in counting:
+        finding = earlier.finding
         rebuilt = None if finding.is_final else next(_rebuild_finding(finding, subjects, has_campaign_changed), None)
         if rebuilt is not None:
             copy = finding.model_copy(deep=True)
             copy.subject, copy.best.entry = rebuilt
             copy.smaller = None
             copy.folder = str(directory.parent / Path(finding.folder).name)
-            carried.append(EarlierFinding(finding=copy, number=number))
+            known_points = earlier.known_points if finding.points else []
+            carried.append(EarlierFinding(finding=copy, number=earlier.number, known_points=known_points))
     return carried
 
 

@@ -24,7 +24,8 @@ Each run has one of these purposes, in order of priority:
 
 The first pass lasts until every fault pattern has been tried. It has no repetitions or reductions, except at crash
 points. In a system without those, it has one `moment`. A pattern whose run had no verdict, or missed its chance to see a
-stale read, is repeated once.
+stale read, is repeated once. Once the opening runs are over, the end of the budget goes to the repetitions of the worst
+findings, even in the first pass, because their rate decides how many repeats confirm a fix.
 """
 
 from __future__ import annotations
@@ -104,11 +105,11 @@ class Search:
         search.races.skip_earlier_runs()
         return search.next_trial() is None
 
-    def next_trial(self, running: Collection[Trial] = ()) -> Trial | None:
+    def next_trial(self, running: Collection[Trial] = (), *, is_budget_ending: bool = False) -> Trial | None:
         """Return the next run to execute, or None if every fault pattern has a finding and nothing else remains to be
         tried. `running` are the runs that have started, but are not recorded yet.
         """
-        trial = self._choose_trial(running)
+        trial = self._choose_trial(running, is_budget_ending)
         if trial is None:
             return None
         findings = [self.state.findings[trial.number]] if trial.examines_finding else []
@@ -118,7 +119,7 @@ class Search:
         absent = tuple(name for known in findings for name in known.absent_without_faults)
         return replace(trial, absent_without_faults=absent)
 
-    def _choose_trial(self, running: Collection[Trial]) -> Trial | None:
+    def _choose_trial(self, running: Collection[Trial], is_budget_ending: bool) -> Trial | None:
         urgent = chain(self.confirmations, self._rechecks.trials(), self.regressions, self.targeted_trials())
         if trial := next(urgent, None):
             return trial
@@ -130,7 +131,8 @@ class Search:
         openings = [trial for trial in first_pass if trial.is_opening]
         if openings and not _is_long_outage(openings[0]):
             return openings[0]
-        if trial := next(self.first_tries(), None):
+        reserved = self._repetitions() if is_budget_ending and not openings else ()
+        if trial := next(chain(reserved, self.first_tries()), None):
             return trial
         if (self.points.is_head_start_over or not openings) and (trial := self.points.due_trial()):
             return trial
@@ -143,10 +145,9 @@ class Search:
         if first_pass:
             is_trigger_due = len(searches) >= RUNS_BEFORE_TRIGGER and {"moment", "points"}.isdisjoint(purposes)
             return next(triggered, first_pass[0]) if is_trigger_due else first_pass[0]
+        if trial := next(self._repetitions(), None):
+            return trial
         findings = [(number, self.state.findings[number]) for number in self.state.worst_first()]
-        for number, finding in findings:
-            if not finding.is_repeated:
-                return Trial("repetition", finding.subject, finding.best.next_entry, number=number)
         reductions = (
             Trial("reduction", finding.subject, finding.smaller.next_entry, finding.smaller.change, number)
             for number, finding in findings
@@ -159,6 +160,11 @@ class Search:
         return next((trial for source in sources for trial in source), None) or self.points.due_trial(
             has_spare_time=True
         )
+
+    def _repetitions(self) -> Iterator[Trial]:
+        for number in self.state.worst_first():
+            if not (finding := self.state.findings[number]).is_repeated:
+                yield Trial("repetition", finding.subject, finding.best.next_entry, number=number)
 
     def record(self, trial: Trial, outcome: RunOutcome) -> None:
         """Record the outcome of a run."""

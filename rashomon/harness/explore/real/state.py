@@ -24,6 +24,9 @@ from rashomon.harness.workloads.value_kinds import ValueKind
 
 REPETITIONS = 4
 _MAX_CHANCE_OF_LUCK = 0.05
+_HIGHEST_ASSUMED_RATE = 0.4
+"""A few repetitions cannot prove a higher rate of a finding, and a change that does not fix the bug may lower the rate."""
+_LOWEST_ASSUMED_RATE = 0.25
 _MAX_NAMED_POINTS = 3
 
 Purpose = Literal[
@@ -225,12 +228,6 @@ class RealFinding(BaseModel):
         guarantees = [sighting.guarantee for sighting in self.sightings] or map(guarantee_of, self.anomalies or [""])
         return min(guarantees, key=severity_rank)
 
-    @property
-    def rate(self) -> tuple[int, int]:
-        """How many runs of `best` have shown the finding, and how many there were. A reduced version did not discover it."""
-        discoveries = 0 if self.changes else 1
-        return len(self.best.showed) + discoveries, self.best.tried + discoveries
-
     def start_over(self, entry: Entry) -> None:
         """Make another run the one that is repeated and reduced."""
         self.best = Version(entry=entry)
@@ -281,16 +278,26 @@ class EarlierFinding(BaseModel):
     """Its index in the search that found it."""
     attempts: int = Field(default=0, ge=0)
     valid: int = Field(default=0, ge=0)
-    """The number of repeats in which its faults took effect and its guarantee held."""
+    """The number of conclusive repeats."""
+    inconclusive_by_reason: dict[str, int] = {}
+    """The number of other repeats."""
     recurred_as: int | None = None
     """The index of the finding of this search that shows the same damage."""
+    known_points: list[str] = []
+    """The crash points that the search which found it has seen. Earlier versions did not store them."""
+    new_points: list[str] = []
+    """The crash points that the latest repeat has seen instead of the finding's own."""
 
     @property
     def needed(self) -> int:
-        """The number of conclusive repeats that an unchanged bug is unlikely to pass, by Laplace's estimate of its rate."""
-        showed, tried = self.finding.rate
-        chance_to_pass = (max(0, tried - showed) + 1) / (max(showed, tried) + 2)
-        return max(2, math.ceil(math.log(_MAX_CHANCE_OF_LUCK) / math.log(min(chance_to_pass, 0.75))))
+        """The number of conclusive repeats that an unchanged bug is unlikely to pass, by Laplace's estimate of its rate.
+
+        Only repetitions measure the rate. Every finding has a run that discovered it, however rare its bug is.
+        """
+        best = self.finding.best
+        estimate = (len(best.showed) + 1) / (best.tried + 2)
+        rate = min(max(estimate, _LOWEST_ASSUMED_RATE), _HIGHEST_ASSUMED_RATE)
+        return math.ceil(math.log(_MAX_CHANCE_OF_LUCK) / math.log(1 - rate))
 
     @property
     def is_pending(self) -> bool:

@@ -122,6 +122,8 @@ class RunOutcome:
     """The text of the findings that the damage in `guarantees` refers to."""
     faults_took_effect: bool = False
     """Whether the effect of each of the run's faults was measured. True if it has none."""
+    ineffective_kinds: Sequence[str] = ()
+    """The kinds of the faults whose effect was not measured."""
     was_interrupted: bool = False
     was_announced: bool = False
     """Whether a violation was printed while the run lasted."""
