@@ -224,7 +224,8 @@ class ReplicaController:
             with self._locks[replica]:
                 self._update(replica, wanted(replica))
 
-        in_parallel(update, list(replicas))
+        change_together = getattr(self._cluster, "change_together", in_parallel)  # some replicas start in an order
+        change_together(update, list(replicas))
 
     def _update(self, replica: str, claims: ReplicaClaim) -> None:
         if allow_exit := getattr(self._cluster, "allow_exit", None):  # a simulated replica knows why it exits

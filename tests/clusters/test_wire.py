@@ -272,7 +272,8 @@ def test_an_ordinary_user_can_create_the_network(as_ordinary_user: Callable[...,
 
 CONNECT = """
 import socket, sys
-sys.modules["private_files"] = sys.modules["traced_start"] = sys  # `enter` needs no neighbor
+for neighbor in ("private_files", "process_numbers", "shared_mounts", "traced_start"):
+    sys.modules[neighbor] = sys  # `enter` needs none of them
 inside = {"__name__": "inside", "__package__": None, "__file__": "inside.py"}
 exec(sys.argv[1], inside)
 inside["enter"](int(sys.argv[2]), int(sys.argv[3]))

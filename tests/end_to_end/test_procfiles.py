@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import os
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -14,7 +16,7 @@ from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.start_lines import discovery
 from rashomon.harness.systems.start_lines.procfile import read_start_lines
 from tests.support.external_systems import require_program
-from tests.support.ordinary_user import as_ordinary_user
+from tests.support.ordinary_user import NOBODY, as_ordinary_user
 from tests.support.snapshots import wording
 from tests.support.start_lines import files_of, write_store
 from tests.support.trial import Trial
@@ -174,6 +176,34 @@ def test_next_to_a_mount_point_only_existing_files_are_read_only(trial: Trial) -
     assert "Procfile:3" in output
     assert snapshot("settings: Read-only file system); that path cannot be made private to the run") in wording(output)
     assert files_of(project) == before
+
+
+@pytest.mark.parametrize("is_root", [True, False])
+def test_a_directory_of_the_project_can_be_renamed(trial: Trial, is_root: bool) -> None:
+    project = trial.place
+    assert project
+    (project / "node/data").mkdir(parents=True)
+    (project / "node/data/.gitkeep").touch()
+    (project / "node/port").write_text("8001")
+    rename = f'{sys.executable} -c \'import os; os.rename("node/data", "node/old")\''
+    (project / "Procfile").write_text(f"{rename}\ntest -e node/old/.gitkeep && ./store $(cat node/port) data\n")
+    if not is_root:
+        trial.prefix = [*as_ordinary_user(trial.folder), "env", "-C", str(project)]
+    before = files_of(project)
+    code, output = trial.run("init", "Procfile", "--name", "store")
+    assert code == 0, output
+    assert files_of(project, *OWN_FILES) == before
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+def test_directories_keep_their_owners(project: Path) -> None:
+    (project / "sockets").mkdir()
+    (project / "sockets/old").write_text("1")
+    for directory in (project, project / "sockets"):
+        os.chown(directory, NOBODY, NOBODY)
+    check = f'test "$(stat -c %u:%g . sockets | uniq)" = {NOBODY}:{NOBODY}'
+    found = discover(project, f"{check} && echo 2 > sockets/old && ./store 8001 data")
+    assert found.hidden == ["sockets/old"]
 
 
 def test_exec_runs_in_the_private_files_of_a_replica(trial: Trial) -> None:

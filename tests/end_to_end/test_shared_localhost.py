@@ -8,6 +8,7 @@ import shlex
 import socket
 import sys
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -150,6 +151,25 @@ def test_changes_are_private_and_survive_a_kill(cluster: RealCluster, project: P
     assert output_of(cluster, "n3", "ls data; cat from-step settings").split() == ["3", "step", "original"]
     assert files_of(project) == before
     assert not (project.parent / "node2").exists()
+
+
+def test_a_restarted_replica_has_ids_that_its_earlier_start_never_had(cluster: RealCluster) -> None:
+    old_id = int(output_of(cluster, "n1", "cat data/1/pid"))
+    cluster.kill("n1")
+    cluster.restart("n1")
+    assert int(output_of(cluster, "n1", "cat data/1/pid")) > old_id + 2  # the threads of the old start follow its ID
+
+
+def test_a_script_shares_the_locks_of_its_replica_even_across_a_restart(cluster: RealCluster) -> None:
+    holder = "flock held sh -c 'touch is-held; until test -e release; do sleep 0.05; done'"
+    attempt = "until test -e is-held; do sleep 0.05; done; flock -n held echo free || echo locked"
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(output_of, cluster, "n1", holder)
+        before = output_of(cluster, "n1", attempt)
+        cluster.kill("n1")
+        cluster.restart("n1")
+        after = output_of(cluster, "n1", f"{attempt}; touch release")
+    assert (before, after) == ("locked", "locked")
 
 
 def test_a_path_that_cannot_be_private_is_read_only(cluster: RealCluster) -> None:

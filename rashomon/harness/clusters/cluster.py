@@ -50,7 +50,6 @@ from rashomon.faults.cluster import (
     ReplicaState,
     WipeResult,
 )
-from rashomon.faults.parallel import in_parallel
 from rashomon.faults.program_clocks import ProgramClocks
 from rashomon.faults.real_disks import RealDisks
 from rashomon.faults.restarts import Shutdown, signal_number
@@ -95,6 +94,7 @@ class RealCluster:
         self.network = network
         self._replicas = replica_set(host, system, replica_names(replicas))
         self._membership = ClusterMembership(self._replicas, lambda: reported_members(self))
+        self.change_together = self._replicas.change_together
         self.scripts = ClusterScripts(self._replicas)
         self.supervisor = supervise(self._replicas) if supervise else None
         """Starts and restarts the containers of a Compose project. None for any other cluster."""
@@ -476,7 +476,7 @@ class RealCluster:
 
     def _repair(self) -> None:
         """Undo all effects of faults: resume paused replicas, restart stopped replicas, reset clocks and restore links."""
-        in_parallel(self._replicas.revive, self.replicas)
+        self.change_together(self._replicas.revive, self.replicas)
         try:
             self.network.clear()
         except NetworkError as error:

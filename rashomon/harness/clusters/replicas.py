@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from typing import Any, Protocol
@@ -79,6 +79,8 @@ class ReplicaSet:
         """The changed options with which each replica was last started."""
         self._working_options: list[dict[str, Any]] = [{}]
         """The changed options with which some replica has responded."""
+        self._restart_doubts: dict[str, str | None] = {}
+        """For each restarted replica that has not responded yet, why its exit would not prove a bug."""
         self._locks = {replica: threading.RLock() for replica in names}
         """Held while a replica is killed, restarted, paused or resumed."""
 
@@ -106,6 +108,7 @@ class ReplicaSet:
         self._locks = {name: threading.RLock() for name in places}
         self._down_on_purpose, self._dead, self.finished = set(places), set(), set()
         self._options_at_start.clear()
+        self._restart_doubts.clear()
         self.places = dict(places)
 
     def start_first(self, name: str) -> None:
@@ -139,6 +142,8 @@ class ReplicaSet:
         else:
             status = {"role": self.system.parts[replica], AUXILIARY: True} if self.state(replica) == "up" else None
         self._last_statuses[replica] = status
+        if status is not None:
+            self._restart_doubts.pop(replica, None)
         return status
 
     def last_status(self, replica: str) -> dict[str, Any] | None:
@@ -183,6 +188,10 @@ class ReplicaSet:
         measured = self.host.environment_of(replica)
         return all(measured.get(name) == wanted[name] for name in options)
 
+    def change_together(self, change: Callable[[str], None], replicas: Sequence[str]) -> None:
+        """Call `change` for several replicas at the same time. It may restart those that are down."""
+        in_parallel(change, replicas)
+
     def restart(self, replica: str) -> None:
         with self._locks[replica]:
             if self.state(replica) != "down":
@@ -215,9 +224,14 @@ class ReplicaSet:
         place = self.places[replica]
         place = self.places[replica] = replace(place, start=place.start + 1 if self.has_run else 1)
         options = self._options_at_start[replica] = self._changed_options.get(replica, {})
+        self._restart_doubts[replica] = self._doubt_about_restart(replica)
         self.host.start(place, self.system.with_options(options) if options else self.system)
         self._down_on_purpose.discard(replica)
         self._dead.discard(replica)
+
+    def _doubt_about_restart(self, replica: str) -> str | None:
+        """Return why a correct replica may fail if it is started again now, or None."""
+        return self.host.doubt_about_restarts()
 
     def is_disturbed(self, name: str) -> bool:
         """Return whether a fault is stopping a container, keeps it down, or allows it to exit."""
@@ -419,6 +433,8 @@ class ReplicaSet:
         death = describe_death(replica, code, log, system.harmless_exit_codes, system.quoted_lines)
         if self._options_at_start.get(replica, {}) not in self._working_options:
             death = death._replace(doubt=death.doubt or _UNTESTED_OPTIONS)
+        doubt = death.doubt or self.host.doubt_about_exit(replica) or self._restart_doubts.get(replica)
+        death = death._replace(doubt=doubt)
         hint = system.hint_for_death(self.places[replica], code, death.reason)
         if code and self.host.real_disks is not None:
             hint += self.host.real_disks.hint_for_exit(replica)

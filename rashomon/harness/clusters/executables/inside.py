@@ -56,10 +56,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
 
 if TYPE_CHECKING or __package__:
-    from rashomon.harness.clusters.executables import private_files, traced_start
+    from rashomon.harness.clusters.executables import private_files, process_numbers, shared_mounts, traced_start
 else:
     sys.path.append(str(Path(__file__).parent))
     import private_files
+    import process_numbers
+    import shared_mounts
     import traced_start
 
 _CLONE_NEWNS, _CLONE_NEWUTS, _CLONE_NEWIPC, _CLONE_NEWUSER = 0x00020000, 0x04000000, 0x08000000, 0x10000000
@@ -114,17 +116,30 @@ def enter(network: int, namespace: int) -> None:
         _check(_libc.setns(network_file.fileno(), _CLONE_NEWNET), "cannot enter the network namespace")
 
 
-def isolate(hosts: str, directory_on_mnt: str | None, temporary: str, view: Mapping[str, Any] | None) -> None:
-    """Put future child processes in a new PID namespace, and give them a private `/etc/hosts`. `directory_on_mnt` is
-    mounted on `/mnt` and `temporary` on `/tmp`, if they are given.
+def isolate(config: Mapping[str, Any]) -> None:
+    """Put future child processes in a new PID namespace, and give them the mounts of their member.
 
     The children also get private shared memory, because segments left by killed programs would leak, and replicas could
     interfere through them. The children get their own host name too, because the machine's name cannot be resolved
     inside the namespace.
     """
-    namespaces = _CLONE_NEWNS | _CLONE_NEWPID | _CLONE_NEWIPC | _CLONE_NEWUTS
-    _check(_libc.unshare(namespaces), "cannot create a PID namespace")
-    _check(_libc.mount(None, b"/", None, _MS_REC | _MS_PRIVATE, None), "cannot make mounts private")
+    view = config["view"]
+    files = view["changes"] if view else config["temporary"]
+    joining = shared_mounts.joining_mounts(Path(files), config["user"]) if files else contextlib.nullcontext(False)
+    with joining as has_joined:
+        namespaces = _CLONE_NEWNS | _CLONE_NEWPID | _CLONE_NEWUTS | (0 if has_joined else _CLONE_NEWIPC)
+        _check(_libc.unshare(namespaces), "cannot create a PID namespace")
+        _check(_libc.mount(None, b"/", None, _MS_REC | _MS_PRIVATE, None), "cannot make mounts private")
+        if not has_joined:
+            _mount_all(config["hosts"], config["folder"] if config["user"] else None, config["temporary"], view)
+        elif view:
+            private_files.mount_scratch(view)
+    if name := _name_of_member(config["hosts"]):
+        socket.sethostname(name)
+
+
+def _mount_all(hosts: str, directory_on_mnt: str | None, temporary: str, view: Mapping[str, Any] | None) -> None:
+    """Mount `hosts` on `/etc/hosts`. `directory_on_mnt` is mounted on `/mnt` and `temporary` on `/tmp`, if they are given."""
     if view:
         private_files.mount_view(view)
     _check(_libc.mount(hosts.encode(), b"/etc/hosts", None, _MS_BIND, None), "cannot replace /etc/hosts")
@@ -133,8 +148,6 @@ def isolate(hosts: str, directory_on_mnt: str | None, temporary: str, view: Mapp
         _check(_libc.mount(bytes(order), b"/etc/nsswitch.conf", None, _MS_BIND, None), "cannot replace nsswitch.conf")
     if Path(_NAME_CACHE).exists():
         _check(_libc.mount(b"tmpfs", _NAME_CACHE.encode(), b"tmpfs", 0, None), f"cannot hide {_NAME_CACHE}")
-    if name := _name_of_member(hosts):
-        socket.sethostname(name)
     if directory_on_mnt is not None:
         _check(
             _libc.mount(directory_on_mnt.encode(), b"/mnt", None, _MS_BIND, None), "cannot mount the directory on /mnt"
@@ -188,7 +201,6 @@ def _mount_on_tmp(directory: Path) -> None:
     Replicas would collide in a shared `/tmp`. Many programs create a socket there, or a file named after their pid, and
     pids repeat across PID namespaces.
     """
-    directory.mkdir(exist_ok=True)
     directory.chmod(0o1777)
     for entry in os.scandir("/tmp"):
         if entry.name.startswith("hsperfdata_"):  # where Java names files after process ids
@@ -234,11 +246,12 @@ def _exit_code(status: int) -> int:
     return code if code >= 0 else 128 - code
 
 
-def run_programs(config: dict[str, Any], lifeline: int) -> NoReturn:
-    """Act as PID 1 of the namespace: start the programs, and exit as soon as any of them exits."""
+def run_programs(config: dict[str, Any], lifeline: int, last_id: int) -> NoReturn:
+    """Act as PID 1 of the namespace: start the programs with IDs above `last_id`, and exit as soon as any of them exits."""
     # Some containers do not allow this mount, but most programs work without it.
     if _libc.mount(b"proc", b"/proc", b"proc", 0, None) and config["record"]:
         sys.exit("strace needs a private /proc, which cannot be mounted here: remove `power: true` and `sync-fails`")
+    process_numbers.continue_after(last_id, Path(config["hosts"]).parent)
     programs = _MemberPrograms(config)
     programs.prepare()
     programs.start()
@@ -441,11 +454,12 @@ def main() -> None:
     signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS)
     try:
         enter(config["network"], config["namespace"])
-        isolate(config["hosts"], config["folder"] if config["user"] else None, config["temporary"], config["view"])
+        isolate(config)
     except OSError as error:
         sys.exit(f"{error.strerror}")
     from_first, to_parent = os.pipe()
     from_parent, to_first = os.pipe()
+    own_id = os.getpid()
     init_pid = os.fork()
     if init_pid:
         os.close(from_parent)
@@ -455,7 +469,7 @@ def main() -> None:
     _libc.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
     if select.select([from_parent], [], [], 0)[0]:
         os._exit(1)  # the parent exited before PR_SET_PDEATHSIG took effect
-    run_programs(config, to_parent)
+    run_programs(config, to_parent, own_id)
 
 
 if __name__ == "__main__":

@@ -7,6 +7,8 @@ Without root, the kernel rejects an overlay on a tree that contains other mounts
 to a directory in `needed`. It is then replaced by an overlay on a directory of empty stubs, and each entry is mounted on its
 stub. `/` cannot be replaced, so it stays read-only, and only its entries get overlays.
 
+Only in the overlays of root can a directory of the lower layer be renamed. For any other user, that fails with EXDEV.
+
 `inside.py` imports this file, so it uses only the standard library. The view is a JSON object with these keys:
 
     changes     the directory that receives the changes
@@ -38,7 +40,7 @@ SCRATCH = "scratch"
 _ROOT = Path("/")
 _MS_BIND, _MS_REC = 0x1000, 0x4000
 _MOUNT_SETATTR, _AT_FDCWD, _AT_RECURSIVE, _MOUNT_ATTR_RDONLY = 442, -100, 0x8000, 1
-_OPTIONS = "userxattr,index=off,xino=off,volatile"
+_OPTIONS = "index=off,xino=off,metacopy=off,volatile"
 """A volatile overlay completes syncs at once. Any other overlay would sync the whole disk whenever its replica is killed."""
 _REQUIREMENT = "start lines need Linux 5.13 or later, and TMPDIR on a local file system that is not itself an overlay"
 
@@ -57,9 +59,31 @@ def mount_view(view: Mapping[str, Any]) -> None:
     os.chdir(cluster)  # an overlay is about to hide it
     overlays.mount_all()
     _mount(Path(), cluster, None, _MS_BIND)
+    mount_scratch(view)
+
+
+def mount_scratch(view: Mapping[str, Any]) -> None:
+    """Mount only the directory `SCRATCH`, for programs that share all other mounts with earlier programs."""
     scratch = Path(view["work"], SCRATCH)
     scratch.mkdir()
     _mount(Path("tmpfs"), scratch, b"tmpfs", 0)
+
+
+def can_rename_directories(work: Path) -> bool:
+    """Return whether overlays can record the rename of a real directory. `work` is an empty directory next to their changes."""
+    try:
+        os.setxattr(work, "trusted.rashomon", b"")
+    except OSError:
+        return False
+    return True
+
+
+def copy_permissions(real: Path, copy: Path) -> None:
+    """Give a directory the owner and the mode of a real directory, as far as this user can."""
+    status = real.stat()
+    with suppress(OSError):
+        os.chown(copy, status.st_uid, status.st_gid)
+    copy.chmod(stat.S_IMODE(status.st_mode) | stat.S_IRWXU)
 
 
 class _Overlays:
@@ -74,6 +98,7 @@ class _Overlays:
         self._caches = [cache for cache in map(Path, view["caches"]) if not self._project.is_relative_to(cache)]
         self._above_mounts = {parent for point in _mount_points() for parent in point.parents}
         self._numbers = count()
+        self._options = f"{'redirect_dir=on' if can_rename_directories(Path(view['work'])) else 'userxattr'},{_OPTIONS}"
 
     def mount_all(self) -> None:
         memory = Path("/dev/shm").resolve()
@@ -120,10 +145,10 @@ class _Overlays:
     def _overlay(self, path: Path, lower: Path, upper: Path) -> None:
         if not upper.exists():
             upper.mkdir(parents=True)
-            upper.chmod(stat.S_IMODE(path.stat().st_mode) | stat.S_IRWXU)
+            copy_permissions(path, upper)
         with _opened(lower) as lowerdir, _opened(upper) as upperdir, _opened(self._new_work_directory()) as workdir:
             layers = f"lowerdir={lowerdir},upperdir={upperdir},workdir={workdir}"
-            _mount(Path("overlay"), path, b"overlay", 0, f"{layers},{_OPTIONS}".encode())
+            _mount(Path("overlay"), path, b"overlay", 0, f"{layers},{self._options}".encode())
 
     def _upper_of(self, path: Path) -> Path:
         return self._changes / path.relative_to(_ROOT)

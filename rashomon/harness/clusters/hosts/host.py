@@ -173,6 +173,14 @@ class Host(ABC):
         """
         return None
 
+    def doubt_about_restarts(self) -> str | None:
+        """Return why a correct replica may fail to start again on this host, or None."""
+        return None
+
+    def doubt_about_exit(self, replica: str) -> str | None:
+        """Return why the host, and not the system, may have caused the exit of a replica, or None."""
+        return None
+
     def end_of_log(self, replica: str) -> str:
         """Return the last lines of the replica's log, which usually explain why it exited. Empty if there is no log."""
         return ""

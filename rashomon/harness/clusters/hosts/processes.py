@@ -18,6 +18,7 @@ from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.disks.local import LocalDisks
 from rashomon.harness.clusters.executables.inside import PREPARED_ELSEWHERE, PREPARING
 from rashomon.harness.clusters.executables.listening_ports import read_listening_ports
+from rashomon.harness.clusters.executables.process_numbers import REPEATED_IDS
 from rashomon.harness.clusters.executables.traced_start import WRITES_INTERCEPTED
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
 from rashomon.harness.clusters.hosts.script_process import ScriptProcess
@@ -193,6 +194,11 @@ class Processes(Host):
     def exit_code(self, replica: str) -> int | None:
         child = self._children.get(replica)
         return child.poll() if child else None
+
+    def doubt_about_restarts(self) -> str | None:
+        if not (self._children.directory / REPEATED_IDS).exists():
+            return None
+        return "this kernel gives a restarted replica its old process ID, which it may take for another instance"
 
     def end_of_log(self, replica: str) -> str:
         return self._children.end_of_log(replica, self._log_offsets.get(replica, 0))

@@ -8,6 +8,8 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from rashomon.harness.clusters.start_lines.placeholders import is_untouched_placeholder
+
 _CACHE_MARKER = "CACHEDIR.TAG"
 """The file with which build tools such as Cargo mark their directories."""
 
@@ -27,7 +29,7 @@ class ChangedPaths:
             if real in hidden or not os.path.lexists(real):
                 if not copy.is_char_device():  # a whiteout
                     self.created.add(real)
-            elif not os.path.lexists(steps / real.relative_to("/")):
+            elif not os.path.lexists(steps / real.relative_to("/")) and not is_untouched_placeholder(copy, real):
                 self.modified.add(real)
 
 

@@ -1,9 +1,12 @@
-"""Starts the replicas of start lines one after the other, and runs the steps of the set-up between them."""
+"""Starts the replicas of start lines one after the other, and runs the steps of the set-up between them.
+
+Replicas that restart together keep that order, and the pauses between their lines. Other steps are not repeated.
+"""
 
 from __future__ import annotations
 
 import shutil
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from dataclasses import replace
 
@@ -18,23 +21,33 @@ from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.death import last_lines
 from rashomon.harness.systems.place import Place
 from rashomon.harness.systems.redact import redact
-from rashomon.harness.systems.start_lines.lines import replica_lines
+from rashomon.harness.systems.start_lines.lines import StartLine, replica_lines
 from rashomon.harness.systems.start_lines.system import StartLinesSystem, hint_for_failed_line
 from rashomon.harness.systems.system import System
 from rashomon.harness.text import shorten
 
 RETRY_SECONDS = 0.5
 """The pause before a failed step is repeated. A step such as a join fails until the replicas before it are ready."""
+_LISTEN_SECONDS = 10.0
+"""How much longer than at its first start a restarted replica may take to listen before the next line starts anyway. After a
+restart, it may be waiting for that line.
+"""
 
 
 class OrderedReplicas(ReplicaSet):
-    """The replicas of a description with `start`. Only the start of a whole cluster differs: a restart runs a single line."""
+    """The replicas of a description with `start`."""
 
     starts_before_clients = True
 
     def __init__(self, host: Host, system: System, names: tuple[str, ...], network: SharedLocalhost) -> None:
         super().__init__(host, system, names)
         self._network = network
+        self._queued: list[str] = []
+        """The replicas that were down when a change of several replicas began, until their own change has ended."""
+        self._predecessors: dict[str, list[str]] = {}
+        """For each replica whose restart is in progress, the earlier replicas that restart together with it."""
+        self._first_start_seconds: dict[str, float] = {}
+        self._listen_deadlines: dict[str, float] = {}
 
     @property
     def _lines_system(self) -> StartLinesSystem:
@@ -47,8 +60,10 @@ class OrderedReplicas(ReplicaSet):
         replica_by_index = {index: replica for replica, index in replica_lines(lines).items()}
         for index, line in enumerate(lines):
             if replica := replica_by_index.get(index):
+                began = timing.monotonic()
                 self.start_first(replica)
                 self._wait_for_port(replica, line.ports)
+                self._first_start_seconds[replica] = timing.monotonic() - began
             elif not line.is_shell_setting:
                 self._run_step(index, may_repeat=index > min(replica_by_index))
 
@@ -58,11 +73,77 @@ class OrderedReplicas(ReplicaSet):
         shutil.rmtree(self.places[self.names[0]].shared, ignore_errors=True)
         self.start_all({replica: replace(place, start=1) for replica, place in self.places.items()})
 
-    def _wait_for_port(self, replica: str, ports: list[int]) -> None:
-        def is_listening() -> bool:
-            return any(listener.port in ports for listener in self._network.listeners(replica))
+    # Restarts
 
-        if not self._wait(is_listening, self.ready_seconds):
+    def change_together(self, change: Callable[[str], None], replicas: Sequence[str]) -> None:
+        stopped = [replica for replica in replicas if self.state(replica) == "down"]
+        self._queued.extend(stopped)
+
+        def change_and_leave_queue(replica: str) -> None:
+            try:
+                change(replica)
+            finally:
+                if replica in stopped:
+                    self._queued.remove(replica)
+
+        in_parallel(change_and_leave_queue, sorted(replicas, key=self.names.index))
+
+    def restart(self, replica: str) -> None:
+        if self.state(replica) == "down":
+            self._wait_for_turn(replica)
+        super().restart(replica)
+
+    def _wait_for_turn(self, replica: str) -> None:
+        """Wait until the earlier replicas that are starting listen, and for the pauses after the last of them."""
+        starting = [name for name in self._earlier(replica) if name in self._queued or self._is_starting(name)]
+        self._predecessors[replica] = starting
+        longest_wait = len(starting) * self.ready_seconds
+        wait_until(lambda: self._is_holding() or not any(map(self._is_starting, starting)), longest_wait)
+        if started := list(filter(self._is_listening, starting)):
+            wait_until(self._is_holding, sum(line.pause_seconds for line in self._lines_between(started[-1], replica)))
+
+    def _is_starting(self, replica: str) -> bool:
+        if (state := self.state(replica)) == "down":
+            return replica in self._queued
+        has_time = timing.monotonic() < self._listen_deadlines.get(replica, 0.0)
+        return state == "up" and has_time and not self._is_listening(replica)
+
+    def _is_holding(self) -> bool:
+        """Return whether a replica is held at a crash point. It stays so until the next fault, which waits for this restart."""
+        return self.host.real_disks is not None and self.host.real_disks.is_holding()
+
+    def _start_again(self, replica: str) -> None:
+        seconds = self._first_start_seconds.get(replica, 0.0) + _LISTEN_SECONDS
+        self._listen_deadlines[replica] = timing.monotonic() + seconds
+        super()._start_again(replica)
+
+    def _doubt_about_restart(self, replica: str) -> str | None:
+        predecessors = self._predecessors.pop(replica, [])
+        for earlier in self._earlier(replica):
+            if self.state(earlier) != "up" or not self._is_listening(earlier):
+                return f"it was restarted while {earlier} was not running, and its line may need the earlier lines"
+        between = self._lines_between(predecessors[0], replica) if predecessors else []
+        if steps := [line.run for line in between if not (line.ports or line.pause_seconds or line.is_shell_setting)]:
+            return f"it was restarted together with {predecessors[0]}, but without the step `{shorten(redact(steps[0]), 60)}`"
+        return super()._doubt_about_restart(replica)
+
+    def _earlier(self, replica: str) -> Sequence[str]:
+        return self.names[: self.names.index(replica)]
+
+    def _lines_between(self, first: str, last: str) -> list[StartLine]:
+        lines = self._lines_system.description.start
+        index_by_replica = replica_lines(lines)
+        return lines[index_by_replica[first] + 1 : index_by_replica[last]]
+
+    def _is_listening(self, replica: str) -> bool:
+        lines = self._lines_system.description.start
+        ports = lines[replica_lines(lines)[replica]].ports
+        return any(listener.port in ports for listener in self._network.listeners(replica))
+
+    # The first start
+
+    def _wait_for_port(self, replica: str, ports: list[int]) -> None:
+        if not self._wait(lambda: self._is_listening(replica), self.ready_seconds):
             log = last_lines(self.host.end_of_log(replica), self.system.quoted_lines) or "nothing"
             raise ClusterError(
                 f"{replica} did not listen on port {' or '.join(map(str, ports))} within {self.ready_seconds:g} s: correct "

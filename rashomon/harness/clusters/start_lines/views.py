@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import secrets
+import shutil
 import stat
 import subprocess
 import tempfile
@@ -13,6 +14,8 @@ from typing import Any, NamedTuple
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.disks.files import cache_directories
+from rashomon.harness.clusters.executables.private_files import can_rename_directories, copy_permissions
+from rashomon.harness.clusters.start_lines.placeholders import empty_directories
 from rashomon.harness.systems.death import last_line
 
 STEPS = "shared"
@@ -38,7 +41,7 @@ class PrivateViews(NamedTuple):
             work.mkdir(parents=True)
             changes.mkdir(exist_ok=True)
             if not any(changes.iterdir()):
-                self._initialize(changes)
+                self._initialize(changes, work)
         except OSError as error:
             raise ClusterError(f"cannot prepare the private files of {name}: {error}") from error
         return {
@@ -55,7 +58,7 @@ class PrivateViews(NamedTuple):
         """Return the real locations of the data paths, with parents before their children."""
         return sorted((self.project / os.path.expanduser(name)).resolve() for name in self.data_paths)  # noqa: PTH111
 
-    def _initialize(self, changes: Path) -> None:
+    def _initialize(self, changes: Path, work: Path) -> None:
         steps = changes.with_name(STEPS)
         if steps.exists() and any(steps.iterdir()):
             copy = subprocess.run(
@@ -69,6 +72,26 @@ class PrivateViews(NamedTuple):
             _mirror(directory, changes)
         for path in self.hidden_paths():
             self._hide(path, changes)
+        if not can_rename_directories(work):
+            for directory in empty_directories(self.project, self.hidden_paths(), spared=self.cluster.resolve()):
+                self._detach(directory, changes)
+
+    def _detach(self, directory: Path, changes: Path) -> None:
+        """Copy a real directory, and cut the copy off from the original. Even without root, it can then be renamed."""
+        hidden = self.hidden_paths()
+        copy = changes / directory.relative_to("/")
+        _mirror(directory, changes)
+        try:
+            os.setxattr(copy, "user.overlay.opaque", b"y")
+        except OSError:  # the file system has no such attributes
+            return
+        for whiteout in list(filter(Path.is_char_device, copy.rglob("*"))):
+            whiteout.unlink()  # it would become visible
+
+        def hidden_names(parent: str, names: list[str]) -> list[str]:
+            return [name for name in names if Path(parent, name) in hidden]
+
+        shutil.copytree(directory, copy, ignore=hidden_names, dirs_exist_ok=True)
 
     def _hide(self, path: Path, changes: Path) -> None:
         """Hide a path, also if it does not exist, since the owner's own cluster may create it during the run."""
@@ -87,8 +110,8 @@ class PrivateViews(NamedTuple):
 
 
 def _mirror(directory: Path, changes: Path) -> None:
-    """Create a real directory and its parents below `changes`, with their permissions."""
+    """Create a real directory and its parents below `changes`, with their owners and permissions."""
     for real in reversed([directory, *directory.parents]):
         if not (copy := changes / real.relative_to("/")).exists():
             copy.mkdir()
-            copy.chmod(stat.S_IMODE(real.stat().st_mode) | stat.S_IRWXU)
+            copy_permissions(real, copy)

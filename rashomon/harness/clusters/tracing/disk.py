@@ -64,7 +64,7 @@ def birth_time(path: Path) -> float | None:
 def is_copied_up(path: Path) -> bool:
     """Return whether a file in the upper layer of an overlay began as a copy of a file in the lower layer."""
     try:
-        return "user.overlay.origin" in os.listxattr(path)
+        return not {"user.overlay.origin", "trusted.overlay.origin"}.isdisjoint(os.listxattr(path))
     except OSError:
         return False
 

@@ -20,6 +20,7 @@ _SHELL_SETTINGS = ("cd", "pushd", "popd", "export", "unset", "source", ".", "set
 """The commands that are built into a shell in order to change that shell."""
 _ASSIGNMENT = re.compile(r"[A-Za-z_]\w*=")
 _SUBSTITUTION = re.compile(r"\$\([^()]*\)|`[^`]*`")
+_PAUSE = re.compile(r"\s*sleep +(\d*\.?\d+)s?\s*(#.*)?")
 
 
 class StartLine(BaseModel):
@@ -40,6 +41,11 @@ class StartLine(BaseModel):
     @classmethod
     def _accept_string(cls, entry: Any) -> Any:
         return {"run": entry} if isinstance(entry, str) else entry
+
+    @property
+    def pause_seconds(self) -> float:
+        """How long the line waits if it is only a `sleep`, or else 0."""
+        return float(match[1]) if (match := _PAUSE.fullmatch(self.run)) else 0.0
 
     @property
     def is_shell_setting(self) -> bool:
