@@ -5,6 +5,8 @@ The real server and its Python client have bugs that could cause a wrong verdict
 - Each stream of a proxy has either `timeout`, or `reset_peer`, or the delays `bandwidth` and `latency`, always with
   toxicity 1. Other combinations can crash the real server, or block its API forever.
 - Toxics are removed individually, and never with the server's `/reset`.
+- A `bandwidth` behind a `latency` is removed first, and added again if it is still wanted. The real server blocks its API
+  until the data that `latency` has queued has passed the later toxics.
 - Every call has a timeout, and a 5xx response is an error, although the client library ignores it. Every change is
   verified with `GET /proxies`.
 - Changes start from the state that the server reports, so the next call repairs the effects of a failed call.
@@ -459,11 +461,15 @@ def _change_proxy(shown: Mapping[str, Any], wanted: _ProxyState) -> None:
     # Disable the proxy before removing toxics, and add toxics before enabling it, so that no data passes in between.
     if present.enabled and not wanted.enabled:
         proxy.disable()
-    for toxic in shown["toxics"]:
-        if _Toxic(toxic["type"], toxic["stream"], toxic["attributes"]) not in wanted.toxics:
-            proxy.destroy_toxic(toxic["name"])
+    removed: dict[str, _Toxic] = {}
+    for fields in shown["toxics"]:  # in the order in which data passes them
+        toxic = _Toxic(fields["type"], fields["stream"], fields["attributes"])
+        if toxic not in wanted.toxics or f"latency_{toxic.stream}" in removed:
+            removed[fields["name"]] = toxic
+    for name in reversed(removed):
+        proxy.destroy_toxic(name)
     for wanted_toxic in wanted.toxics:
-        if wanted_toxic not in present.toxics:
+        if wanted_toxic not in present.toxics or wanted_toxic in removed.values():
             proxy.add_toxic(name=wanted_toxic.name, toxicity=1.0, **wanted_toxic._asdict())
     if wanted.enabled and not present.enabled:
         proxy.enable()

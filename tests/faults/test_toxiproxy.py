@@ -27,9 +27,13 @@ from tests.support.proxy import (
     Client,
     CountingUpstream,
     ProxyProcess,
+    accept,
+    address_of,
     eventually,
+    raw_upstream,
     real_server,
     real_server_params,
+    receive,
 )
 from tests.support.snapshots import matches, message_contains, message_matches, wording
 from tests.support.tiers import first_is_fast
@@ -82,15 +86,24 @@ class NetworkLab:
         return proxy["enabled"], {(toxic["type"], toxic["stream"]) for toxic in proxy["toxics"]}
 
 
-@pytest.fixture(params=["one tick", "one by one", *real_server_params()])
-def lab(request: pytest.FixtureRequest, process: ProxyProcess, upstream: CountingUpstream) -> Iterator[NetworkLab]:
-    api = real_server() if request.param == "real" else process.api
+SERVERS = ["one tick", "one by one", *real_server_params()]
+
+
+@contextlib.contextmanager
+def open_lab(server: str, process: ProxyProcess, upstream: str) -> Iterator[NetworkLab]:
+    api = real_server() if server == "real" else process.api
     assert api is not None
-    places = addresses(upstream.address)
-    network = (UnbatchedNetwork if request.param == "one by one" else ToxiproxyNetwork)(api.host, api.port, places)
+    places = addresses(upstream)
+    network = (UnbatchedNetwork if server == "one by one" else ToxiproxyNetwork)(api.host, api.port, places)
     network.create()
-    yield NetworkLab(network, api, places)
-    network.close()
+    with contextlib.closing(network):
+        yield NetworkLab(network, api, places)
+
+
+@pytest.fixture(params=SERVERS)
+def lab(request: pytest.FixtureRequest, process: ProxyProcess, upstream: CountingUpstream) -> Iterator[NetworkLab]:
+    with open_lab(request.param, process, upstream.address) as lab:
+        yield lab
 
 
 def test_the_network_names_its_server(lab: NetworkLab, process: ProxyProcess) -> None:
@@ -111,6 +124,34 @@ def test_latency_and_a_bandwidth_limit_share_a_stream(lab: NetworkLab, alone: Co
         lab.network.apply({N1_N2: alone})
         lab.network.clear()
     assert lab.ask(N1_N2) == "ok"
+
+
+NARROW = Condition(Mode.SLOW, "requests", rate_bytes_per_second=1_000)
+BOTH = combine_conditions([LATENCY, NARROW])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("server", SERVERS)
+@pytest.mark.parametrize("first", [LATENCY, NARROW], ids=["latency first", "slow first"])
+@pytest.mark.parametrize(
+    "remaining",
+    [CLEAR, LATENCY, NARROW, combine_conditions([Condition(Mode.LATENCY, "requests", latency_ms=60), NARROW])],
+    ids=["both end", "slow ends", "latency ends", "latency grows"],
+)
+def test_latency_with_slow_heals_while_data_is_queued(
+    server: str, process: ProxyProcess, first: Condition, remaining: Condition
+) -> None:
+    data = bytes(range(250)) * 400  # 100 s at the limited rate
+    with raw_upstream() as listener, open_lab(server, process, address_of(listener)) as lab:
+        lab.network.apply({N1_N2: first})
+        lab.network.apply({N1_N2: BOTH})
+        with socket.create_connection(("127.0.0.1", lab.ports[N1_N2])) as sender, accept(listener) as receiver:
+            sender.sendall(data)
+            received = receive(receiver, 1)
+            lab.network.apply({N1_N2: remaining})
+            assert lab.network.tainted is None
+            lab.network.clear()
+            assert received + receive(receiver, len(data) - 1) == data
 
 
 def test_the_network_implements_its_contract(lab: NetworkLab) -> None:
