@@ -50,6 +50,8 @@ WRITES = [
     "sendfile(new('copy'), f, 0, 1)",
     "syscall(326, f, None, new('copy'), None, 1, None)",  # copy_file_range
     "aio(1, f)",
+    "g = new('first'); link('first', f'second{getpid()}'); unlink('first'); write(g, b'x')",
+    "write(open('.', O_TMPFILE | O_RDWR), b'x')",
 ]
 SYNCS = ["fsync(f)", "aio(2, f)", "fdatasync(f)", "fsync(open('.', 0))", "mmap.mmap(f, 4096).flush()"]
 BOTH = ["write(new('file', O_DSYNC), b'x')", "pwritev2(f, b'x', 0, RWF_SYNC)", "aio(1, f, RWF_DSYNC)"]

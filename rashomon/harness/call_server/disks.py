@@ -12,17 +12,27 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from rashomon.harness.call_server.files import COPIES, SYNCS, WRITES, FileLocation, as_ordinary_call, descriptor_of
+from rashomon.harness.call_server.files import (
+    COPIES,
+    PUNCH_HOLE,
+    SYNCS,
+    WRITES,
+    FileLocation,
+    as_ordinary_call,
+    descriptor_of,
+    punches_hole,
+)
 from rashomon.harness.call_server.notifications import SuspendedCall
 from rashomon.harness.virtual_time.seccomp import ArgumentTest
 from rashomon.harness.virtual_time.x86_64 import Syscall
 
-_MS_SYNC, _FALLOC_FL_PUNCH_HOLE, _RWF_DSYNC_OR_SYNC = 4, 2, 6
+_MS_SYNC = 4
+_RWF_DSYNC_OR_SYNC = 6
 
 TESTS_BY_CALL: dict[int, Sequence[ArgumentTest]] = {
     **dict.fromkeys((*WRITES, *COPIES, *SYNCS, Syscall.IO_SUBMIT, Syscall.IO_URING_SETUP), ()),
     Syscall.MSYNC: [ArgumentTest(2, _MS_SYNC, _MS_SYNC)],
-    Syscall.FALLOCATE: [ArgumentTest(1, 0, _FALLOC_FL_PUNCH_HOLE)],
+    Syscall.FALLOCATE: [ArgumentTest(1, 0, PUNCH_HOLE)],
 }
 
 
@@ -48,7 +58,7 @@ class InterceptedDisk(FileLocation):
         if call.number == Syscall.IO_URING_SETUP:  # its requests would bypass the filter
             self.refused_at = time.monotonic()
             call.finish(-errno.ENOSYS)
-        elif not is_faulty or call.number == Syscall.IO_SUBMIT or not self.file_of(call):
+        elif not is_faulty or call.number == Syscall.IO_SUBMIT or punches_hole(call) or not self.file_of(call):
             call.pass_to_kernel()
         elif self.full and call.number not in SYNCS:
             self.counts["rejected_writes"] += 1

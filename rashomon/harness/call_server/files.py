@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import re
 import stat
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
+from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
 
@@ -22,7 +24,16 @@ COPIES = (Syscall.SPLICE, Syscall.COPY_FILE_RANGE)
 WRITES = (Syscall.WRITE, Syscall.WRITEV, Syscall.PWRITE64, Syscall.PWRITEV, Syscall.PWRITEV2, Syscall.SENDFILE)
 SYNCS = (Syscall.FSYNC, Syscall.FDATASYNC, Syscall.SYNCFS, Syscall.MSYNC)
 
+PUNCH_HOLE = 2
+"""The flag of `fallocate` with which it discards data."""
+
 _AT_FDCWD = -100
+_DELETED = " (deleted)"
+"""What /proc appends to the path by which a file was opened, once that path has been removed."""
+_OTHER_USERS_DIRECTORY = "/mnt"
+"""Where `inside.py` mounts a replica's directory for another user."""
+_MAX_SYMBOLIC_LINKS = 40
+_MAX_SEARCHED_FILES = 10_000
 _IOCB = "12xIH2xI"  # struct iocb of <linux/aio_abi.h>: aio_rw_flags, aio_lio_opcode, aio_fildes
 _CALL_BY_OPCODE = {1: Syscall.PWRITEV2, 2: Syscall.FSYNC, 3: Syscall.FDATASYNC, 8: Syscall.PWRITEV2}
 """The ordinary calls that correspond to IOCB_CMD_PWRITE, IOCB_CMD_FSYNC, IOCB_CMD_FDSYNC and IOCB_CMD_PWRITEV."""
@@ -34,6 +45,8 @@ class _PathCall(NamedTuple):
     """The arguments that are the changed paths."""
     has_directories: bool = False
     """Whether each path follows the descriptor of the directory that it is relative to."""
+    follows_link: bool = False
+    """Whether the call changes the target of a symbolic link, and not the link."""
 
 
 _PATH_CALLS: dict[int, _PathCall] = {
@@ -43,6 +56,8 @@ _PATH_CALLS: dict[int, _PathCall] = {
     Syscall.OPENAT2: _PathCall("open", [1], True),
     Syscall.MKDIR: _PathCall("create", [0]),
     Syscall.MKDIRAT: _PathCall("create", [1], True),
+    Syscall.MKNOD: _PathCall("create", [0]),
+    Syscall.MKNODAT: _PathCall("create", [1], True),
     Syscall.LINK: _PathCall("create", [1]),
     Syscall.LINKAT: _PathCall("create", [3], True),
     Syscall.SYMLINK: _PathCall("create", [1]),
@@ -50,19 +65,23 @@ _PATH_CALLS: dict[int, _PathCall] = {
     Syscall.RENAME: _PathCall("rename", [0, 1]),
     Syscall.RENAMEAT: _PathCall("rename", [1, 3], True),
     Syscall.RENAMEAT2: _PathCall("rename", [1, 3], True),
-    Syscall.TRUNCATE: _PathCall("truncate", [0]),
+    Syscall.TRUNCATE: _PathCall("truncate", [0], follows_link=True),
     Syscall.UNLINK: _PathCall("delete", [0]),
     Syscall.UNLINKAT: _PathCall("delete", [1], True),
     Syscall.RMDIR: _PathCall("delete", [0]),
+    **dict.fromkeys((Syscall.SETXATTR, Syscall.REMOVEXATTR), _PathCall("write", [0], follows_link=True)),
+    **dict.fromkeys((Syscall.LSETXATTR, Syscall.LREMOVEXATTR), _PathCall("write", [0])),
+    **dict.fromkeys((Syscall.SETXATTRAT, Syscall.REMOVEXATTRAT), _PathCall("write", [1], True, follows_link=True)),
 }
 _VERB_BY_DESCRIPTOR_CALL: dict[int, str] = {
-    **dict.fromkeys((*WRITES, *COPIES, Syscall.FALLOCATE), "write"),
-    **dict.fromkeys(SYNCS, "sync"),
+    **dict.fromkeys((*WRITES, *COPIES, Syscall.FALLOCATE, Syscall.FSETXATTR, Syscall.FREMOVEXATTR), "write"),
+    **dict.fromkeys((*SYNCS, Syscall.SYNC_FILE_RANGE), "sync"),
     Syscall.FTRUNCATE: "truncate",
 }
 
 TESTS_BY_CALL: dict[int, Sequence[ArgumentTest]] = {
-    **dict.fromkeys((*_PATH_CALLS, Syscall.FTRUNCATE), ()),
+    **dict.fromkeys((*_PATH_CALLS, Syscall.FTRUNCATE, Syscall.FALLOCATE, Syscall.SYNC_FILE_RANGE), ()),
+    **dict.fromkeys((Syscall.FSETXATTR, Syscall.FREMOVEXATTR), ()),
     Syscall.OPEN: [ArgumentTest(1, 0, os.O_CREAT | os.O_TRUNC, is_equal=False)],
     Syscall.OPENAT: [ArgumentTest(2, 0, os.O_CREAT | os.O_TRUNC, is_equal=False)],
 }
@@ -92,6 +111,8 @@ class FileLocation:
     """For a container or a start line: its mount points, and whether the faults apply to each of them. Names are then
     absolute, except within `directory`.
     """
+    _other_path_by_file: dict[tuple[str, int], str | None] = field(default_factory=dict)
+    """The results of `_other_path`, by the removed path and the inode."""
 
     def change_of(self, call: SuspendedCall) -> FileCall | None:
         """Return what a call does to the replica's files, or None if it leaves them unchanged."""
@@ -99,7 +120,7 @@ class FileLocation:
             call = as_ordinary_call(call)
         if verb := _VERB_BY_DESCRIPTOR_CALL.get(call.number):
             name = self.file_of(call)
-            return FileCall(verb, [name]) if name else None
+            return FileCall("truncate" if punches_hole(call) else verb, [name]) if name else None
         if call.number in _PATH_CALLS:
             with suppress(OSError, BadAddress), closing(TraceeMemory(call.tid)) as memory:
                 return self._change_by_path(call, memory)
@@ -109,46 +130,57 @@ class FileLocation:
         """Return the name of the replica's file that a write or a sync refers to, or None for any other file."""
         try:
             if call.number != Syscall.MSYNC:
-                return self._name_of_link(f"/proc/{call.tid}/fd/{descriptor_of(call)}")
-            names = (self._name_of(path, f"/proc/{call.tid}/root{path}") for path in _mapped_files(call))
-            return next(filter(None, names), None)
+                return self._name_of_link(call.tid, f"/proc/{call.tid}/fd/{descriptor_of(call)}")
+            return next(filter(None, (self._name_of_mapped(call.tid, path) for path in _mapped_files(call))), None)
         except OSError:  # the descriptor is invalid, or the thread has ended
             return None
 
     def _change_by_path(self, call: SuspendedCall, memory: TraceeMemory) -> FileCall | None:
-        verb, positions, has_directories = _PATH_CALLS[call.number]
-        paths = [_path_argument(call, memory, position, has_directories) for position in positions]
-        exists = os.path.lexists(paths[0])
-        may_create = False
+        verb, positions, has_directories, follows_link = _PATH_CALLS[call.number]
+        flags = 0
         if verb == "open":
             flags = _open_flags(call, memory, positions[0] + 1)
+            follows_link = not flags & (os.O_EXCL | os.O_NOFOLLOW)
+        paths = [_path_argument(call, memory, position, has_directories, follows_link) for position in positions]
+        exists = os.path.lexists(paths[0])
+        if verb == "open":
             if not flags & (os.O_TRUNC if exists else os.O_CREAT):
                 return None
             verb = "truncate" if exists and not flags & os.O_EXCL else "create"
-            may_create = bool(flags & os.O_CREAT)
         if exists == (verb == "create"):  # the call will fail
             return None
-        names = [self._name_of_entry(path) for path in paths]
+        names = [self._name_of_entry(call.tid, path) for path in paths]
+        may_create = bool(flags & os.O_CREAT)
         return FileCall(verb, [name or "elsewhere" for name in names], may_create) if any(names) else None
 
-    def _name_of_entry(self, path: Path) -> str | None:
+    def _name_of_entry(self, tid: int, path: Path) -> str | None:
         """Return the name of a directory entry that may not exist yet."""
         parent = os.open(path.parent, os.O_PATH)
         try:
-            directory = self._name_of_link(f"/proc/self/fd/{parent}")
+            directory = self._name_of_link(tid, f"/proc/self/fd/{parent}")
         finally:
             os.close(parent)
         name = directory and str(Path(directory, path.name))
         return None if name in self.spared else name
 
-    def _name_of_link(self, link: str) -> str | None:
+    def _name_of_link(self, tid: int, link: str) -> str | None:
         shown = os.readlink(link)
-        return self._name_of(shown, link) if shown.startswith("/") else None  # most writes go to sockets
-
-    def _name_of(self, shown: str, link: str) -> str | None:
-        """Return the name of the file or directory to which `link` leads. `shown` is its path as the replica sees it."""
+        if not shown.startswith("/"):  # most writes go to sockets
+            return None
         status = os.stat(link)
-        if not (stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode)):
+        if shown.endswith(_DELETED) and status.st_nlink:
+            shown = self._other_path(tid, shown, status) or shown
+        return self._name_of(tid, shown, status)
+
+    def _name_of_mapped(self, tid: int, shown: str) -> str | None:
+        return self._name_of(tid, shown, None if shown.endswith(_DELETED) else os.stat(_in_root(tid, shown)))
+
+    def _name_of(self, tid: int, shown: str, status: os.stat_result | None) -> str | None:
+        """Return the name of a file or directory. `shown` is its path as the replica sees it."""
+        if status and not (stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode)):
+            return None
+        is_deleted = shown.endswith(_DELETED)
+        if is_deleted and os.path.dirname(shown) == "/":  # shared memory, such as `/memfd:name`
             return None
         if self.mounts:
             point = max((point for point in self.mounts if _is_within(shown, point)), key=len, default="")
@@ -156,13 +188,38 @@ class FileLocation:
                 return None
             is_relative = self.directory and _is_within(shown, self.directory)
             return os.path.relpath(shown, self.directory) if is_relative else shown
-        for root in (self.directory, "/mnt"):  # where `inside.py` mounts the directory for another user
+        for root in (self.directory, _OTHER_USERS_DIRECTORY):
             if _is_within(shown, root):
-                name = shown[len(root) + 1 :] or "."
-                is_spared = name.partition("/")[0] in self.spared
-                is_same = os.path.samestat(status, os.lstat(f"{self.directory}/{name}"))
-                return name if is_same and not is_spared else None
+                name = os.path.relpath(shown, root or "/")
+                if status and not is_deleted:
+                    is_same = _is_same_file(f"{self.directory}/{name}", status)
+                else:
+                    is_same = os.path.samefile(_in_root(tid, root), self.directory)
+                return name if is_same and name.partition("/")[0] not in self.spared else None
         return None
+
+    def _other_path(self, tid: int, shown: str, status: os.stat_result) -> str | None:
+        """Return a remaining path of a file whose path `shown` has been removed, as after `link` and `unlink`."""
+        key = shown, status.st_ino
+        if key in self._other_path_by_file:
+            known = self._other_path_by_file[key]
+            if known is None or _is_same_file(_in_root(tid, known), status):
+                return known
+        if len(self._other_path_by_file) >= _MAX_SEARCHED_FILES:
+            self._other_path_by_file.clear()
+        paths = islice(self._paths_near(tid, shown), _MAX_SEARCHED_FILES)
+        found = next((path for path in paths if _is_same_file(_in_root(tid, path), status)), None)
+        self._other_path_by_file[key] = found
+        return found
+
+    def _paths_near(self, tid: int, shown: str) -> Iterator[str]:
+        """Yield the paths of the replica's files, beginning with those next to `shown`."""
+        directories = [os.path.dirname(shown), self.directory]
+        directories += [point for point, is_watched in self.mounts.items() if is_watched]
+        for top in directories:
+            if top.strip("/"):  # the root is too large to search
+                for parent, _, names in os.walk(_in_root(tid, top)):
+                    yield from (f"{parent.removeprefix(_in_root(tid, ''))}/{name}" for name in names)
 
 
 def as_ordinary_call(call: SuspendedCall) -> SuspendedCall:
@@ -182,16 +239,55 @@ def descriptor_of(call: SuspendedCall) -> int:
     return int32(call.arguments[2 if call.number in COPIES else 0])
 
 
+def punches_hole(call: SuspendedCall) -> bool:
+    return call.number == Syscall.FALLOCATE and bool(call.arguments[1] & PUNCH_HOLE)
+
+
+def _in_root(tid: int, path: str) -> str:
+    return f"/proc/{tid}/root{path}"
+
+
+def _is_same_file(path: str, status: os.stat_result) -> bool:
+    try:
+        return os.path.samestat(status, os.lstat(path))
+    except OSError:
+        return False
+
+
 def _is_within(path: str, directory: str) -> bool:
     return f"{path}/".startswith(f"{directory.rstrip('/')}/")
 
 
-def _path_argument(call: SuspendedCall, memory: TraceeMemory, position: int, has_directory: bool) -> Path:
+def _path_argument(
+    call: SuspendedCall, memory: TraceeMemory, position: int, has_directory: bool, follows_link: bool
+) -> Path:
     """Return a path by which this process reaches the file that an argument names."""
     path = os.fsdecode(memory.read_path(call.arguments[position]))
     descriptor = int32(call.arguments[position - 1]) if has_directory else _AT_FDCWD
     start = "cwd" if descriptor == _AT_FDCWD else f"fd/{descriptor}"
-    return Path(f"/proc/{call.tid}/{'root' if path.startswith('/') else start}/{path}")
+    return _resolve(call.tid, Path(f"/proc/{call.tid}/{start}"), Path(path), follows_link)
+
+
+def _resolve(tid: int, start: Path, path: Path, follows_link: bool) -> Path:
+    """Follow the symbolic links in a thread's path. The kernel would look up an absolute target in this process's root."""
+    root = Path(_in_root(tid, ""))
+    resolved = start
+    remaining = list(path.parts)
+    links = 0
+    while remaining:
+        name = remaining.pop(0)
+        if name.startswith("/"):
+            resolved = root
+        elif name == "self" and resolved == root / "proc":
+            resolved = root.parent
+        elif (remaining or follows_link) and os.path.islink(resolved / name):
+            links += 1
+            if links > _MAX_SYMBOLIC_LINKS:
+                raise OSError(errno.ELOOP, os.strerror(errno.ELOOP))
+            remaining[:0] = (resolved / name).readlink().parts
+        else:
+            resolved /= name
+    return resolved
 
 
 def _open_flags(call: SuspendedCall, memory: TraceeMemory, position: int) -> int:

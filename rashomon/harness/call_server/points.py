@@ -81,6 +81,11 @@ class PointWatch:
         self._waiting_by_thread[call.tid] = call
         return True
 
+    @property
+    def waiting(self) -> list[SuspendedCall]:
+        """The held call, and the later calls that wait with it."""
+        return list(self._waiting_by_thread.values())
+
     def take_passed(self) -> list[PassedPoint]:
         """Return the points that were passed since the last call, as far as they fit into a response."""
         points = list(self._passed)[:_MAX_POINTS_PER_RESPONSE]
@@ -89,7 +94,7 @@ class PointWatch:
 
     def release(self) -> list[SuspendedCall]:
         """Stop holding any point. Return the calls that are still waiting, which the caller has to handle again."""
-        waiting = [call for call in self._waiting_by_thread.values() if call.is_pending()]
+        waiting = [call for call in self.waiting if call.is_pending()]
         self.select((), ())
         self._end_hold()
         return waiting
