@@ -2,28 +2,24 @@
 
 from __future__ import annotations
 
-import math
-import os
 import signal
 import subprocess
 import sys
 from contextlib import contextmanager
-from types import SimpleNamespace
 
 import pytest
 
-from rashomon.harness.call_server.files import FileCall
-from rashomon.harness.call_server.points import PointWatch
-from rashomon.harness.clusters.call_connection import temporary_call_server
+from rashomon.harness.clusters.call_connection import NEW_LISTENER, temporary_call_server
 from rashomon.harness.clusters.disks.points import WatchedPoints
-from rashomon.harness.crash_points import digest_of, is_selected
+from rashomon.harness.crash_points import is_selected
+from rashomon.harness.virtual_time.linux import thread_state
 from tests.support.waiting import wait_for
 from tests.support.wired import require_disk_errors
 
 pytestmark = pytest.mark.slow
 
 PRELUDE = """
-import _thread, mmap, socket
+import _thread, ctypes, mmap, signal, socket, time
 from os import *
 def new(name, flags=0): return open(name, O_RDWR | O_CREAT | flags)
 """
@@ -38,7 +34,7 @@ def home(tmp_path):
 @pytest.fixture
 def server():
     require_disk_errors()
-    with temporary_call_server(disks=True, points=True, defers_signals=True) as server:
+    with temporary_call_server(disks=True, points=True) as server:
         yield server
 
 
@@ -104,6 +100,14 @@ def running(server, home, code):
             "new('a')\nif not fork(): new('child'); _exit(0)\nwait(); rename('a', 'b')",
             ["create a after start", "create child after start", "rename a to b after create a"],
         ),
+        (
+            "f = open('.', O_TMPFILE | O_RDWR); link(str(f), 'log', src_dir_fd=open('/proc/self/fd', 0)); write(f, b'x'); fsync(f)",
+            ["create log after start", "write log after create", "sync log after write"],
+        ),
+        (
+            "mknod('a'); f = open('a', O_RDWR); c = ctypes.CDLL(None); c.fallocate(f, 3, 0, 9); c.fsetxattr(f, b'user.a', b'', 0, 0); c.sync_file_range(f, 0, 0, 0)",
+            ["create a after start", "truncate a after create a", "write a after truncate a", "sync a after write"],
+        ),
         ("write(new('../log'), b'x'); write(new('evidence'), b'x'); write(pipe()[1], b'x')", []),
         (
             "mkdir('d')\nfor name in ('.touch', 'd/.touch', '.touch'): new(name); unlink(name)",
@@ -135,18 +139,11 @@ def test_only_a_power_loss_prefers_a_sync(server, home, loses_power, held):
         assert points.held()[0].call == held
 
 
-def test_the_risky_points_of_a_sequence_are_held_before_its_other_points(monkeypatch):
-    monkeypatch.setattr("rashomon.harness.call_server.points._SEQUENCE_SECONDS", math.inf)
-    calls = [("create", "a"), ("write", "a"), ("rename", "a", "b"), ("create", "c"), ("delete", "b"), ("delete", "c")]
-    watch = PointWatch("n1")
-    tried = []
-    for _ in range(4):
-        watch.take_passed()
-        watch.select(["any"], map(digest_of, tried))
-        if any(watch.holds(SimpleNamespace(tid=os.getpid()), FileCall(verb, names)) for verb, *names in calls):
-            tried.append(watch.held.point)
-        watch.forget_processes()
-    assert tried == ["create c after rename a to b", "delete c after delete b", "create a after start"]
+def test_punching_a_hole_is_a_point_that_needs_no_space(server, home, points):
+    server.request("disk", replica="n1", settings={"full": True})
+    with running(server, home, "_exit(ctypes.CDLL(None).fallocate(new('a'), 3, 0, 9))") as process:
+        assert process.wait() == 0
+    assert points.take_passed()[-1].point == "truncate a after create a"
 
 
 def test_random_names_do_not_make_endless_points(server, home, points):
@@ -188,3 +185,45 @@ def test_a_hold_freezes_the_files_but_not_the_other_threads(server, home, points
             server.close()
         assert process.wait() == (-signal.SIGKILL if ending == "kill" else 0)
     assert {path.name for path in home.iterdir()} == ({"a", "b1"} if ending == "kill" else {"a", "b", "later"})
+
+
+@pytest.fixture
+def deferred_signals(server):
+    if server.filter_flags == NEW_LISTENER:
+        pytest.skip("needs Linux 5.19")
+
+
+@pytest.mark.usefixtures("deferred_signals")
+def test_a_held_rename_survives_a_signal_and_a_pause(server, home, points):
+    points.select(["n1"], ["rename"])
+    code = "signal.signal(signal.SIGUSR1, lambda *_: 0); set_blocking(1, False); signal.set_wakeup_fd(1)"
+    with running(server, home, f"{code}; new('a'); rename('a', 'b')") as process:
+        wait_for(points.held)
+        process.send_signal(signal.SIGSTOP)
+        wait_for(lambda: thread_state(process.pid)[0] == "T")
+        process.send_signal(signal.SIGUSR1)
+        process.send_signal(signal.SIGCONT)
+        assert process.stdout.read(1) == bytes([signal.SIGUSR1])
+        assert [path.name for path in home.iterdir()] == ["a"]
+        points.release(["n1"])
+        assert process.wait() == 0
+    assert [path.name for path in home.iterdir()] == ["b"]
+
+
+def test_a_signal_still_ends_a_wait_on_a_shifted_clock():
+    require_disk_errors()
+    code = "signal.signal(signal.SIGALRM, lambda *_: _exit(0)); signal.setitimer(0, 0.1); time.sleep(3600)"
+    with temporary_call_server(clocks=True, disks=True) as server:
+        server.request("set", replica="n1", clock="monotonic", offset_ns=10**9)
+        done = server.run("n1", ["sh", "-c", '"$@"; echo $?', "sh", sys.executable, "-ISc", PRELUDE + code])
+    assert done.stdout == "0\n"
+
+
+def test_an_absolute_link_is_followed_among_the_replicas_own_mounts(server, home):
+    if subprocess.run(["unshare", "-rm", "true"], check=False).returncode:
+        pytest.skip("needs user namespaces")
+    points = WatchedPoints(server, {"n1": {"directory": str(home), "mounts": {"/": False, str(home): True}}})
+    script = 'mount -t tmpfs none "$0"; cd "$0"; mkdir d; ln -s "$0/d" link; : > link/a; mv link/a link/b; rm link/b'
+    assert server.run("n1", ["unshare", "-rm", "sh", "-ec", script, str(home)]).returncode == 0
+    calls = [passed.point.partition(" after")[0] for passed in points.take_passed()]
+    assert calls == ["create d", "create link", "create d/a", "rename d/a to d/b", "delete d/b"]

@@ -34,4 +34,8 @@ that of strace, so with `sync-fails` strace stops at every system call. It then 
 **A crash point holds a call before the kernel executes it.** The harness can then take any time to kill the replica, and
 still hits a window of microseconds. The server only counts and holds. The choice among the points needs all replicas, so
 it is made by the harness (`engine/point_triggers.py`).
+
+**A signal does not fail a call on a file.** Programs do not expect EINTR from a rename, so the filter defers signals once the
+server has received a call. A pause must still stop a held thread. The server therefore notices a deferred signal, and has
+the kernel repeat the call afterwards. Linux offers no protection for the microseconds until the server has received a call.
 """

@@ -8,12 +8,18 @@ import struct
 from contextlib import suppress
 from typing import NamedTuple
 
+from rashomon.harness.virtual_time.linux import thread_state
+
 _RECEIVE, _SEND = 0xC0502100, 0xC0182101  # SECCOMP_IOCTL_NOTIF_RECV and _SEND
 _IS_VALID = 0x80082102  # the original number of SECCOMP_IOCTL_NOTIF_ID_VALID, which all kernels accept
 _NOTIFICATION = struct.Struct("QI4xi12x6Q")  # struct seccomp_notif: id, pid, data.nr, data.args
 _RESPONSE = struct.Struct("QqiI")  # struct seccomp_notif_resp: id, val, error, flags
 _FLAG_CONTINUE = 1
 _SET_FLAGS, _SYNC_WAKE_UP = 0x40082104, 1  # SECCOMP_IOCTL_NOTIF_SET_FLAGS and SECCOMP_USER_NOTIF_FD_SYNC_WAKE_UP
+RESTART_OR_FAIL = -512
+"""ERESTARTSYS: after a signal, the kernel repeats the call, or fails it with EINTR if the handler lacks SA_RESTART."""
+RESTART = -513
+"""ERESTARTNOINTR: after a signal, the kernel always repeats the call."""
 
 
 class FilterListener:
@@ -46,7 +52,7 @@ class FilterListener:
 
 
 class SuspendedCall(NamedTuple):
-    """A system call that waits for the server. A signal can withdraw the call at any time, and the response is then ignored."""
+    """A system call that waits for the server. If a signal has withdrawn the call, the response is ignored."""
 
     listener: FilterListener
     cookie: int
@@ -56,6 +62,19 @@ class SuspendedCall(NamedTuple):
 
     def is_pending(self) -> bool:
         return self.listener.request(_IS_VALID, struct.pack("Q", self.cookie))
+
+    def admit_signal(self, result: int) -> bool:
+        """End the call with `RESTART` or `RESTART_OR_FAIL` if its thread has a deferred signal. Return whether it has.
+
+        Such a thread has changed to an uninterruptible sleep. Without a signal, the program would see `result` as an error.
+        """
+        try:
+            has_signal = thread_state(self.tid)[0] == "D"
+        except OSError:  # the thread has been killed
+            return False
+        if has_signal:
+            self.finish(result)
+        return has_signal
 
     def pass_to_kernel(self) -> None:
         self.listener.request(_SEND, _RESPONSE.pack(self.cookie, 0, 0, _FLAG_CONTINUE))

@@ -29,13 +29,14 @@ from typing import Any
 
 from rashomon.harness.call_server import clocks, disks, files
 from rashomon.harness.call_server.machine_code import ClockKind
-from rashomon.harness.call_server.notifications import FilterListener, SuspendedCall
+from rashomon.harness.call_server.notifications import RESTART, RESTART_OR_FAIL, FilterListener, SuspendedCall
 from rashomon.harness.call_server.points import PointWatch
 from rashomon.harness.call_server.replica import ReplicaOffsets
 from rashomon.harness.call_server.waits import POLL_SECONDS, HeldSleep, finish_due
 from rashomon.harness.virtual_time.seccomp import build_notifying_filter
 
 _MAX_REQUEST_BYTES = 1 << 17
+_SIGNAL_POLL_SECONDS = 0.01
 _RECHECK_SECONDS = (0.05, 0.5)
 """When to check a replica's processes again after a jump. A child whose fork was in progress has copied the old offset."""
 
@@ -54,12 +55,14 @@ class CallServer:
         self._starts_by_descriptor: dict[int, tuple[FilterListener, str, int]] = {}
         self._waits: list[HeldSleep] = []
         self._rechecks: list[tuple[float, str]] = []
+        self._defers_signals = False
+        self._next_signal_poll = 0.0
 
     def run(self) -> None:
         """Serve until the harness and all replicas have ended. The replicas of a detached cluster can outlive the harness."""
         next_tick = 0.0
         while self._has_harness or self._starts_by_descriptor:
-            has_timers = self._waits or self._rechecks or any(disk.held_syncs for disk in self._disks.values())
+            has_timers = self._waits or self._rechecks or self._held_file_calls()
             for descriptor, events in self._poller.poll(POLL_SECONDS * 1000 if has_timers else None):
                 if descriptor == self._requests.fileno():
                     self._serve_request()
@@ -74,6 +77,20 @@ class CallServer:
                     disk.finish_due()
                 while self._rechecks and self._rechecks[0][0] <= now:
                     self._replicas[self._rechecks.pop(0)[1]].synchronize()
+                if self._defers_signals and now >= self._next_signal_poll:
+                    self._next_signal_poll = now + _SIGNAL_POLL_SECONDS
+                    self._admit_signals()
+
+    def _held_file_calls(self) -> list[SuspendedCall]:
+        syncs = [call for disk in self._disks.values() for call, _ in disk.held_syncs.values()]
+        return syncs + [call for watch in self._watches.values() for call in watch.waiting]
+
+    def _admit_signals(self) -> None:
+        """Let the held threads handle their signals, which include those of a pause. Calls on files then arrive again."""
+        for call in self._held_file_calls():
+            call.admit_signal(RESTART)
+        for wait in self._waits:
+            wait.call.admit_signal(RESTART_OR_FAIL)
 
     def _serve_call(self, descriptor: int) -> None:
         listener, replica, _ = self._starts_by_descriptor[descriptor]
@@ -102,7 +119,8 @@ class CallServer:
 
     def _release(self, replica: str) -> None:
         for call in self._watches[replica].release():
-            self._serve_file_call(replica, call)
+            if not call.admit_signal(RESTART):  # a pause has to take effect before the call
+                self._serve_file_call(replica, call)
 
     def _forget_processes(self, replica: str) -> None:
         if watch := self._watches.get(replica):
@@ -128,6 +146,7 @@ class CallServer:
             case {"request": "filter", "clocks": has_clocks, "disks": has_disks, "points": has_points}:
                 tests = (clocks.TESTS_BY_CALL if has_clocks else {}) | (disks.TESTS_BY_CALL if has_disks else {})
                 tests |= files.TESTS_BY_CALL if has_points else {}
+                self._defers_signals = has_disks
                 self._respond(build_notifying_filter(tests).hex())
             case {"request": "disk", "replica": name, "settings": settings}:
                 disk = self._disks[name] = replace(self._disks[name], **settings)

@@ -20,7 +20,13 @@ from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.run.assertions import Assertions
 from rashomon.harness.checkers.run.client_errors import OVERLOAD, ClientErrors
-from rashomon.harness.checkers.run.conditions import UNREADABLE_KEY, Conditions, blocked_result
+from rashomon.harness.checkers.run.conditions import (
+    CALLS_WORKED,
+    STAYED_INSIDE,
+    UNREADABLE_KEY,
+    Conditions,
+    interference_result,
+)
 from rashomon.harness.checkers.run.fault_evidence import FaultsChecker
 from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS, ReportedViolations
 from rashomon.harness.checkers.run.liveness import NO_PROGRESS, Liveness
@@ -134,10 +140,14 @@ def run_checkers(checkers: Iterable[Checker], history: Sequence[Event], options:
     `unknown`. If there is no violation, a result is added for the conditions of `valid` that are not met. After a violation,
     it is added only if it shows damage that the other findings would hide.
     """
-    if (blocked := blocked_result(history)) is not None:
+    if (blocked := interference_result(history, STAYED_INSIDE)) is not None:
         return [blocked]
     chosen = [checker for checker in checkers if not isinstance(checker, Conditions)]
-    return under_both_readings(history, lambda reading: _check_reading(chosen, reading, options))
+    results = under_both_readings(history, lambda reading: _check_reading(chosen, reading, options))
+    has_violation = any(result.verdict == "violation" for result in results)
+    if has_violation and (interrupted := interference_result(history, CALLS_WORKED)) is not None:
+        return [interrupted]
+    return results
 
 
 def _check_reading(checkers: Sequence[Checker], history: Sequence[Event], options: CheckOptions) -> list[CheckResult]:

@@ -47,7 +47,7 @@ class CallServers(Protocol):
 class CallConnection:
     """The connection to a call server. `clocks`, `disks` and `points` choose the calls that it intercepts. Thread-safe.
 
-    With `defers_signals`, only a kill ends the wait of a call that the server has received, as with a real disk.
+    With `disks`, a signal cannot fail a call on a file that the server has received, as with a real disk.
     """
 
     def __init__(
@@ -57,10 +57,9 @@ class CallConnection:
         clocks: bool = False,
         disks: bool = False,
         points: bool = False,
-        defers_signals: bool = False,
     ) -> None:
         self.filter_flags = NEW_LISTENER
-        if defers_signals and _kernel_version(platform.release()) >= _OLDEST_KERNEL_TO_DEFER_SIGNALS:
+        if disks and _kernel_version(platform.release()) >= _OLDEST_KERNEL_TO_DEFER_SIGNALS:
             self.filter_flags |= _WAIT_KILLABLE_RECV
         self._lock = threading.Lock()
         self._socket, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)

@@ -17,7 +17,7 @@ from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.campaign.defaults import functions_of
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.client_observations import misunderstanding, requests_sent, shared_state
-from rashomon.harness.checkers.run.conditions import STAYED_INSIDE, condition_event
+from rashomon.harness.checkers.run.conditions import CALLS_WORKED, STAYED_INSIDE, condition_event
 from rashomon.harness.checkers.run.invariants import BROKEN_INVARIANT, INVARIANTS_KEPT
 from rashomon.harness.checkers.run.liveness import STALL_IN_LOGS, observation
 from rashomon.harness.clusters.cluster import RealCluster
@@ -55,7 +55,7 @@ from rashomon.harness.runs.sent_messages import write_sent_messages
 from rashomon.harness.runs.violation_watch import ViolationDisplay, ViolationWatch
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.interception import interceptions_of
+from rashomon.harness.systems.interception import describe_interrupted_call, interceptions_of
 from rashomon.harness.systems.system import System
 from rashomon.harness.workloads.client_process import Task
 from rashomon.harness.workloads.workload import Workload
@@ -146,6 +146,8 @@ class RealRun:
                 until_ns = time.monotonic_ns()
                 self._record_outside_uses(cluster, history)
                 self._save_logs(cluster, history)
+                if system.expects_disk_faults and (interrupted := describe_interrupted_call(self.directory / "logs")):
+                    history.append(condition_event(CALLS_WORKED, interrupted))
                 self._explain_stall(cluster, history)
                 if checks_invariants:
                     self._check_recorded_actions(history, until_ns)

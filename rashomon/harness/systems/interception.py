@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from enum import Flag, auto
+from pathlib import Path
 from typing import Any
 
 from rashomon.faults.services import ServiceMap
@@ -21,14 +24,14 @@ class Interception(Flag):
     """Files can be damaged while the container is down."""
     POINTS = auto()
     """Each call that changes a file can be held. Needs `DISK_CALLS`."""
-    DEFERRED_SIGNALS = auto()
-    """Signals do not interrupt a held call. That rules out pauses, and the held sleeps of clock faults."""
     OPTIONAL = auto()
     """No fault is known to need the interception, so a container that does not allow it runs without it."""
 
 
 BY_HAND = Interception.CLOCKS | Interception.OPTIONAL
 """The interception for faults that are not known in advance."""
+_FOR_POINTS = Interception.POINTS | Interception.DISK_CALLS
+_EINTR = re.compile(rb"[Ii]nterrupted system call|\bEINTR\b|\bInterruptedError\b")
 
 
 def interceptions_of(spec: RunSpec, services: ServiceMap) -> dict[str, Interception]:
@@ -51,7 +54,7 @@ def interceptions_of(spec: RunSpec, services: ServiceMap) -> dict[str, Intercept
     watched = watched_for_points(spec, services)
     for name in watched:
         is_optional = name not in spec.replica_names and len(watched) == len(everything)
-        needs[name] = needs.get(name, Interception.OPTIONAL if is_optional else Interception(0)) | _for_points(spec)
+        needs[name] = needs.get(name, Interception.OPTIONAL if is_optional else Interception(0)) | _FOR_POINTS
     if spec.interactive:
         needs = {name: needs[name] | Interception.CLOCKS if name in needs else BY_HAND for name in everything}
     return needs
@@ -69,13 +72,6 @@ def watched_for_points(spec: RunSpec, services: ServiceMap) -> Sequence[str]:
     return everything if choices else ()
 
 
-def _for_points(spec: RunSpec) -> Interception:
-    need = Interception.POINTS | Interception.DISK_CALLS
-    all_traits = map(fault_traits, spec.allowed_faults)
-    needs_signals = spec.interactive or any(traits.skews_clocks or traits.category == "pause" for traits in all_traits)
-    return need if needs_signals else need | Interception.DEFERRED_SIGNALS
-
-
 def interception_for(fault: str, options: Mapping[str, Any]) -> Interception:
     """Return the interception that a fault needs in its targets."""
     traits, need = fault_traits(fault), Interception(0)
@@ -88,3 +84,19 @@ def interception_for(fault: str, options: Mapping[str, Any]) -> Interception:
         if is_needed:
             need |= flag
     return need
+
+
+def describe_interrupted_call(logs: Path) -> str | None:
+    """Return why a run with intercepted calls on files can have no findings, if one of its logs reports EINTR.
+
+    A signal can fail such a call until the call server has received it, which cannot happen without the interception.
+    """
+    for log in sorted(logs.glob("*.log")):
+        with suppress(OSError), log.open("rb") as lines:
+            if error := next(filter(None, map(_EINTR.search, lines)), None):
+                return (
+                    f'{log.stem} logged "{error[0].decode()}", which may have caused what went wrong: with crash points or '
+                    "disk faults, a signal can fail a call on a file. Turn off the program's timer signals, or install "
+                    "their handlers with SA_RESTART"
+                )
+    return None

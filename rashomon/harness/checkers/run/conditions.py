@@ -46,6 +46,7 @@ CAUGHT_UP: Final = "the replicas caught up"
 WAITED_FOR_DATA: Final = "missing data was awaited"
 FIX_EXERCISED: Final = "the replay exercised the fix"
 STAYED_INSIDE: Final = "the project needed no outside server"
+CALLS_WORKED: Final = "no signal failed a call on a file"
 RESPONSES_UNDERSTOOD: Final = "the responses were understood"
 TEST_SOUND: Final = "the test itself was sound"
 
@@ -173,10 +174,10 @@ def recorded_conditions(history: Sequence[Event]) -> dict[str, Event]:
     return {event["condition"]: event for event in events}
 
 
-def blocked_result(history: Sequence[Event]) -> CheckResult | None:
-    """Return the only result of a run in which a connection was blocked, or None. The block may have caused any anomaly."""
-    event = recorded_conditions(history).get(STAYED_INSIDE)  # it is recorded only if it is not met
-    return CheckResult(Conditions.name, "unknown", str(event["value"]), unmet=STAYED_INSIDE) if event else None
+def interference_result(history: Sequence[Event], condition: str) -> CheckResult | None:
+    """Return the only result of a run in which Rashomon itself may have caused any anomaly, or None if `condition` is met."""
+    event = recorded_conditions(history).get(condition)  # it is recorded only if it is not met
+    return CheckResult(Conditions.name, "unknown", str(event["value"]), unmet=condition) if event else None
 
 
 # ---- the verdict of a run

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import errno
 import math
-import os
 import threading
 from collections import Counter
 from collections.abc import Collection, Sequence
@@ -109,8 +107,6 @@ class LocalDisks:
             return death._replace(by_fault=True, circumstance="during a disk fault")
         if disk.calls.errors > disk.calls_at_start.errors:
             return death._replace(doubt="it may have reacted late to an injected disk error")
-        if self._points and os.strerror(errno.EINTR).lower() in death.reason.lower():
-            return death._replace(doubt="while crash points are watched, a signal can interrupt a call on a file")
         return death
 
     def hint_for_exit(self, replica: str) -> str:

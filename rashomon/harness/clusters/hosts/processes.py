@@ -98,7 +98,6 @@ class Processes(Host):
                 clocks=clocks,
                 disks=system.expects_disk_faults,
                 points=any(Interception.POINTS in need for need in needs),
-                defers_signals=any(Interception.DEFERRED_SIGNALS in need for need in needs),
             )
             self._clocks = ShiftedClocks(self._server) if clocks else None
             self._disks.server = self._server if system.expects_disk_faults else None

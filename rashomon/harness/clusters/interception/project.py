@@ -84,7 +84,6 @@ def add_interceptor(holder: Definition, name: str, need: Interception) -> None:
         "clocks": Interception.CLOCKS in need,
         "disks": Interception.DISK_CALLS in need,
         "points": Interception.POINTS in need,
-        "defers_signals": Interception.DEFERRED_SIGNALS in need,
         "strace": str(strace or ""),
     }
     python = str(Path(sys.executable).resolve())
