@@ -1,0 +1,346 @@
+"""Each decision of `PointSearch`: which run at crash points comes next, and which points a finding is reduced to."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import cache
+
+import pytest
+from inline_snapshot import snapshot
+
+from rashomon.harness.crash_points import HeldCall
+from rashomon.harness.explore.real import subject
+from rashomon.harness.explore.real.entries import faults_of, points_in
+from rashomon.harness.explore.real.plan import Plan
+from rashomon.harness.explore.real.playbook import POINT_RUNS
+from rashomon.harness.explore.real.point_runs import RUN_SECONDS
+from rashomon.harness.explore.real.point_search import PointSearch
+from rashomon.harness.explore.real.state import (
+    PointIsolation,
+    PointProgress,
+    RealFinding,
+    SavedTrigger,
+    SearchState,
+    Version,
+)
+from rashomon.harness.explore.real.subject import Subject, load_entry
+from rashomon.harness.explore.real.trials import RunOutcome, Trial
+from rashomon.harness.history.point_coverage import PointCoverage
+from tests.support.search_runs import (
+    KILL_ALL,
+    STORE,
+    capable_machine,  # noqa: F401
+    damage,
+    entry_of,
+    kill_at,
+    violation,
+)
+
+ALONE, ALONE_POWER, ONE, ALL, ALL_POWER = POINT_RUNS
+VALID = RunOutcome("valid", "fine", "run", faults_took_effect=True)
+FAILED = RunOutcome("failed", "n1 did not start\nits log is empty", "run")
+LOSS = damage("lost write", "crash", were_all_down=True)
+LOST = violation(LOSS, faults_took_effect=True)
+A, B, C = (HeldCall("n1", f"write {name}", f"write {name}", "start") for name in "abc")
+
+
+@cache
+def plan_of(**keys):
+    entry = {"systems": str(STORE), **keys}
+    return Plan(Subject(entry, load_entry(entry)), seed=1)
+
+
+def search_of(systems=1, seconds=0, seed=1, **keys):
+    """Return a search in systems that have been seen to write a file, and its state."""
+    triggers = [
+        SavedTrigger(subject=number, trigger={"file": "log", "is": "written"}, count=1, seen_in={}, keeps_faults=True)
+        for number in range(systems)
+    ]
+    state = SearchState(fingerprint="", seed=seed, seconds=seconds, moments=triggers)
+    return PointSearch(systems * [plan_of(**keys)], state), state
+
+
+def record(search, name, outcome=VALID, tried=(), seen=(), system=0):
+    trial = Trial("points", system, {"duration_seconds": 10}, name)
+    search.record(trial, replace(outcome, points=PointCoverage.of(seen, tried)))
+
+
+def only(state, name):
+    """End all other kinds of run, and keep what they have seen."""
+    for other in POINT_RUNS:
+        state.point_runs.setdefault(f"0 {other}", PointProgress()).is_over = other != name
+
+
+def ended(state):
+    return [key.removeprefix("0 ") for key, progress in state.point_runs.items() if progress.is_over]
+
+
+# ---- Looking for findings
+
+
+@pytest.mark.parametrize(("trigger", "system"), [({"log": "ready"}, 0), ({"file": "log", "is": "written"}, 1)])
+def test_a_system_has_no_points_until_it_has_written_a_file(trigger, system):
+    search, state = search_of()
+    assert search.has_points(0)
+    assert search.has_runs_left()
+    state.moments[0].trigger = trigger
+    state.moments[0].subject = system
+    assert (search.has_points(0), search.has_runs_left(), search.due_trial()) == (False, False, None)
+
+
+def test_a_machine_without_tracing_still_has_the_points_of_plain_crashes(monkeypatch):
+    monkeypatch.setattr(subject, "why_no_tracing", lambda: "no strace")
+    search, state = search_of()
+    assert search.why_unavailable(0) is None
+    only(state, ALL_POWER)
+    assert not search.has_runs_left()
+
+
+def test_the_reason_why_a_cluster_has_no_points():
+    assert search_of(cluster="simulated")[0].why_unavailable(0) == snapshot(
+        "a simulated cluster has no crash points: use `cluster: local`"
+    )
+    assert search_of(faults="partition")[0].why_unavailable(0) is None  # the campaign does not ask for them
+
+
+def test_the_first_run_is_short_and_its_seed_follows_from_that_of_the_search():
+    search, _ = search_of()
+    first = search.due_trial()
+    assert (first.purpose, first.subject, first.words, first.entry["duration_seconds"]) == ("points", 0, ALONE, 15)
+    assert search_of()[0].due_trial() == first
+    assert search_of(seed=2)[0].due_trial().entry["seeds"] != first.entry["seeds"]
+    record(search, ALONE, tried=[A])
+    second = search.due_trial(has_spare_time=True)
+    assert (second.words, second.entry["duration_seconds"]) == (ALONE, RUN_SECONDS)
+    assert second.entry["seeds"] != first.entry["seeds"]
+
+
+def test_the_kinds_of_run_take_turns():
+    search, _ = search_of(seconds=10_000)
+    names = []
+    for number in range(9):
+        names.append(search.due_trial().words)
+        record(search, names[-1], tried=[A._replace(point=f"point {number}")])
+    assert names == [ALONE, ALONE, ALONE_POWER, ONE, ALL, ONE, ALL_POWER, ALONE, ALONE]
+
+
+def test_a_kind_of_run_that_finds_no_new_point_loses_its_turn_and_its_spare_time():
+    search, state = search_of(seconds=10_000)
+    record(search, ALONE, seen=[A.point])
+    assert search.due_trial().words == ALONE_POWER
+    only(state, ALONE)
+    assert search.due_trial().words == ALONE
+    state.seconds = 0
+    assert search.due_trial(has_spare_time=True) is None
+
+
+@pytest.mark.parametrize(
+    ("points", "seconds", "is_due"), [(3, 139, False), (3, 140, True), (2, 186, False), (2, 187, True)]
+)
+def test_after_the_head_start_the_runs_get_half_of_the_time_and_later_less(points, seconds, is_due):
+    search, _ = search_of(seconds=seconds)
+    record(search, ALONE, tried=[A, B, C][:points])
+    assert (search.due_trial() is not None) == is_due
+
+
+def test_the_head_start_lasts_two_minutes():
+    assert [search_of(seconds=seconds)[0].is_head_start_over for seconds in (120, 121)] == [False, True]
+
+
+@pytest.mark.parametrize(
+    ("points", "other_seconds", "expected"),
+    [(0, 100, 0), (0, 150, 30), (8, 150, 20), (8, 200, 30), (8, 970, 140), (8, 0, 0)],
+)
+def test_the_estimate_follows_the_shares_of_time(points, other_seconds, expected):
+    search, state = search_of()
+    if points:
+        record(search, ALONE, seen=[f"point {number}" for number in range(points)])
+        state.seconds = 10
+    assert search.expected_seconds(other_seconds) == pytest.approx(expected)
+
+
+def test_a_run_is_charged_its_duration_and_a_limited_overhead():
+    search, state = search_of()
+    for overhead in (None, 2, 100):
+        record(search, ALONE, replace(VALID, overhead_seconds=overhead), tried=[A])
+    assert state.point_runs[f"0 {ALONE}"].seconds == 10 + 12 + 25
+
+
+@pytest.mark.parametrize(
+    ("name", "postponed"), [(ALL_POWER, [C.point]), (ONE, [A.point, B.point, C.point]), (ALL, [B.point, C.point])]
+)
+def test_points_that_were_tried_come_last(name, postponed):
+    search, state = search_of(seconds=10_000)
+    record(search, ALONE, tried=[A, B._replace(is_recovering=True)])
+    record(search, name, tried=[C])
+    only(state, name)
+    assert faults_of(search.due_trial().entry)[0]["kill"]["trigger"]["postponed"] == postponed
+
+
+def test_a_kind_of_run_ends_when_it_only_repeats_a_finding():
+    search, state = search_of()
+    record(search, ALL, LOST, tried=[A])
+    assert (ended(state), state.point_runs[f"0 {ALL}"].is_promising) == ([], False)
+    record(search, ALL, LOST, tried=[A])
+    assert ended(state) == [ALL]
+
+
+@pytest.mark.parametrize(("name", "next_name"), [(ALONE, ONE), (ONE, ALONE)])
+def test_after_a_finding_on_a_single_replica_the_clusters_come_next(name, next_name):
+    search, _ = search_of(seconds=10_000)
+    record(search, name, LOST, tried=[A])
+    assert search.due_trial().words == next_name
+
+
+@pytest.mark.parametrize("outcome", [VALID, FAILED])
+def test_a_single_replica_without_points_ends_only_the_runs_of_a_single_replica(outcome):
+    search, state = search_of()
+    record(search, ALL, tried=[A])
+    record(search, ALONE, outcome)
+    assert ended(state) == [ALONE, ALONE_POWER]
+
+
+def test_a_cluster_without_points_ends_all_runs_unless_another_run_has_seen_some():
+    search, state = search_of()
+    record(search, ALL)
+    assert sorted(ended(state)) == sorted(POINT_RUNS)
+    search, state = search_of()
+    record(search, ALONE, tried=[A])
+    record(search, ALL)
+    assert ended(state) == [ALL]
+
+
+def test_a_cluster_that_failed_gets_a_second_try():
+    search, state = search_of()
+    record(search, ALL, FAILED)
+    assert ended(state) == []
+    record(search, ALL, FAILED)
+    assert not search.has_runs_left()
+
+
+def test_the_summary_says_what_was_tried_or_why_nothing_was():
+    search, _ = search_of(systems=2)
+    assert search.describe_coverage(0) == ""
+    record(search, ALONE, tried=[A], seen=[B.point])
+    record(search, ALL, tried=[C])
+    record(search, ALL, FAILED, system=1)
+    assert search.describe_coverage(0) == snapshot("Crashed in store at 2 of the 3 points that were seen.")
+    assert search.describe_coverage(1) == snapshot("No crash point was tried in store: n1 did not start")
+
+
+def test_a_system_keeps_its_points_when_its_runs_have_ended():
+    search, state = search_of()
+    record(search, ALONE, tried=[A])
+    only(state, None)
+    assert search.has_points(0)
+    assert search.describe_coverage(0) == snapshot("Crashed at the only point that was seen.")
+
+
+# ---- Isolating the points of a finding
+
+AT_ANY_POINT = entry_of(kill_at(), seeds=100)
+
+
+def finding_of(entry=AT_ANY_POINT, **fields):
+    return RealFinding(
+        subject=0,
+        anomalies=["lost write"],
+        sentence="",
+        folder="first",
+        best=Version(entry=entry),
+        sightings=[LOSS],
+        **fields,
+    )
+
+
+def isolating(suspects=([A], [B], [A, B, C]), entry=AT_ANY_POINT, keys=(), **progress):
+    """Return a search whose second finding is being isolated, and that finding."""
+    search, state = search_of(**dict(keys))
+    finding = finding_of(entry, points=PointIsolation(suspects=suspects, **progress))
+    state.findings = [finding_of(), finding]
+    return search, finding
+
+
+def advance(search, outcome):
+    """Record the outcome for the next run, and return that run's entry."""
+    (trial,) = search.trials()
+    assert (trial.purpose, trial.subject, trial.number) == ("point isolation", 0, 1)
+    search.record(trial, outcome)
+    return trial.entry
+
+
+def test_only_the_findings_that_a_run_at_points_has_discovered_are_isolated():
+    search, state = search_of()
+    begun = PointIsolation(suspects=[[B]])
+    timed = entry_of(KILL_ALL)
+    state.findings = [finding_of(), finding_of(entry_of(kill_at())), finding_of(points=begun), finding_of(timed)]
+    search.begin_isolations(Trial("points", 0, AT_ANY_POINT), LOST)
+    assert state.findings[0].points is None
+    for entry in (AT_ANY_POINT, timed):
+        search.begin_isolations(Trial("points", 0, entry), replace(LOST, suspects={0: [[A]]}))
+    assert [finding.points for finding in state.findings] == [PointIsolation(suspects=[[A]]), None, begun, None]
+
+
+def test_no_point_is_blamed_if_a_timer_does_the_same_damage():
+    search, finding = isolating()
+    entry = advance(search, LOST)
+    assert (points_in(entry), entry["duration_seconds"], entry["seeds"]) == ([], RUN_SECONDS, 101)
+    assert (finding.best.entry, finding.best.showed, finding.folder) == (entry, [101], "run")
+    assert finding.changes == snapshot(["kill on a timer"])
+    assert (finding.points.crashes, list(search.trials())) == ([], [])
+
+
+@pytest.mark.parametrize("outcome", [replace(VALID, faults_took_effect=False), replace(VALID, verdict="unknown")])
+def test_a_timer_that_proves_nothing_was_not_survived(outcome):
+    search, finding = isolating()
+    assert [advance(search, outcome)["seeds"] for _ in range(2)] == [101, 102]
+    assert not finding.points.has_survived_timer
+    assert list(search.trials()) == []
+
+
+def test_after_the_timer_each_set_of_suspects_gets_a_short_run_and_a_long_one():
+    search, finding = isolating([[A], [], [B, C]])
+    advance(search, VALID)
+    entries = [advance(search, VALID) for _ in range(4)]
+    assert list(map(points_in, entries)) == finding.points.harmless == 2 * [[A.point], [B.point, C.point]]
+    assert [entry["duration_seconds"] for entry in entries] == [9, 10, RUN_SECONDS, RUN_SECONDS]
+    assert list(search.trials()) == []
+
+
+def test_an_isolation_gives_up_after_ten_misses():
+    assert list(isolating(6 * [[A]], has_survived_timer=True, misses=9)[0].trials())
+    assert not list(isolating(6 * [[A]], has_survived_timer=True, misses=10)[0].trials())
+
+
+def test_a_run_that_shows_the_finding_narrows_the_suspects_and_puts_harmless_points_last():
+    search, finding = isolating([[A], [A, B]], has_survived_timer=True)
+    advance(search, VALID)
+    advance(search, replace(LOST, suspects={0: [[A], [B], [A, B]]}))
+    assert (points_in(finding.best.entry), finding.points.crashes) == ([A.point, B.point], [A, B])
+    assert points_in(advance(search, replace(LOST, suspects={0: [[B]]}))) == [B.point]
+    assert finding.confirmed_crashes == [B]
+
+
+def test_an_isolated_finding_is_repeated_at_once():
+    search, finding = isolating([[A]], entry_of(kill_at(A.point)), has_survived_timer=True, crashes=[A])
+    finding.best.tried = 2
+    assert list(search.trials()) == [Trial("repetition", 0, finding.best.next_entry, number=1)]
+    finding.best.tried = 3
+    assert list(search.trials()) == []
+
+
+@pytest.mark.parametrize(("is_recovering", "faults"), [(True, 2), (False, 1)])
+def test_a_point_of_a_recovery_needs_kills_on_a_timer_too(is_recovering, faults):
+    search, _ = isolating([[A._replace(is_recovering=is_recovering)]], has_survived_timer=True)
+    assert len(faults_of(advance(search, VALID))) == faults
+
+
+@pytest.mark.parametrize(("replica", "is_possible"), [("n1", True), ("db", False)])
+def test_the_timer_hits_the_service_of_the_likeliest_crash(replica, is_possible):
+    search, _ = isolating([[A._replace(replica=replica), B._replace(replica="cache")], [C._replace(replica="cache")]])
+    assert bool(list(search.trials())) == is_possible  # the store has no such service
+
+
+def test_an_isolation_keeps_the_duration_that_the_campaign_has_set():
+    search, _ = isolating(keys={"duration_seconds": 12})
+    assert advance(search, VALID)["duration_seconds"] == 12

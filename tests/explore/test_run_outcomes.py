@@ -1,0 +1,269 @@
+"""What a search learns from the stored result and history of a run."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+
+import pytest
+from inline_snapshot import snapshot
+
+from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.checkers.run.client_errors import OVERLOAD
+from rashomon.harness.checkers.run.conditions import OPERATIONS_WORKED
+from rashomon.harness.crash_points import HeldCall
+from rashomon.harness.explore.real.entries import WITHOUT_MODEL
+from rashomon.harness.explore.real.outcomes import discount_own_load, outcome_of
+from rashomon.harness.explore.real.state import RunCoverage
+from rashomon.harness.explore.real.subject import load_entry
+from rashomon.harness.explore.real.trials import RunOutcome, Trial, UnfinishedFlow
+from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.history.flow_trials import FlowEnd, FlowPlan, UnfinishedRecording, flow_event
+from rashomon.harness.history.operations import OperationCounts
+from rashomon.harness.history.point_coverage import PointCoverage
+from rashomon.harness.history.request_steps import Exchange, TriedStep, watched_request
+from rashomon.harness.run_result import Durations, FaultCounts, GuaranteeTest, RunGuarantees, RunResult
+from rashomon.harness.runs.stale_read_chance import MISSED_CHANCE
+from tests.support.search_runs import (
+    KILL_AT_STEP,
+    KILL_ONE,
+    LOST_RESPONSE,
+    PARTITION,
+    capable_machine,  # noqa: F401
+    damage,
+    entry_of,
+    kill_at,
+    violation,
+)
+
+SECOND = 10**9
+LOSS = Finding("linearizable", "lost write", "A write was lost.")
+STALE = Finding("linearizable", "stale read", "A read was stale.")
+MIX = {"mix": [KILL_ONE, {"pause": {}}]}
+WITH_STEPS = entry_of(LOST_RESPONSE, KILL_AT_STEP)
+
+
+@pytest.fixture
+def outcome_after(tmp_path):
+    def outcome_after(*faults, entry=None, purpose="shape", events=(), verdict="valid", printed=(), **fields):
+        entry = entry or entry_of(*faults)
+        numbered = ({"index": index, "time": 0, **event} for index, event in enumerate(events))
+        (tmp_path / "history.jsonl").write_text("".join(json.dumps(event) + "\n" for event in numbered))
+        result = RunResult(tmp_path, verdict=verdict, reason="reason", **fields)
+        return outcome_of(Trial(purpose, 0, entry), load_entry(entry)[0], result, printed)
+
+    return outcome_after
+
+
+def found(*findings, checker="linearizable"):
+    """Return the fields of a result with these findings."""
+    items = [damage(finding.anomaly, finding=index) for index, finding in enumerate(findings)]
+    return {
+        "verdict": "violation",
+        "checks": [CheckResult(checker, "violation", "wrong", list(findings))],
+        "anomalies": [finding.anomaly for finding in findings],
+        "guarantees": RunGuarantees(damage=items),
+    }
+
+
+def injection(fault, proof="verified", second=2, **fields):
+    return RecordedInjection(1, fault, second * SECOND, healing_at=(second + 3) * SECOND, proof=proof, **fields)
+
+
+def operation(f, second, seconds=0.01, value=1, outcome="ok"):
+    event = {"process": 0, "f": f, "key": "x", "value": None if f == "read" else value, "replica": "n1"}
+    completion = {"type": outcome, "time": int((second + seconds) * SECOND), "result": value if f == "read" else None}
+    return [{"type": "invoke", "time": int(second * SECOND), **event}, {**event, **completion}]
+
+
+def test_a_violation_keeps_its_damage_and_the_sentences_of_its_findings(outcome_after, tmp_path):
+    fields = found(LOSS, STALE)
+    outcome = outcome_after(**fields, operations=OperationCounts(ok=30, fail=2), failover_seconds=1.5)
+    assert (outcome.verdict, outcome.reason, outcome.folder) == ("violation", "reason", str(tmp_path))
+    assert (outcome.anomalies, outcome.guarantees) == (fields["anomalies"], fields["guarantees"])
+    assert outcome.sentences == {0: LOSS.sentence, 1: STALE.sentence}
+    assert (outcome.operations, outcome.failover_seconds) == (32, 1.5)
+    assert (outcome.coverage, outcome.has_doubts, outcome.was_interrupted) == (None, False, False)
+
+
+def test_a_doubt_is_kept_with_the_reason_for_setting_the_run_aside(outcome_after):
+    doubt = CheckResult("conditions", "unknown", "", statistics={OVERLOAD: True}, unmet=OPERATIONS_WORKED)
+    outcome = outcome_after(verdict="unknown", checks=[doubt])
+    assert (outcome.has_doubts, outcome.is_overloaded, outcome.set_aside) == (True, True, "operations")
+
+
+def test_only_a_valid_run_can_have_missed_its_chance(outcome_after):
+    caveats = ["another caveat", f"{MISSED_CHANCE}: no read"]
+    assert outcome_after(caveats=caveats).missed_chance == caveats[1]
+    assert outcome_after(caveats=caveats, verdict="unknown").missed_chance == ""
+
+
+@pytest.mark.parametrize(
+    ("fields", "reason"),
+    [
+        (
+            {**found(LOSS), "faults": FaultCounts(1, ineffective=1)},
+            snapshot("""\
+reason
+No fault of this run took effect.\
+"""),
+        ),
+        (
+            {**found(LOSS), "interrupted": True},
+            snapshot("""\
+reason
+The run was interrupted before the replicas had time to recover, so what seems lost may only be late.\
+"""),
+        ),
+        ({**found(LOSS), "faults": FaultCounts(2, ineffective=1)}, "reason"),
+        ({**found(LOSS), "faults": FaultCounts()}, "reason"),
+        ({**found(STALE), "interrupted": True}, "reason"),
+        ({"verdict": "unknown", "faults": FaultCounts(1, ineffective=1)}, "reason"),
+    ],
+)
+def test_a_violation_says_what_limits_its_meaning(outcome_after, fields, reason):
+    outcome = outcome_after(**fields)
+    assert outcome.reason == reason
+    assert outcome.was_interrupted == fields.get("interrupted", False)
+
+
+@pytest.mark.parametrize(
+    ("entry", "injections", "took_effect"),
+    [
+        (entry_of(), [], True),
+        (entry_of(KILL_ONE), [injection("kill", "ineffective"), injection("kill")], True),
+        (entry_of(KILL_ONE), [], False),
+        (entry_of(KILL_ONE), [injection("kill", "ineffective")], False),
+        (entry_of(KILL_ONE), [injection("kill", "unverified")], False),
+        (entry_of(KILL_ONE, PARTITION), [injection("kill"), injection("kill")], False),
+        (entry_of(KILL_ONE, PARTITION), [injection("kill"), injection("partition")], True),
+        (entry_of(MIX), [injection("pause")], True),
+        (entry_of(MIX, PARTITION), [injection("partition")], False),
+        (WITH_STEPS, [injection("kill")], True),  # a request need not reach every step
+        (WITH_STEPS, [injection("kill", "ineffective")], False),
+    ],
+)
+def test_each_fault_needs_a_measured_effect(outcome_after, entry, injections, took_effect):
+    assert outcome_after(entry=entry, injections=injections).faults_took_effect is took_effect
+
+
+@pytest.mark.parametrize("tried", [[], ["write log"]])
+def test_a_run_at_crash_points_has_an_effect_only_if_it_tried_a_point(outcome_after, tried):
+    points = PointCoverage(["write log"], tried)
+    outcome = outcome_after(kill_at(), events=[points.as_event()], injections=[injection("kill")])
+    assert outcome.points == points
+    assert outcome.faults_took_effect is bool(tried)
+
+
+def test_the_suspects_of_a_finding_are_the_crashes_before_its_own_proofs(outcome_after):
+    early, late = (HeldCall("n1", point, point, "start") for point in ("write log", "sync log"))
+    injections = [injection("kill", second=1, held=early), injection("kill", second=5, held=late)]
+    loss = replace(LOSS, operations=[{}], prefix_end=3 * SECOND)
+    outcome = outcome_after(kill_at(), injections=injections, **found(loss, STALE))
+    assert (outcome.suspects[0][-1], outcome.suspects[1][-1]) == ([early], [early, late])
+
+
+@pytest.mark.parametrize(("total", "overhead"), [(13.26, 3.3), (4, 0), (None, 0)])
+def test_the_overhead_is_the_time_beyond_the_planned_duration(outcome_after, total, overhead):
+    assert outcome_after(seconds=Durations(total=total)).overhead_seconds == overhead
+
+
+def test_the_coverage_counts_the_writes_during_a_fault(outcome_after):
+    fields = {"events": operation("write", 3) + operation("read", 4), "injections": [injection("kill")]}
+    coverage = RunCoverage(faults=["kill"], longest_fault_seconds=3)
+    assert outcome_after(KILL_ONE, **fields, audit=["malformed"]).coverage == coverage
+    assert outcome_after(KILL_ONE, **fields).coverage == coverage.model_copy(update={"writes_during_fault": 1})
+
+
+@pytest.mark.parametrize(
+    ("f", "fault_second", "is_overloaded"), [("write", 9, True), ("write", 0, False), ("read", 9, False)]
+)
+def test_slow_writes_before_the_first_fault_mean_overload(outcome_after, f, fault_second, is_overloaded):
+    injections = [injection("kill", second=fault_second), injection("kill", second=20)]
+    outcome = outcome_after(KILL_ONE, events=operation(f, 1, seconds=5), injections=injections)
+    assert outcome.is_overloaded is is_overloaded
+
+
+@pytest.mark.parametrize(("anomalies", "acceptance"), [([], "accepted"), (["replica crashed"], "harmful")])
+def test_a_test_of_values_learns_how_they_are_treated(outcome_after, anomalies, acceptance):
+    events = operation("write", 1, value=2**60 + 1) + operation("read", 2, value=2**60 + 1)
+    assert (
+        outcome_after(purpose="values", events=events, anomalies=anomalies).acceptance["large-integers"] == acceptance
+    )
+
+
+def test_a_run_without_a_model_covers_nothing(outcome_after):
+    entry = entry_of(checks=WITHOUT_MODEL)
+    assert outcome_after(entry=entry, injections=[injection("kill")]).coverage == RunCoverage()
+    assert outcome_after(entry=entry, verdict="unknown").coverage is None
+
+
+def test_a_run_with_steps_says_how_many_no_request_reached(outcome_after):
+    exchanges = [Exchange("client", "n1", "PUT /x", 1)]
+    step = TriedStep(0, "a response was lost", 0, []).as_event()
+    outcome = outcome_after(entry=WITH_STEPS, events=[watched_request(exchanges), step])
+    assert (outcome.exchanges, outcome.overhead_seconds) == (exchanges, None)
+    assert outcome.reason == snapshot("reason; no request reached 1 of the steps")
+    assert outcome_after(entry=WITH_STEPS, events=[step, step]).reason == "reason"
+
+
+def test_a_violation_with_steps_is_attributed_to_a_step(outcome_after):
+    step = TriedStep(0, "a response was lost", 0, []).as_event()
+    outcome = outcome_after(entry=WITH_STEPS, events=[step], **found(LOSS))
+    assert (outcome.reason, outcome.step_findings["lost write"].finding) == ("reason", LOSS)
+
+
+@pytest.mark.parametrize(("verdict", "limits"), [("valid", ["a note"]), ("unknown", ["time was up"])])
+def test_the_notes_of_a_flow_limit_only_a_valid_verdict(outcome_after, verdict, limits):
+    check = CheckResult("flows", verdict, "", statistics={"note": "a note", "unfinished": "time was up"})
+    outcome = outcome_after(purpose="flow", verdict=verdict, checks=[check])
+    assert (outcome.notes, outcome.limits, outcome.unfinished_flow) == (["a note"], limits, None)
+
+
+@pytest.mark.parametrize("recording", [None, UnfinishedRecording({"pay": "begun"}, 3)])
+def test_a_flow_whose_time_was_up_keeps_its_findings_and_its_progress(outcome_after, recording):
+    parts = [FlowPlan("order", "p", (), {}), FlowEnd("order", is_cut_short=True, unfinished=recording)]
+    outcome = outcome_after(purpose="flow", events=map(flow_event, parts), **found(LOSS))
+    assert [finding.sentence for finding in outcome.flow_findings] == [LOSS.sentence]
+    assert outcome.unfinished_flow == UnfinishedFlow(frozenset(), recording is not None, recording)
+
+
+@pytest.mark.parametrize(
+    ("checker", "anomalies"),
+    [("linearizable", ["lost write", "stale read"]), ("isolation", ["stale read"]), ("conditions", [])],
+)
+def test_the_anomalies_that_do_not_depend_on_the_speed_of_the_machine(outcome_after, checker, anomalies):
+    assert outcome_after(**found(LOSS, STALE, checker=checker)).order_anomalies == anomalies
+
+
+# ---- Runs that shared the machine
+
+
+@pytest.mark.parametrize(
+    "outcome",
+    [
+        RunOutcome("valid", "", ""),
+        RunOutcome("unknown", "", "", set_aside="faults"),
+        violation(damage("stale read"), order_anomalies=["stale read"]),
+    ],
+)
+def test_load_excuses_no_wrong_order_and_spoils_no_valid_run(outcome):
+    assert discount_own_load(outcome) == outcome
+
+
+@pytest.mark.parametrize(
+    "outcome", [violation(damage("no progress")), RunOutcome("failed", "reason", "run", order_anomalies=["stale read"])]
+)
+def test_what_load_can_cause_is_set_aside(outcome):
+    discounted = discount_own_load(outcome)
+    assert discounted == RunOutcome(
+        "unknown", discounted.reason, "run", order_anomalies=outcome.order_anomalies, set_aside="load"
+    )
+    assert discounted.reason == snapshot("to be repeated without the load of other clusters: reason")
+
+
+def test_under_load_only_the_wrong_order_counts_and_no_guarantee_has_held():
+    outcome = violation(damage("stale read"), damage("no progress"), order_anomalies=["stale read"])
+    held = GuaranteeTest(guarantee="writes are kept", faults="crash", outcome="held")
+    discounted = discount_own_load(replace(outcome, guarantees=replace(outcome.guarantees, tests=[held])))
+    assert discounted == replace(outcome, anomalies=["stale read"], set_aside="load")

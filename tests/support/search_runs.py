@@ -1,0 +1,53 @@
+"""Campaign entries and outcomes for unit tests of the search in real systems. They need no `Search` and no cluster."""
+
+from __future__ import annotations
+
+import pytest
+
+from rashomon.harness.checkers.guarantees import guarantee_of
+from rashomon.harness.clusters import capabilities
+from rashomon.harness.crash_points import ANY
+from rashomon.harness.explore.real import subject
+from rashomon.harness.explore.real.trials import RunOutcome
+from rashomon.harness.run_result import Damage, RunGuarantees
+from tests.support import ROOT
+
+STORE = ROOT / "tests" / "data" / "search" / "store.yaml"
+
+PARTITION = {"partition": {}}
+KILL_ONE = {"kill": {"target": "one"}}
+KILL_ALL = {"kill": {"target": "all"}}
+POWER_LOSS = {"kill": {"target": "all", "power": True}}
+KILL_AT_STEP = {"kill": {"target": "n1", "trigger": {"step": "acknowledgment"}}}
+LOST_RESPONSE = {"lose-response": {"from": "n1", "to": "n2", "trigger": {"step": "response", "message": 1}}}
+
+
+@pytest.fixture(autouse=True)
+def capable_machine(monkeypatch):
+    """Validate runs as on a machine that supports every fault. Import this fixture to use it."""
+    monkeypatch.setattr(subject, "why_no_tracing", lambda: None)
+    monkeypatch.setattr(capabilities, "why_no_disk_errors", lambda: None)
+    monkeypatch.setattr(capabilities, "why_no_clock_shifts", lambda: None)
+    with capabilities.assuming_namespaces():
+        yield
+
+
+def kill_at(*points, power=False):
+    """Return a fault that kills all replicas at these crash points, or at any point."""
+    return {"kill": {"target": "all", "power": power, "for_seconds": 0.05, "trigger": {"call": list(points or [ANY])}}}
+
+
+def entry_of(*faults, **keys):
+    """Return a run of the store with these faults, in the form that a search generates."""
+    plain = {"systems": str(STORE), "workloads": "register", "replicas": 3, "seeds": 1, "duration_seconds": 10}
+    return {**plain, "faults": {"faults": list(faults)} if faults else "none", **keys}
+
+
+def damage(anomaly, *faults, **fields):
+    return Damage(guarantee=guarantee_of(anomaly), anomaly=anomaly, faults=list(faults), **fields)
+
+
+def violation(*items, folder="run", **fields):
+    """Return the outcome of a run with this damage."""
+    anomalies = list(dict.fromkeys(item.anomaly for item in items))
+    return RunOutcome("violation", "reason", folder, anomalies, guarantees=RunGuarantees(damage=list(items)), **fields)
