@@ -15,7 +15,7 @@ QUICK_BENCHMARKS := checker kafka simulated clients proxy pytest_plugin
 # Tests start thousands of processes. Without stored bytecode, each of them would compile its modules again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: demo test-fast test test-full test-rest test-sample test-long coverage update-snapshots test-soundness test-fuzz test-false-alarms test-systems lint docs reference bench images clean help
+.PHONY: demo test-fast test test-full test-rest test-sample test-long coverage update-snapshots test-soundness test-fuzz test-mutants test-false-alarms test-systems lint docs reference bench images clean help
 
 help:  ## list the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 18
@@ -31,6 +31,10 @@ $(VENV)/.test: pyproject.toml constraints.txt scripts/setup
 
 $(VENV)/.dev: pyproject.toml constraints.txt scripts/setup
 	@PYTHON="$(PYTHON)" scripts/setup $(VENV) '.[dev]'
+	@touch $@ $(VENV)/.test $(VENV)/.base
+
+$(VENV)/.mutation: pyproject.toml constraints.txt scripts/setup
+	@PYTHON="$(PYTHON)" scripts/setup $(VENV) '.[mutation]'
 	@touch $@ $(VENV)/.test $(VENV)/.base
 
 demo: $(VENV)/.base  ## show how a write is lost or kept: first in the simulator, then on real processes
@@ -69,6 +73,9 @@ test-soundness: $(VENV)/.dev  ## the checkers against brute force, at length
 
 test-fuzz: $(VENV)/.dev  ## damaged campaigns, histories, directories and command lines: thousands of each
 	@RASHOMON_FUZZ=$${RASHOMON_FUZZ:-2000} $(BIN)/pytest -q -s tests/test_fuzz.py
+
+test-mutants: $(VENV)/.mutation  ## how many small changes to the rules behind verdicts the unit tests notice
+	@$(BIN)/python scripts/mutation_test.py $(MODULES)
 
 test-false-alarms: $(VENV)/.dev  ## 1,000 runs of each correct protocol with each workload: hours
 	@RASHOMON_FALSE_ALARM_RUNS=$${RASHOMON_FALSE_ALARM_RUNS:-1000} $(BIN)/pytest -q -n auto -rP tests/explore/test_false_alarms.py
