@@ -78,8 +78,7 @@ def known_damage(state: SearchState, trial: Trial) -> KnownDamage:
         for finding in findings
         if finding.was_awaited and not needs_verdict
         for sighting in finding.sightings
-        if _is_examined(state, trial, finding)
-        or _acts_alike(finding, trial, replace(planned, anomaly=sighting.anomaly))
+        if _is_examined(state, trial, finding) or _acts_alike(finding, trial, planned)
     }
     has_loss = any(anomaly in LOSSES or guarantee_of(anomaly) == DELETES_KEPT for anomaly in awaited)
     return KnownDamage(bool(findings), has_loss, REPLICA_BEHIND in awaited)
