@@ -7,6 +7,7 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.checkers.checker import CheckOptions, Limits
 from rashomon.harness.checkers.linearizable import Linearizable
+from rashomon.harness.checkers.models.kv import KeyValue
 from rashomon.harness.checkers.models.register import Register
 from rashomon.harness.checkers.run.missing_updates import find_missing_updates
 from rashomon.harness.checkers.staleness import Staleness
@@ -88,6 +89,40 @@ p1's delete (n1) was acknowledged at 0.003 s.
 p2 read 1 (n2) between 0.004 s and 0.005 s.\
 """)
     assert anomalies("write 1", "delete - n1 info", "read -", "read 1 n2", "read -") == ["stale read"]
+
+
+def check_as_kv(*steps, existed=None):
+    events = [{**event, "f": {"read": "get", "write": "put"}.get(event["f"], event["f"])} for event in history(*steps)]
+    for event in events:
+        if (event["type"], event["f"]) == ("ok", "delete"):
+            event["result"] = existed
+    return Linearizable().check(events, CheckOptions(model=KeyValue()))
+
+
+@pytest.mark.parametrize("existed", [None, True])
+@pytest.mark.parametrize(
+    "steps",
+    [
+        ("write 1", "delete", "read 1"),
+        ("write 1", "delete", "read -", "read 1"),
+        ("write 1", "delete - n1 info", "read -", "read 1"),
+        ("write 1", "delete", "read -", "read 1", "final", "read 1 n1", "read 1 n2"),
+    ],
+)
+def test_the_kv_model_explains_deletes_as_a_register_does(steps, existed):
+    result = check_as_kv(*steps, existed=existed)
+    (finding,) = result.findings
+    (expected,) = check(*steps).findings
+    assert finding.anomaly == expected.anomaly
+    assert finding.sentence == expected.sentence.replace("write of", "put of")
+    assert {operation["f"] for operation in finding.operations} == {"put", "delete", "get"}
+    assert not result.gone
+
+
+def test_a_delete_that_found_no_key_has_deleted_nothing():
+    result = check_as_kv("write 1", "delete", "final", "read 1 n1", "read 1 n2", existed=False)
+    assert result.verdict == "violation"
+    assert not any("deleted" in finding.sentence.splitlines()[0] for finding in result.findings)
 
 
 def test_a_write_of_null_is_no_delete():

@@ -139,10 +139,10 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         "stale read",
         3,
         snapshot(
-            "A read returned a stale value.\n"
+            "A read returned a value that had already been deleted.\n"
+            'p1\'s put of "a" (n1) was acknowledged at 2.000 s.\n'
             "p2's delete (n2) was acknowledged at 4.000 s.\n"
-            'p3 read "a" (n3) between 5.000 s and 6.000 s.\n'
-            "No other operation can explain the difference."
+            'p3 read "a" (n3) between 5.000 s and 6.000 s.'
         ),
     ),
     "written twice": (

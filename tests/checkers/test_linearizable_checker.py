@@ -121,6 +121,18 @@ def test_without_a_model_the_verdict_is_unknown() -> None:
 
 
 @pytest.mark.slow
+def test_the_advice_names_the_deletes_that_rule_out_the_fast_algorithm() -> None:
+    history = hard_history()
+    history[-1].f = "delete"
+    history[-1].value = None
+    assert wording(check(history, Limits(time_seconds=0.3)).sentence).endswith(
+        snapshot(
+            "avoid deletes on a busy key (they rule out the fast algorithm), use fewer processes per key or raise the time limit"
+        )
+    )
+
+
+@pytest.mark.slow
 def test_the_time_limit_ends_a_search_and_says_where() -> None:
     result = check(hard_history(), Limits(time_seconds=0.3))
     assert result.verdict == "unknown"

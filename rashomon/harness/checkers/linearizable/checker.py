@@ -26,6 +26,7 @@ from rashomon.harness.checkers.result import CheckResult, Finding, RejectedOpera
 from rashomon.harness.checkers.run.final_reads import final_reads_begin, were_cut_short
 from rashomon.harness.checkers.text.describe import called, span, what
 from rashomon.harness.history.events import BadHistory, Event
+from rashomon.harness.history.functions import DELETE
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, end_of, pair_events_in_parts
 from rashomon.harness.history.values import single_line
 from rashomon.harness.text import counted, list_first
@@ -37,6 +38,7 @@ _MIN_MB_TO_EXPLAIN = 16  # memory reserved for findings, even if the verdicts us
 _MAX_KEYS_IN_SENTENCE = 5
 _MAX_UNDECIDED_IN_STATISTICS = 20
 _MAX_PENDING_IN_SENTENCE = 3
+_AVOID_DELETES = "avoid deletes on a busy key (they rule out the fast algorithm)"
 
 
 class Linearizable(Checker):
@@ -253,7 +255,8 @@ def _undecided_reason(undecided: Sequence[KeyPartition], model: Model) -> tuple[
         has_many_crashed = 2 * progress.crashed_now > progress.open_now
         hints.insert(0, "rotate keys sooner" if has_many_crashed else "use fewer processes per key")
         if traits_of(model).is_faster_with_unique_values:
-            hints.insert(0, "write each value only once")
+            has_deletes = any(operation.f == DELETE for operation in partition.operations)
+            hints.insert(0, _AVOID_DELETES if has_deletes else "write each value only once")
     return name, f"{stopped.sentence}{_search_position(partition)}; {_join(hints, 'or')}"
 
 

@@ -71,7 +71,7 @@ def as_register(operations: Sequence[HistoryOperation], initial: Hashable, budge
     if "delete" in functions:
         raise Undecided("the key was deleted, so its initial value occurs again")
     if "append" not in functions:
-        return KeyAsRegister([_renamed(operation) for operation in budget.checking(operations)], _by_index(operations))
+        return KeyAsRegister([renamed(operation) for operation in budget.checking(operations)], _by_index(operations))
     if "cas" in functions:
         raise Undecided("the key has both appends and compare-and-sets")
     if initial is not None and initial != "":
@@ -83,8 +83,9 @@ def _by_index(operations: Sequence[HistoryOperation]) -> dict[int, HistoryOperat
     return {operation.index: operation for operation in operations}
 
 
-def _renamed(operation: HistoryOperation) -> HistoryOperation:
-    if operation.f == "cas":
+def renamed(operation: HistoryOperation) -> HistoryOperation:
+    """Return an operation other than an append with the name that it has in a register."""
+    if operation.f in ("cas", "delete"):
         return operation
     return replace(operation, f="read" if operation.f == "get" else "write")
 

@@ -20,10 +20,11 @@ from rashomon.harness.checkers.linearizable.explain.sentences.missing_value impo
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
 from rashomon.harness.checkers.linearizable.scheduler import KeyPartition
 from rashomon.harness.checkers.models.kv.algorithms import ViolationOfRegister
-from rashomon.harness.checkers.models.kv.as_register import KeyAsRegister, as_register
+from rashomon.harness.checkers.models.kv.as_register import KeyAsRegister, as_register, renamed
 from rashomon.harness.checkers.models.kv.merged_states import with_values_read
 from rashomon.harness.checkers.models.kv.model import KeyValue
 from rashomon.harness.checkers.models.register import sentences as register_sentences
+from rashomon.harness.checkers.models.register.deletes import Original, explain_deleted_value, explain_resurrection
 from rashomon.harness.checkers.models.register.model import Register
 from rashomon.harness.checkers.models.shared.one_value import OneValueExplainer
 from rashomon.harness.checkers.models.shared.wording import (
@@ -50,12 +51,39 @@ class KeyValueExplainer(OneValueExplainer[KeyValue]):
         if late.f != "get":
             return any_model.explain(violation)
         return (
-            _appended_twice(violation)
+            self._deleted_value(violation)
+            or _appended_twice(violation)
             or explain_lost_append(violation.shown, violation.history, violation.final_reads, values_are_unique=False)
             or _from_nowhere(violation, late)
             or _stale(violation, late)
             or _no_order_gives(violation, late)
         )
+
+    def explain_final_state(
+        self, operations: Sequence[HistoryOperation], final_reads: int | None
+    ) -> Explanation | None:
+        if not _is_register_with_deletes(operations):
+            return None
+        return explain_resurrection(
+            self._in_register(operations), self.model.initial(), final_reads, _original_in(operations)
+        )
+
+    def _deleted_value(self, violation: Violation) -> Explanation | None:
+        if not _is_register_with_deletes(violation.history):
+            return None
+        register = Register(self.model.initial_value)
+        core = register.with_deletes_as_writes(self._in_register(violation.core))
+        history = register.with_deletes_as_writes(self._in_register(violation.history))
+        return explain_deleted_value(core, history, register.initial(), _original_in(violation.history))
+
+    def _in_register(self, operations: Sequence[HistoryOperation]) -> list[HistoryOperation]:
+        """Rename the operations of a key without appends. A delete that found nothing has only read the key."""
+        return [
+            replace(operation, f="read", result=self.model.initial_value)
+            if operation.f == "delete" and operation.result is False
+            else renamed(operation)
+            for operation in operations
+        ]
 
     def translate(self, partition: KeyPartition, budget: Budget) -> Translation | None:
         """Translate the key to a register if the fast algorithm checked it as one. Otherwise return None."""
@@ -89,6 +117,16 @@ class KeyValueExplainer(OneValueExplainer[KeyValue]):
         self, operations: Sequence[HistoryOperation], certain: Sequence[HistoryOperation], end: int, budget: Budget
     ) -> tuple[Core | None, bool]:
         return find_core(operations, certain, with_values_read(self.model, operations), budget), False
+
+
+def _is_register_with_deletes(operations: Sequence[HistoryOperation]) -> bool:
+    functions = {operation.f for operation in operations}
+    return "delete" in functions and "append" not in functions
+
+
+def _original_in(operations: Sequence[HistoryOperation]) -> Original:
+    by_index = {operation.index: operation for operation in operations}
+    return lambda operation: by_index[operation.index]
 
 
 @dataclass

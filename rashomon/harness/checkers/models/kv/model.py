@@ -35,6 +35,7 @@ class KeyValue(OneValue):
         algorithms="rashomon.harness.checkers.models.kv.algorithms:KeyValueAlgorithms",
         explainer="rashomon.harness.checkers.models.kv.explain:KeyValueExplainer",
         lost_operations_rule="rashomon.harness.checkers.run.loss_rules:in_registers",
+        reports_resurrected_keys=True,
         has_initial_value=True,
         supports_causal_check=True,
         is_faster_with_unique_values=True,

@@ -1,8 +1,8 @@
-"""Explains the violations of a register that was deleted: a key that has returned, and stale reads of the deleted value."""
+"""Explains the violations of a deleted register or key: a key that has returned, and stale reads of the deleted value."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from rashomon.harness.checkers.linearizable.explain.explainer import Translation
@@ -13,13 +13,19 @@ from rashomon.harness.checkers.models.register import sentences
 from rashomon.harness.checkers.models.register.clusters import is_writer, written_value
 from rashomon.harness.checkers.models.shared.wording import acknowledged, fact, format_finding, invoked
 from rashomon.harness.checkers.text.describe import DELETED_KEY_RETURNED
-from rashomon.harness.history.functions import DELETE
+from rashomon.harness.history.functions import DELETE, READS
 from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical
 
+Original = Callable[[HistoryOperation], HistoryOperation]
+"""A function that returns the operation that was translated to an operation of a register."""
+
 
 def explain_resurrection(
-    operations: Sequence[HistoryOperation], initial: State, final_reads: int | None
+    operations: Sequence[HistoryOperation],
+    initial: State,
+    final_reads: int | None,
+    original: Original = lambda operation: operation,
 ) -> Explanation | None:
     """Explain a key that has a value for good, although an acknowledged delete followed every write of that value.
 
@@ -49,14 +55,42 @@ def explain_resurrection(
     evidence.append(delete)
     if last_other is not None and canonical(last_other.result) == initial and last_other.began > delete.began:
         evidence.append(last_other)
-    evidence.append(returned[0])
+    evidence = list(map(original, (*evidence, returned[0])))
     ending = "Every later read returned that value too."
     sentence = format_finding(DELETED_KEY_RETURNED, *map(_describe, evidence), ending)
     return Explanation("resurrected key", sentence, tuple(evidence))
 
 
+def explain_deleted_value(
+    core: Sequence[HistoryOperation], operations: Sequence[HistoryOperation], initial: State, original: Original
+) -> Explanation | None:
+    """Explain a read of a value that was written once, after a delete had been acknowledged or seen.
+
+    The deletes in `core` and `operations` must be translated to writes of `initial`.
+    """
+    *earlier, late = sorted(core, key=lambda operation: operation.began)
+    if late.f != "read" or not earlier:
+        return None
+    value = canonical(late.result)
+    writes = [operation for operation in operations if is_writer(operation)]
+    sources = [write for write in writes if written_value(write) == value]
+    witness = earlier[-1]
+    if value == initial or len(sources) != 1 or not precedes(witness, late):
+        return None
+    removals = [witness]
+    if witness.f == "read" and canonical(witness.result) == initial:
+        removals = [write for write in writes if written_value(write) == initial and not precedes(witness, write)]
+    removals = list(map(original, removals))
+    if not removals or any(removal.f != DELETE for removal in removals):
+        return None
+    named = {*map(original, (*sources, *core)), removals[-1]}
+    evidence = sorted(named, key=lambda operation: operation.began)
+    sentence = format_finding("A read returned a value that had already been deleted.", *map(_describe, evidence))
+    return Explanation("stale read", sentence, tuple(evidence))
+
+
 def _describe(operation: HistoryOperation) -> str:
-    if operation.f == "read":
+    if operation.f in READS:
         return fact(operation)
     return acknowledged(operation) if operation.type == "ok" else invoked(operation)
 
@@ -71,29 +105,8 @@ class DeletesAsWrites(Translation):
         return None
 
     def explain(self, violation: Violation, shown: Sequence[HistoryOperation]) -> Explanation:
-        return self._deleted_value_read(violation) or sentences.explain(violation, self._original)
+        deleted = explain_deleted_value(violation.core, self.operations, self.model.initial(), self._original)
+        return deleted or sentences.explain(violation, self._original)
 
     def _original(self, operation: HistoryOperation) -> HistoryOperation:
         return self.original_by_index[operation.index]
-
-    def _deleted_value_read(self, violation: Violation) -> Explanation | None:
-        """Explain a read of a value that was written once, after a delete had been acknowledged or seen."""
-        *earlier, late = sorted(violation.core, key=lambda operation: operation.began)
-        if late.f != "read" or not earlier:
-            return None
-        value, initial = canonical(late.result), self.model.initial()
-        writes = [operation for operation in self.operations if is_writer(operation)]
-        sources = [write for write in writes if written_value(write) == value]
-        witness = earlier[-1]
-        if value == initial or len(sources) != 1 or not precedes(witness, late):
-            return None
-        removals = [witness]
-        if witness.f == "read" and canonical(witness.result) == initial:
-            removals = [write for write in writes if written_value(write) == initial and not precedes(witness, write)]
-        removals = list(map(self._original, removals))
-        if not removals or any(removal.f != DELETE for removal in removals):
-            return None
-        named = {*map(self._original, (*sources, *violation.core)), removals[-1]}
-        evidence = sorted(named, key=lambda operation: operation.began)
-        sentence = format_finding("A read returned a value that had already been deleted.", *map(_describe, evidence))
-        return Explanation("stale read", sentence, tuple(evidence))
