@@ -1,4 +1,6 @@
 # Needs the program `etcd` (Debian package etcd-server).
+# `snapshot_count` says how often a member writes a snapshot. A member also keeps 5,000 older entries in memory, so a follower
+# that is less far behind receives a snapshot only if the leader has restarted since.
 description: >-
   etcd, a key-value store based on Raft. With `serializable: true`, reads use a replica's local copy and may be stale.
 client: etcd_client.py:Etcd

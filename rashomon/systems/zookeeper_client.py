@@ -14,11 +14,13 @@ from typing import Any
 from urllib.parse import quote
 
 from kazoo.client import KazooClient
-from kazoo.exceptions import BadVersionError, NodeExistsError, NoNodeError
+from kazoo.exceptions import BadVersionError, NodeExistsError, NoNodeError, RolledBackError
 
 PORT = 2181
 PORT_BY_REPLICA: dict[str, int] = {}
 """The replicas that do not listen on `PORT`, as in `{"n2": 2182}`."""
+DELETIONS = "/"
+"""The znode whose version counts the deletions. A key that is created again reuses its versions, so `confirm` checks both."""
 
 
 class ZooKeeper:
@@ -34,17 +36,24 @@ class ZooKeeper:
             return self.confirm(key)
         if self.options["sync"]:
             self.wait(self.zookeeper.sync_async(path(key)))
-        try:
-            return self.look(key)[0]
-        except NoNodeError:
-            return None
+        return self.look(key)[0]
 
     def write(self, key: str, value: Any) -> None:
-        self.store(key, json.dumps(value).encode())
+        data = json.dumps(value).encode()
+        while True:
+            with suppress(NoNodeError):
+                self.wait(self.zookeeper.set_async(path(key), data))
+                return
+            with suppress(NodeExistsError):
+                self.wait(self.zookeeper.create_async(path(key), data))
+                return
 
     def delete(self, key: str) -> None:
-        """Empty the key's znode. A new znode would count its versions from 0 again, which `cas` could not notice."""
-        self.store(key, b"")
+        transaction = self.zookeeper.transaction()
+        transaction.delete(path(key))
+        transaction.set_data(DELETIONS, b"")
+        with suppress(NoNodeError):
+            self.commit(transaction)
 
     def cas(self, key: str, old: Any, new: Any) -> bool:
         return bool(self.confirm(key, old, new) == old)
@@ -56,44 +65,42 @@ class ZooKeeper:
         self.zookeeper.stop()
         self.zookeeper.close()
 
-    def look(self, key: str) -> tuple[Any, int]:
-        """Return the key's value and version from the replica's local copy. An empty znode means that the key has no
-        value.
-        """
-        data, status = self.wait(self.zookeeper.get_async(path(key)))
-        return stored_value(data) if data else None, status.version
+    def look(self, key: str) -> tuple[Any, int | None]:
+        """Return the key's value and version from the replica's local copy. Both are None if the key has no znode."""
+        try:
+            data, status = self.wait(self.zookeeper.get_async(path(key)))
+        except NoNodeError:
+            return None, None
+        return stored_value(data), status.version
 
     def confirm(self, key: str, old: Any = None, new: Any = None) -> Any:
         """Return the key's value after a majority has confirmed that it is current. If the value equals `old` and `new`
         is given, atomically replace the value with `new`, and return the previous value.
         """
+        data = json.dumps(new).encode()
         while True:
-            try:
-                current, version = self.look(key)
-            except NoNodeError:
-                self.create(key)
-                continue
+            deletions = self.zookeeper.exists_async(DELETIONS)  # a session's requests are executed in order
+            current, version = self.look(key)
+            replaces = new is not None and current == old
             transaction = self.zookeeper.transaction()
-            if new is not None and current == old:
-                transaction.set_data(path(key), json.dumps(new).encode(), version)
+            if version is None:
+                transaction.create(path(key), data)  # fails if the znode exists by now
+                if not replaces:
+                    transaction.delete(path(key))
             else:
-                transaction.check(path(key), version)
-            (result,) = self.wait(transaction.commit_async())
-            if not isinstance(result, Exception):  # a transaction returns its errors instead of raising them
+                transaction.check(DELETIONS, self.wait(deletions).version)
+                if replaces:
+                    transaction.set_data(path(key), data, version)
+                else:
+                    transaction.check(path(key), version)
+            with suppress(BadVersionError, NodeExistsError, NoNodeError):
+                self.commit(transaction)
                 return current
-            if not isinstance(result, BadVersionError):
+
+    def commit(self, transaction: Any) -> None:
+        for result in self.wait(transaction.commit_async()):  # a transaction returns its errors instead of raising them
+            if isinstance(result, Exception) and not isinstance(result, RolledBackError):
                 raise result
-
-    def store(self, key: str, data: bytes) -> None:
-        try:
-            self.wait(self.zookeeper.set_async(path(key), data))
-        except NoNodeError:
-            self.create(key)
-            self.wait(self.zookeeper.set_async(path(key), data))
-
-    def create(self, key: str) -> None:
-        with suppress(NodeExistsError):
-            self.wait(self.zookeeper.create_async(path(key)))
 
     def wait(self, result: Any) -> Any:
         return result.get(timeout=self.timeout)

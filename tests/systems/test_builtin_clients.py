@@ -327,11 +327,14 @@ def test_etcd_needs_a_header_in_the_response_to_a_write(load: Any) -> None:
 
 
 def test_zookeeper_raises_the_error_that_a_transaction_returns(load: Any) -> None:
-    errors = dict.fromkeys(("BadVersionError", "NodeExistsError", "NoNodeError"), KeyError)
+    errors = dict.fromkeys(("BadVersionError", "NodeExistsError", "NoNodeError", "RolledBackError"), KeyError)
     library = {"kazoo": {}, "kazoo.client": {"KazooClient": None}, "kazoo.exceptions": errors}
     client = load("zookeeper_client", library).ZooKeeper()
-    transaction = SimpleNamespace(set_data=lambda *_: None, commit_async=lambda: [PermissionError()])
-    client.zookeeper = SimpleNamespace(transaction=lambda: transaction)
+    results = [KeyError("rolled back"), PermissionError()]
+    transaction = SimpleNamespace(check=lambda *_: None, set_data=lambda *_: None, commit_async=lambda: results)
+    client.zookeeper = SimpleNamespace(
+        transaction=lambda: transaction, exists_async=lambda _: SimpleNamespace(version=0)
+    )
     client.look = lambda key: (1, 0)
     client.wait = lambda result: result
     with pytest.raises(PermissionError):
