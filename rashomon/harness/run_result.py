@@ -159,10 +159,10 @@ class RunGuarantees:
     """The violations, the worst first."""
     missed: list[MissedTest] = field(default_factory=list)
     """An entry for each other combination of a guarantee and a kind of fault that the run had."""
-    doubts: dict[str, str] = field(default_factory=dict)
-    """The unmet rules that concern the system or its client, and therefore its other runs too, each with its facts."""
+    doubts: list[str] = field(default_factory=list)
+    """The names of the unmet rules that concern the system's client, and therefore its other runs too."""
     passed: dict[str, list[str]] = field(default_factory=dict)
-    """For each guarantee, the kinds of fault that met all rules except those about the choice of faults."""
+    """For each guarantee, the kinds of fault that met all rules except those about the schedule and the client."""
 
     def passed_kinds(self, guarantee: str) -> set[str]:
         """Return the kinds of fault under which the run is a conclusive repeat of a finding that it did not show."""

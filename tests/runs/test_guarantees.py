@@ -4,91 +4,27 @@ from __future__ import annotations
 
 import pytest
 
-from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
 from rashomon.harness.campaign.expectation import anomalies_of
 from rashomon.harness.checkers.result import Finding
-from rashomon.harness.checkers.run.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, WORKS_AGAIN, condition_event
 from rashomon.harness.checkers.run.final_reads import LAST_ROUND, REPEATING, STOPPED_WAITING
 from rashomon.harness.checkers.run.liveness import SILENT, observation
-from rashomon.harness.history.events import FINAL_READS
-from rashomon.harness.history.faults import find_injections
 from rashomon.harness.outcome import check_set_aside
-from rashomon.harness.report.consistency import tables_of_runs
-from rashomon.harness.runs.guarantees import GuaranteeEvidence
-from tests.support.specs import spec_of
-
-STEP_NS = 1_500_000_000
-WRITES, DELETES, RECOVERY, READS = "writes are kept", "deletes are kept", "replicas recover", "reads are current"
-
-
-class Run:
-    """A history in which one thing happens after the other, long enough apart that a healed fault has no aftereffect."""
-
-    def __init__(self, *checkers):
-        self.events = []
-        self.spec = spec_of(
-            replicas=3,
-            minimum_operations=1,
-            patient_final_reads=True,
-            verifies_recovery=True,
-            checks={"checkers": list(checkers or ["linearizable"])},
-        )
-
-    def add(self, event):
-        self.events.append({**event, "index": len(self.events), "time": len(self.events) * STEP_NS})
-
-    def send(self, f, key, value=None, result=None, replica="n1"):
-        event = {"process": len(self.events), "f": f, "key": key, "value": value, "replica": replica}
-        self.add({**event, "type": "invoke"})
-        self.add({**event, "type": "ok", "result": result})
-
-    def read(self, key, result, replica="n1"):
-        self.send("read", key, result=result, replica=replica)
-
-    def inject(self, fault, effective=True, description=""):
-        self._fault = {"process": "nemesis", "fault": fault, "number": len(self.events)}
-        self.add({**self._fault, "type": "invoke", "f": "inject"})
-        evidence = {"evidence": {"effective": effective}, "targets": ["n2"], "description": description}
-        self.add({**self._fault, **evidence, "type": "ok" if effective else "info", "f": "inject"})
-
-    def heal(self):
-        self.add({**self._fault, "type": "invoke", "f": "heal"})
-        self.add({**self._fault, "type": "ok", "f": "heal", "evidence": {"effective": True}})
-        self.add(observation("note", "time passes"))
-
-    def finish(self, values, *events, caught_up=None):
-        self.add(condition_event(WORKS_AGAIN, None))
-        self.add(observation("note", FINAL_READS))
-        for event in events:
-            self.add(event)
-        for key, value in values.items():
-            for replica in ("n1", "n2", "n3"):
-                self.read(key, value, replica)
-        self.add(condition_event(DATA_SEEN_AGAIN, None))
-        self.add(condition_event(CAUGHT_UP, None, caught_up))
-        self.checks = run_checkers(make_checkers(self.spec), self.events, check_options(self.spec))
-
-    def row(self, guarantee, is_sound=True, missed_stale_reads=False):
-        evidence = GuaranteeEvidence(self.spec, self.events, find_injections(self.events), missed_stale_reads)
-        (table,) = tables_of_runs([("store", evidence.summarize(self.checks, is_sound), "run")])
-        (row,) = [row for row in table.rows if row.guarantee == guarantee]
-        return {cell.faults: cell.text for cell in row.cells}
+from tests.support.staged_runs import DELETES, READS, RECOVERY, WRITES, Run, with_data
 
 
 def written_before(fault, *checkers, **injection):
-    run = Run(*checkers)
-    run.send("write", "a", 1)
-    run.read("a", 1)
+    run = with_data(*checkers)
     run.inject(fault, **injection)
     run.heal()
     return run
 
 
 def test_a_valid_run_earns_held_for_what_it_could_have_seen():
-    run = written_before("kill", description="n2, power fails")
+    run = written_before("kill", power="reached")
     run.read("a", 1)
     run.finish({"a": 1})
-    assert run.row(WRITES) == run.row(RECOVERY) == run.row(READS) == {"no fault": "held", "power loss": "held"}
+    assert run.row(WRITES) == run.row(READS) == {"no fault": "held", "power loss": "held"}
+    assert run.row(RECOVERY) == {"no fault": "unknown", "power loss": "not tested"}
     assert set(run.row(DELETES).values()) == {"not tested"}
     assert set(run.row(WRITES, is_sound=False).values()) == {"unknown"}
 
@@ -105,13 +41,17 @@ def test_a_fault_without_effect_tests_nothing():
     run.inject("kill")
     run.heal()
     run.finish({"a": 1})
-    assert run.row(WRITES) == {"no fault": "held", "crash": "held"}
+    assert run.row(WRITES) == {"no fault": "held", "pause": "not tested", "crash": "held"}
 
 
 def test_reads_that_never_reached_a_cut_off_replica_test_nothing():
-    run = written_before("partition")
-    run.read("a", 1)
-    run.finish({"a": 1})
+    run = with_data()
+    run.inject("partition")
+    run.send("write", "a", 2)
+    run.heal()
+    run.read("a", 2)
+    run.finish({"a": 2})
+    assert run.row(READS) == {"no fault": "held", "network": "held"}
     assert run.row(READS, missed_stale_reads=True) == {"no fault": "held", "network": "not tested"}
 
 
@@ -135,7 +75,8 @@ def stale_during_partition(*checkers):
     run.send("write", "b", 3)
     run.read("b", 2, "n2")
     run.heal()
-    run.inject("pause")
+    run.inject("pause", ["n2"])
+    run.send("write", "c", 4)
     run.heal()
     run.read("b", 3)
     return run
@@ -143,14 +84,15 @@ def stale_during_partition(*checkers):
 
 def test_a_stale_read_stands_only_under_its_fault_and_leaves_the_writes_held():
     run = stale_during_partition()
-    run.finish({"a": 1, "b": 3})
+    run.finish({"a": 1, "b": 3, "c": 4})
     assert run.row(READS) == {"no fault": "unknown", "network": "stale read", "pause": "unknown", "crash": "unknown"}
-    assert set(run.row(WRITES).values()) == set(run.row(RECOVERY).values()) == {"held"}
+    assert set(run.row(WRITES).values()) == {"held"}
+    assert run.row(RECOVERY)["network"] == run.row(RECOVERY)["pause"] == "held"
 
 
 def test_stale_reads_that_are_allowed_are_measured_for_each_fault():
     run = stale_during_partition("staleness")
-    run.finish({"a": 1, "b": 3})
+    run.finish({"a": 1, "b": 3, "c": 4})
     assert run.row(READS) == {"network": "up to 1.5 s stale"} | dict.fromkeys(
         ["no fault", "pause", "crash"], "none stale"
     )
@@ -158,7 +100,7 @@ def test_stale_reads_that_are_allowed_are_measured_for_each_fault():
 
 def test_a_stale_read_does_not_hide_damage_that_only_the_recovery_shows():
     run = stale_during_partition()
-    run.finish({"a": 1, "b": 3}, caught_up=Finding("conditions", "replica behind", "n2 never caught up."))
+    run.finish({"a": 1, "b": 3, "c": 4}, caught_up=Finding("conditions", "replica behind", "n2 never caught up."))
     assert anomalies_of(run.checks) == ["stale read", "replica behind"]
 
 
@@ -176,8 +118,11 @@ WAIT = [observation(REPEATING, ""), observation(LAST_ROUND, "")]
     [(WAIT, "lost write", "lost write"), ([*WAIT, observation(STOPPED_WAITING, "")], "missing write", "missing")],
 )
 def test_data_is_lost_only_after_the_full_wait(events, anomaly, cell):
-    run = written_before("kill")
-    run.finish({"a": None}, *events)
+    run = with_data()
+    run.inject("kill", ["n2"])
+    run.send("write", "b", 2)
+    run.heal()
+    run.finish({"a": None, "b": 2}, *events)
     assert anomalies_of(run.checks) == [anomaly]
     assert ("lost" in run.checks[0].findings[0].sentence + run.checks[0].gone) == (anomaly == "lost write")
     assert run.row(WRITES)["crash"] == cell

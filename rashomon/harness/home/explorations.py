@@ -22,7 +22,7 @@ from rashomon.harness.explore.real.resume import STATE
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.selftest import table as selftest
 from rashomon.harness.files import is_locked
-from rashomon.harness.home.entry import ExploredCase, ResultEntry, start_time
+from rashomon.harness.home.entry import ExploredCase, ListedFinding, ResultEntry, start_time
 from rashomon.harness.report.consistency import ConsistencyTable
 from rashomon.harness.report.parse_results import VERDICTS
 from rashomon.harness.report.text import as_dictionaries, as_integer, as_number, format_seconds, plain_text
@@ -94,7 +94,24 @@ def _read_real(file: Path, path: str) -> ResultEntry:
     verdict = worst(_verdict(case.status) for case in cases) if cases else "unknown"
     entry = ResultEntry(path, start_time(file.parent), verdict, _headline(cases, len(state.runs)))
     entry = replace(entry, cluster="real replicas", seed=str(state.seed), consistency=tuple(filter(None, tables)))
-    return _with_cases(entry, cases, state.seconds)
+    return _with_cases(replace(entry, findings=_listed_findings(state)), cases, state.seconds)
+
+
+def _listed_findings(state: SearchState) -> tuple[ListedFinding, ...]:
+    finding_by_label = {f"finding {number + 1}": state.findings[number] for number in state.worst_first()}
+    for earlier in filter(lambda earlier: earlier.is_pending, state.earlier_findings):
+        finding_by_label[f"earlier finding {earlier.number + 1}"] = earlier.finding
+    case_by_folder = {run.folder: run.case for run in state.runs}
+    return tuple(
+        ListedFinding(
+            label=label,
+            anomalies=plain_text(", ".join(finding.anomalies)),
+            sentence=first_line(plain_text(finding.sentence)),
+            case=plain_text(without_seed(case_by_folder.get(finding.folder, ""))),
+            run="".join(_directory_names([finding.folder])),
+        )
+        for label, finding in finding_by_label.items()
+    )
 
 
 def _real_case(state: SearchState, subject: int) -> ExploredCase:

@@ -4,11 +4,12 @@
     writes are kept     held       finding 1   held    held    finding 2
     reads are current   held       finding 3   held    held    not tested
 
-The table only adds up the `RunGuarantees` of runs, and never changes a verdict.
+The table only adds up the `RunGuarantees` of runs, and never changes a verdict. `held_rules.py` says what earns a cell.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from typing import Any, Literal, NamedTuple
@@ -20,12 +21,15 @@ from rashomon.harness.checkers.guarantees import (
     severity_rank,
 )
 from rashomon.harness.report.fault_kinds import NO_FAULT, in_order
-from rashomon.harness.run_result import Damage, GuaranteeTest, RunGuarantees
-from rashomon.harness.text import join_names
+from rashomon.harness.report.held_rules import RULE_BY_NAME, RULES
+from rashomon.harness.run_result import Damage, GuaranteeTest, MissedTest, RunGuarantees
+from rashomon.harness.text import counted, join_names
 
 CellState = Literal["violated", "missing", "silent", "measured", "held", "unknown", "not tested"]
 _MISSING = "missing"
-_OUTCOMES_BY_WEIGHT = ("unknown", "held", "measured", "silent")
+_NO_SUCH_FAULT = "No run has had such a fault. Add one to `faults`, or let a search run longer."
+_EARLIER_RULES = "recorded by version 0.4.0, whose rules were weaker"
+_NO_REASON = "Version 0.4.0 recorded no reason. Run again."
 
 
 @dataclass(frozen=True)
@@ -41,6 +45,10 @@ class Cell:
     faults: str
     state: CellState
     evidence: tuple[CellEntry, ...]
+    reason: str = field(default="", kw_only=True)
+    """With `unknown` and `not tested`, why the cell has that state, and what to change."""
+    rests_on: str = field(default="", kw_only=True)
+    """With `held`, the runs and the evidence."""
 
     @property
     def text(self) -> str:
@@ -53,6 +61,15 @@ class GuaranteeRow:
     cells: tuple[Cell, ...]
 
 
+class CellReason(NamedTuple):
+    state: CellState
+    cells: str
+    text: str
+
+    def __str__(self) -> str:
+        return f"{self.state}: {self.cells}. {self.text}"
+
+
 @dataclass(frozen=True)
 class ConsistencyTable:
     system: str
@@ -61,6 +78,28 @@ class ConsistencyTable:
     @property
     def columns(self) -> list[str]:
         return [cell.faults for row in self.rows[:1] for cell in row.cells]
+
+    @property
+    def reasons(self) -> list[CellReason]:
+        """An entry for each reason why cells are `unknown` or `not tested`."""
+        kinds_by_reason: dict[tuple[CellState, str], dict[str, list[str]]] = {}
+        for row in self.rows:
+            for cell in filter(lambda cell: cell.reason, row.cells):
+                kinds_by_guarantee = kinds_by_reason.setdefault((cell.state, cell.reason), {})
+                kinds_by_guarantee.setdefault(row.guarantee, []).append(cell.faults)
+        reasons = [CellReason(state, self._name(cells), text) for (state, text), cells in kinds_by_reason.items()]
+        return sorted(reasons, key=lambda reason: reason.state != "unknown")
+
+    def _name(self, kinds_by_guarantee: Mapping[str, Sequence[str]]) -> str:
+        """Name a set of cells, as in `"replicas recover" under pause and crash`."""
+        guarantees_by_kinds: dict[tuple[str, ...], list[str]] = {}
+        for guarantee, kinds in kinds_by_guarantee.items():
+            guarantees_by_kinds.setdefault(tuple(kinds), []).append(f'"{guarantee}"')
+        parts = []
+        for kinds, guarantees in guarantees_by_kinds.items():
+            rows = "all guarantees" if len(guarantees) == len(self.rows) else join_names(guarantees)
+            parts.append(rows if len(kinds) == len(self.columns) else f"{rows} under {join_names(kinds)}")
+        return "; ".join(parts)
 
 
 class _Sighting(NamedTuple):
@@ -76,8 +115,13 @@ class TableBuilder:
     system: str
     columns: set[str] = field(default_factory=set)
     """The kinds of fault that get a column even if no run has tested them."""
+    reason_by_excluded_kind: Mapping[str, str] = field(default_factory=dict)
+    """Why no run will have such a fault, and what to change."""
     _guarantees: set[str] = field(default_factory=set)
-    _best_by_cell: dict[tuple[str, str], tuple[GuaranteeTest, str]] = field(default_factory=dict)
+    _best_by_cell: dict[tuple[str, str], tuple[GuaranteeTest | MissedTest, str]] = field(default_factory=dict)
+    _held_runs_by_cell: Counter[tuple[str, str]] = field(default_factory=Counter)
+    _doubts: set[str] = field(default_factory=set)
+    _injected_kinds: set[str] = field(default_factory=set)
     _run_by_sighting: dict[_Sighting, str] = field(default_factory=dict)
 
     def add_run(self, guarantees: RunGuarantees, run: str) -> None:
@@ -90,11 +134,16 @@ class TableBuilder:
     def add_tests(self, guarantees: RunGuarantees, run: str) -> None:
         """Add everything about a run except its confirmed damage."""
         self._guarantees.update(guarantees.names)
-        for test in guarantees.tests:
+        self._doubts.update(guarantees.doubts)
+        tests: list[GuaranteeTest | MissedTest] = [*guarantees.tests, *guarantees.missed]
+        for test in tests:
+            cell = (test.guarantee, test.faults)
             self.columns.add(test.faults)
-            best = self._best_by_cell.get((test.guarantee, test.faults))
-            if best is None or _weight(test) > _weight(best[0]):
-                self._best_by_cell[test.guarantee, test.faults] = test, run
+            self._injected_kinds.add(test.faults)
+            if isinstance(test, GuaranteeTest) and test.outcome == "held" and test.detail:
+                self._held_runs_by_cell[cell] += 1
+            if cell not in self._best_by_cell or _weight(test) > _weight(self._best_by_cell[cell][0]):
+                self._best_by_cell[cell] = test, run
         for damage in guarantees.damage:
             if not damage.is_confirmed:
                 self.add_finding(_MISSING, damage, run)
@@ -141,20 +190,53 @@ class TableBuilder:
         if missing is not None:
             return Cell(kind, "missing", (CellEntry(_MISSING, missing),))
         if (best := self._best_by_cell.get((guarantee, kind))) is None:
-            return Cell(kind, "not tested", (CellEntry("not tested"),))
-        test, run = best
-        return Cell(kind, test.outcome, (CellEntry(_describe(test), run),))
+            return _open_cell(kind, "not tested", self._why_no_test(kind))
+        return self._cell_of_test(*best)
+
+    def _why_no_test(self, kind: str) -> str:
+        if kind in self._injected_kinds:
+            return "No run with such a fault has checked this guarantee. Add a case, or let a search run longer."
+        return self.reason_by_excluded_kind.get(kind, _NO_SUCH_FAULT)
+
+    def _cell_of_test(self, test: GuaranteeTest | MissedTest, run: str) -> Cell:
+        kind = test.faults
+        if isinstance(test, MissedTest):
+            return _open_cell(kind, "not tested", _explain(test.reason))
+        if test.outcome == "unknown":
+            return _open_cell(kind, "unknown", _explain(test.reason, test.detail), run)
+        if test.outcome != "held":
+            return Cell(kind, test.outcome, (CellEntry(_describe(test), run),))
+        for rule in RULES:
+            if rule.name in self._doubts and rule.applies_to(test.guarantee, kind):
+                return _open_cell(kind, "unknown", rule.explain(), run)
+        others = self._held_runs_by_cell[test.guarantee, kind] - 1
+        more = f"; {counted(others, 'more run')}" if others > 0 else ""
+        return Cell(kind, "held", (CellEntry("held", run),), rests_on=f"{test.detail or _EARLIER_RULES}{more}")
 
 
-def _weight(test: GuaranteeTest) -> tuple[int, float]:
-    return _OUTCOMES_BY_WEIGHT.index(test.outcome), test.stale_ms
+def _open_cell(kind: str, state: CellState, reason: str, run: str = "") -> Cell:
+    return Cell(kind, state, (CellEntry(state, run),), reason=reason)
+
+
+def _explain(rule: str, detail: str = "") -> str:
+    return RULE_BY_NAME[rule].explain(detail) if rule in RULE_BY_NAME else _NO_REASON
+
+
+def _weight(test: GuaranteeTest | MissedTest) -> tuple[int, float]:
+    """Return a sort key under which the result that decides a cell comes last.
+
+    A `held` of version 0.4.0, which has no `detail`, yields to anything that a newer run says about its cell.
+    """
+    if isinstance(test, MissedTest) or test.outcome == "unknown":
+        return (2, RULES.index(RULE_BY_NAME[test.reason])) if test.reason in RULE_BY_NAME else (0, 0)
+    if test.outcome == "held":
+        return (3 if test.detail else 1), 0
+    return (4 if test.outcome == "measured" else 5), test.stale_ms
 
 
 def _describe(test: GuaranteeTest) -> str:
     if test.outcome == "silent":
         return f"{join_names(test.replicas)} never served again"
-    if test.outcome != "measured":
-        return test.outcome
     if not test.stale_ms:
         return "none stale"
     amount = f"{test.stale_ms / 1000:.1f} s" if test.stale_ms >= 1000 else f"{max(1, round(test.stale_ms))} ms"

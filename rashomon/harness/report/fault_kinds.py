@@ -37,8 +37,12 @@ def kind_of_fault(fault: str, loses_power: bool) -> str:
     return traits.category if traits.category is not None and traits.category in FAULT_KINDS else _OTHER
 
 
+def kind_of_injection(injection: RecordedInjection) -> str:
+    return kind_of_fault(injection.fault, injection.is_power_loss)
+
+
 def kinds_of_injections(injections: Iterable[RecordedInjection]) -> list[str]:
-    return in_order(kind_of_fault(injection.fault, injection.is_power_loss) for injection in injections)
+    return in_order(map(kind_of_injection, injections))
 
 
 def planned_kinds(spec: RunSpec) -> list[str]:

@@ -68,6 +68,8 @@ class JobSummary:
             lines = ([row.guarantee, *(cell.text for cell in row.cells)] for row in table.rows)
             headings = [literal(table.system), *table.columns]
             blocks.append(markdown_table(headings, ([*map(literal, line)] for line in lines)))
+            if table.reasons:
+                blocks.append("\n".join(f"- {literal(str(reason))}" for reason in table.reasons))
         if notes := self.notes[:limit]:
             blocks.append("\n".join(f"- {literal(note)}" for note in notes))
         for section in sorted(self.sections, key=lambda section: section.as_expected)[:limit]:

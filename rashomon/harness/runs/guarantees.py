@@ -1,19 +1,16 @@
 """Derives from a checked run which guarantees held under which faults. It only interprets the results of the checkers.
 
-A guarantee has held under a kind of fault if all of these are true:
-
-- The run was complete, and no checker was undecided.
-- The effect of such a fault was measured, and the clients had done something that the fault could have damaged.
-- No finding violates the guarantee, or could have hidden such a violation from the checker.
+A guarantee has held under a kind of fault if one such fault meets all rules of `rashomon.harness.report.held_rules`.
+`exposure.py` evaluates the rules about a fault, and this module those about the whole run.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterator, Mapping, Sequence, Set
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
 from functools import cached_property
+from typing import Literal, NamedTuple
 
 from rashomon.harness.campaign.checks import check_options, checker_names
 from rashomon.harness.campaign.stale_reads import looks_for_stale_reads
@@ -32,25 +29,47 @@ from rashomon.harness.checkers.guarantees import (
 from rashomon.harness.checkers.models.traits import traits_of
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.assertions import Assertions
-from rashomon.harness.checkers.run.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, WORKS_AGAIN, recorded_conditions
+from rashomon.harness.checkers.run.client_errors import HABITS, ClientErrors
+from rashomon.harness.checkers.run.client_observations import (
+    CONTACTED_REPLICAS,
+    FOUND_APART,
+    REPEATED_READS,
+    SHARED_STATE,
+)
+from rashomon.harness.checkers.run.conditions import (
+    CAUGHT_UP,
+    DATA_SEEN_AGAIN,
+    WORKS_AGAIN,
+    causes_first,
+    recorded_conditions,
+)
 from rashomon.harness.checkers.run.final_reads import STOPPED_WAITING
 from rashomon.harness.checkers.run.invariants import ReportedViolations
 from rashomon.harness.checkers.run.liveness import Liveness
 from rashomon.harness.checkers.run.missing_updates import ReplicaGap, find_missing_updates
+from rashomon.harness.checkers.run.operation_evidence import has_declarations
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.checkers.staleness import Staleness
-from rashomon.harness.history.events import FINAL_READS, HARNESS, BadHistory, Event
+from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.history.functions import DELETE, OVERWRITES
-from rashomon.harness.history.operations import TRANSACTION
-from rashomon.harness.report.fault_kinds import NETWORK, NO_FAULT, PAUSE, faults_behind, kinds_of_injections
-from rashomon.harness.run_result import GuaranteeTest, RunGuarantees
+from rashomon.harness.history.functions import DELETE
+from rashomon.harness.report import held_rules as rules
+from rashomon.harness.report.fault_kinds import (
+    NO_FAULT,
+    faults_behind,
+    kind_of_injection,
+    kinds_of_injections,
+)
+from rashomon.harness.report.held_rules import RULES, HeldRule
+from rashomon.harness.run_result import GuaranteeTest, MissedTest, RunGuarantees
+from rashomon.harness.runs.activity import ActivityReader
 from rashomon.harness.runs.damage import find_damage, violated_guarantees
+from rashomon.harness.runs.exposure import Exposure
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.text import join_names, shorten
 from rashomon.harness.workloads import WORKLOADS
-from rashomon.harness.workloads.workload import keys_of, operation_of, written_keys
-from rashomon.node.machine import Operation
 
 _GUARANTEE_BY_CHECKER = {
     ReportedViolations.name: INVARIANTS_HOLD,
@@ -60,6 +79,13 @@ _GUARANTEE_BY_CHECKER = {
 _SEEN_BY_FINAL_READS = (WRITES_KEPT, DELETES_KEPT)
 _SEEN_IN_ORDER = (RESULTS_CORRECT, TRANSACTIONS_ISOLATED, READS_CURRENT)
 """The guarantees whose violations can hide behind any other anomaly of the same key."""
+_RULE_BY_HABIT = {
+    CONTACTED_REPLICAS: rules.OWN_REPLICA,
+    REPEATED_READS: rules.PLAIN_READS,
+    FOUND_APART: rules.PLAIN_READS,
+    SHARED_STATE: rules.NO_CLIENT_STATE,
+}
+_MAX_DETAIL_LENGTH = 300
 
 
 def has_guarantees(spec: RunSpec) -> bool:
@@ -68,74 +94,19 @@ def has_guarantees(spec: RunSpec) -> bool:
     return is_planned and spec.verifies_recovery and bool(WORKLOADS[spec.workload.name].model)
 
 
-@dataclass
-class _Activity:
-    """The times at which operations succeeded, in nanoseconds."""
+class _Attempt(NamedTuple):
+    """A fault, and the rules of one cell that it does not meet, in their order and with their facts."""
 
-    first_write: float = math.inf
-    first_lasting_write: float = math.inf
-    """The earliest write that was never overwritten, and that the final reads have read. Any other can be lost unnoticed."""
-    first_lasting_delete: float = math.inf
-    """Likewise for the deletes of written keys."""
-    first_read: float = math.inf
-    """The first read after a write."""
-    last_read: float = -math.inf
-    last_success_by_replica: dict[str | None, int] = field(default_factory=dict)
-    harness_events: list[Event] = field(default_factory=list)
+    fault: RecordedInjection | None
+    unmet: dict[HeldRule, str]
 
+    @property
+    def progress(self) -> int:
+        return RULES.index(next(iter(self.unmet))) if self.unmet else len(RULES)
 
-def _read_activity(spec: RunSpec, history: Sequence[Event], may_be_stale: bool) -> _Activity:
-    """With `may_be_stale`, a delete counts only if its replica had served the value, because it may lose otherwise."""
-    is_read = WORKLOADS[spec.workload.name].is_read
-    activity = _Activity()
-    written_at_by_key: dict[str, int] = {}
-    deleted_at_by_key: dict[str, int] = {}
-    served: set[tuple[str, str | None]] = set()
-    finally_read: set[str] = set()
-    is_final = False
-    for event in history:
-        if event.get("process") == HARNESS:
-            activity.harness_events.append(event)
-            is_final = is_final or event.get("value") == FINAL_READS
-        if event.get("type") not in ("ok", "info") or "key" not in event:
-            continue
-        operation = operation_of(event)
-        time = event["time"]
-        has_succeeded = event["type"] == "ok"
-        if has_succeeded:
-            activity.last_success_by_replica[event.get("replica")] = time
-        if is_final:
-            finally_read.update(keys_of(operation) if has_succeeded else ())
-        elif is_read(operation):
-            if may_be_stale and event.get("result") is not None:
-                served.add((operation["key"], event.get("replica")))
-            if has_succeeded and activity.first_write < time:
-                activity.first_read = min(activity.first_read, time)
-                activity.last_read = time
-        elif operation["f"] == DELETE:
-            is_binding = not may_be_stale or (operation["key"], event.get("replica")) in served
-            if written_at_by_key.pop(operation["key"], None) is not None and has_succeeded and is_binding:
-                deleted_at_by_key[operation["key"]] = time
-        elif event.get("result") is not False:
-            for key in _overwritten_keys(operation):
-                written_at_by_key.pop(key, None)
-                deleted_at_by_key.pop(key, None)
-            for key in written_keys(operation) if has_succeeded else ():
-                written_at_by_key.setdefault(key, time)
-                activity.first_write = min(activity.first_write, time)
-    activity.first_lasting_write = _earliest(written_at_by_key, finally_read)
-    activity.first_lasting_delete = _earliest(deleted_at_by_key, finally_read)
-    return activity
-
-
-def _overwritten_keys(change: Operation) -> list[str]:
-    if change["f"] == TRANSACTION:
-        return [key for f, key, _ in change["value"] if f == "w"]
-    return [change["key"]] if change["f"] in OVERWRITES else []
-
-
-def _earliest(time_by_key: Mapping[str, int], keys: Set[str]) -> float:
-    return min((time for key, time in time_by_key.items() if key in keys), default=math.inf)
+    @property
+    def is_conclusive_repeat(self) -> bool:
+        return all(rule.scope != "run" for rule in self.unmet)
 
 
 class GuaranteeEvidence:
@@ -148,35 +119,74 @@ class GuaranteeEvidence:
         self._spec = spec
         self._history = history
         self._injections = injections
-        self._missed_stale_reads = missed_stale_reads
         self._workload = WORKLOADS[spec.workload.name]
         self._model = check_options(spec).model
+        self._system = make_system(spec.system.name, spec.system.options, spec.machine)
         self._promises_current_reads = looks_for_stale_reads(spec)
-        self._activity = _read_activity(spec, history, may_be_stale=not self._promises_current_reads)
+        self._activity = ActivityReader(self._workload, may_be_stale=not self._promises_current_reads).read(history)
+        self._exposure = Exposure(spec, self._system, self._activity, injections, missed_stale_reads)
         self._conditions = recorded_conditions(self._activity.harness_events)
         self._has_stopped_waiting = any(event.get("f") == STOPPED_WAITING for event in self._activity.harness_events)
 
     def summarize(self, checks: Sequence[CheckResult], is_sound: bool) -> RunGuarantees:
         """Return what the run has shown. `is_sound` is false if it was interrupted, or its client failed its check."""
-        names = list(self._names())
-        is_decided = is_sound and not self._has_stopped_waiting and all(map(_is_decided, checks))
-        violated = violated_guarantees(self._spec, checks)
-        silent = next(
-            (check.statistics.get("silent_replicas") for check in checks if check.checker == Liveness.name), ()
+        doubts = self._doubts_about_client(checks)
+        summary = RunGuarantees(
+            names=list(self._names()),
+            damage=find_damage(self._spec, checks, self._injections, self._has_stopped_waiting),
+            doubts=[rule.name for rule in doubts],
         )
-        tests: list[GuaranteeTest] = []
-        for name in names:
-            kinds = self._tested_kinds(name)
+        unmet_by_run = dict.fromkeys(doubts, "") | self._unmet_by_run(checks, is_sound)
+        violated = violated_guarantees(self._spec, checks)
+        silent = _statistic(checks, Liveness.name, "silent_replicas")
+        for name in summary.names:
+            is_measured = name == READS_CURRENT and not self._promises_current_reads and name not in violated
+            unmet = dict(unmet_by_run)
+            if not (is_measured or self._has_held(name, violated)):
+                unmet[rules.NOT_HIDDEN] = ""
+            known = self._measured_staleness() if is_measured else {}
             if name == REPLICAS_RECOVER and silent:
-                tests += self._tests_of_silence(kinds, silent)
-            elif name == READS_CURRENT and not self._promises_current_reads and name not in violated:
-                tests += self._measurements(kinds, is_decided)
-            elif is_decided and self._has_held(name, violated):
-                tests += [GuaranteeTest(guarantee=name, faults=kind, outcome="held") for kind in kinds]
-            else:
-                tests += [GuaranteeTest(guarantee=name, faults=kind) for kind in kinds]
-        damage = find_damage(self._spec, checks, self._injections, self._has_stopped_waiting)
-        return RunGuarantees(names=names, tests=tests, damage=damage)
+                unmet[rules.NOT_HIDDEN] = f"{join_names(silent)} never served again"
+                known = self._tests_of_silence(silent)
+            for kind in self._faults_by_kind:
+                self._add_cell(summary, name, kind, unmet, "measured" if is_measured else "held", known.get(kind))
+        return summary
+
+    def _add_cell(
+        self,
+        summary: RunGuarantees,
+        guarantee: str,
+        kind: str,
+        unmet_by_run: Mapping[HeldRule, str],
+        success: Literal["held", "measured"],
+        observed: GuaranteeTest | None,
+    ) -> None:
+        """Add what the run says about one cell. `observed` is a result that stands even if a rule is not met."""
+        applicable = [rule for rule in RULES if rule.applies_to(guarantee, kind)]
+        attempts = []
+        for fault, unmet_by_fault in self._faults_by_kind[kind]:
+            unmet = {**unmet_by_run, **unmet_by_fault}
+            attempts.append(_Attempt(fault, {rule: unmet[rule] for rule in applicable if rule in unmet}))
+        if any(attempt.is_conclusive_repeat for attempt in attempts):
+            summary.passed.setdefault(guarantee, []).append(kind)
+        fault, unmet = max(attempts, key=lambda attempt: attempt.progress)
+        if observed is not None:
+            summary.tests.append(observed)
+        elif not unmet:
+            detail = self._exposure.describe(guarantee, fault)
+            summary.tests.append(GuaranteeTest(guarantee=guarantee, faults=kind, outcome=success, detail=detail))
+        elif (rule := next(iter(unmet))).state == "unknown":
+            summary.tests.append(GuaranteeTest(guarantee=guarantee, faults=kind, reason=rule.name, detail=unmet[rule]))
+        else:
+            summary.missed.append(MissedTest(guarantee=guarantee, faults=kind, reason=rule.name))
+
+    @cached_property
+    def _faults_by_kind(self) -> dict[str, list[_Attempt]]:
+        """The faults of each kind, with all rules that they do not meet. The fault None is the time before the first."""
+        attempts_by_kind: dict[str, list[_Attempt]] = {kind: [] for kind in kinds_of_injections(self._injections)}
+        for fault in self._injections:
+            attempts_by_kind[kind_of_injection(fault)].append(_Attempt(fault, self._exposure.unmet_rules(fault)))
+        return {NO_FAULT: [_Attempt(None, self._exposure.unmet_rules(None))], **attempts_by_kind}
 
     def _names(self) -> Iterator[str]:
         checkers = checker_names(self._spec)
@@ -196,35 +206,29 @@ class GuaranteeEvidence:
 
     # ---- whether the run could have seen a violation
 
-    def _tested_kinds(self, guarantee: str) -> list[str]:
-        """Return the kinds of fault under which the run could have seen a violation of the guarantee."""
-        activity = self._activity
-        exposed_since = {
-            WRITES_KEPT: activity.first_lasting_write,
-            DELETES_KEPT: activity.first_lasting_delete,
-        }.get(guarantee, activity.first_write)
-        faults = [
-            fault
-            for fault in self._injections
-            if fault.proof == "verified" and exposed_since < (fault.healing_at or math.inf)
-        ]
-        if guarantee in _SEEN_BY_FINAL_READS and not self._looks_for_losses:
-            return []
-        if guarantee == READS_CURRENT:
-            exposed_since = activity.first_read
-            faults = [fault for fault in faults if fault.began < activity.last_read]
-        kinds = kinds_of_injections(faults)
-        if guarantee == READS_CURRENT and self._missed_stale_reads:
-            kinds = [kind for kind in kinds if kind not in (NETWORK, PAUSE)]
-        first_fault = min((fault.begun_at for fault in self._injections), default=math.inf)
-        return [NO_FAULT, *kinds] if exposed_since < first_fault else kinds
+    def _doubts_about_client(self, checks: Sequence[CheckResult]) -> list[HeldRule]:
+        habits = _statistic(checks, ClientErrors.name, HABITS)
+        client = self._system.client_interface
+        if client is not None and client.chooses_server:
+            habits.append(CONTACTED_REPLICAS)
+        return list(dict.fromkeys(_RULE_BY_HABIT[habit] for habit in habits))
 
-    @cached_property
-    def _looks_for_losses(self) -> bool:
-        """False if a replica may lack a write forever, and no checker requires reads to see it."""
-        spec = self._spec
-        system = make_system(spec.system.name, spec.system.options, spec.machine)
-        return self._promises_current_reads or system.stale_seconds(spec.system.options) < math.inf
+    def _unmet_by_run(self, checks: Sequence[CheckResult], is_sound: bool) -> dict[HeldRule, str]:
+        unmet = {}
+        if not self._promises_current_reads and self._system.stale_seconds(self._spec.system.options) == math.inf:
+            unmet[rules.COMPARED_REPLICAS] = ""
+        if self._model is not None and not has_declarations(self._model):
+            unmet[rules.DECLARED_MODEL] = ""
+        undecided = sorted((check for check in checks if not _is_decided(check)), key=causes_first)
+        if not is_sound:
+            unmet[rules.DECIDED] = "the run was interrupted, or the client failed its check"
+        elif self._has_stopped_waiting:
+            unmet[rules.DECIDED] = "the run did not wait for missing data"
+        elif undecided:
+            check = undecided[0]
+            doubt = check.sentence if check.verdict == "unknown" else "some keys were not checked"
+            unmet[rules.DECIDED] = shorten(first_line(doubt), _MAX_DETAIL_LENGTH)
+        return unmet
 
     # ---- whether it saw none
 
@@ -268,12 +272,12 @@ class GuaranteeEvidence:
 
     # ---- outcomes that are no violations
 
-    def _tests_of_silence(self, kinds: Sequence[str], silent: Sequence[str]) -> Iterator[GuaranteeTest]:
+    def _tests_of_silence(self, silent: Sequence[str]) -> dict[str, GuaranteeTest]:
         suspects = kinds_of_injections(fault for replica in silent for fault in self._faults_at_silence(replica))
-        suspects = suspects or [NO_FAULT]
-        for kind in suspects:
-            yield GuaranteeTest(guarantee=REPLICAS_RECOVER, faults=kind, outcome="silent", replicas=list(silent))
-        yield from (GuaranteeTest(guarantee=REPLICAS_RECOVER, faults=kind) for kind in kinds if kind not in suspects)
+        return {
+            kind: GuaranteeTest(guarantee=REPLICAS_RECOVER, faults=kind, outcome="silent", replicas=list(silent))
+            for kind in suspects or [NO_FAULT]
+        }
 
     def _faults_at_silence(self, replica: str) -> list[RecordedInjection]:
         """Return the first fault after which a replica served nothing, preferably one that hit it."""
@@ -282,22 +286,22 @@ class GuaranteeEvidence:
         later = [fault for fault in possible if (fault.ended or math.inf) >= last_ns] or possible[-1:]
         return ([fault for fault in later if replica in fault.replicas] or later)[:1]
 
-    def _measurements(self, kinds: Sequence[str], is_decided: bool) -> Iterator[GuaranteeTest]:
-        for kind in kinds:
-            test = GuaranteeTest(guarantee=READS_CURRENT, faults=kind)
-            stale_ms = self._stale_ms_by_kind.get(kind, 0.0)
-            yield replace(test, outcome="measured", stale_ms=round(stale_ms, 3)) if stale_ms or is_decided else test
-
-    @cached_property
-    def _stale_ms_by_kind(self) -> dict[str, float]:
-        """The staleness of the worst read under each kind of fault."""
+    def _measured_staleness(self) -> dict[str, GuaranteeTest]:
+        """Return the staleness of the worst read under each kind of fault that had a stale read."""
         stale_ms_by_kind: dict[str, float] = {}
         checker = Staleness()
         run_checker(checker, self._history, check_options(self._spec))
         for overwritten_ns, read_ns in checker.stale_periods:
             for kind in kinds_of_injections(faults_behind(self._injections, overwritten_ns, read_ns)) or [NO_FAULT]:
                 stale_ms_by_kind[kind] = max(stale_ms_by_kind.get(kind, 0.0), (read_ns - overwritten_ns) / 1e6)
-        return stale_ms_by_kind
+        return {
+            kind: GuaranteeTest(guarantee=READS_CURRENT, faults=kind, outcome="measured", stale_ms=round(stale_ms, 3))
+            for kind, stale_ms in stale_ms_by_kind.items()
+        }
+
+
+def _statistic(checks: Sequence[CheckResult], checker: str, name: str) -> list[str]:
+    return [item for check in checks if check.checker == checker for item in check.statistics.get(name, ())]
 
 
 def _is_decided(check: CheckResult) -> bool:

@@ -24,7 +24,7 @@ If the clients were overloaded, some operations were never sent, and the others 
 the statistic `overload`, and the findings that rest on missing or late responses are withdrawn.
 
 The following observations do not affect the verdict. They are reported in the statistic `note`, sometimes with a hint
-in the statistic `question`:
+in the statistic `question`. The statistic `habits` lists those that keep a cell of the consistency report from being `held`.
 
 - Operations succeeded although their replica was unreachable or received too few requests. Another replica must have
   responded, which is normal for clients that follow the leader.
@@ -72,6 +72,8 @@ from rashomon.harness.text import counted
 
 OVERLOAD = "overload"
 """The statistic that says how the clients were overloaded."""
+HABITS = "habits"
+"""The statistic that lists the observations of `client_observations` which limit what the run could have seen."""
 _MAX_OVERRUNS = 4
 """The number of operations that may overrun their timeout without a warning, since a busy machine can cause a few."""
 _MAX_OPERATIONS_PER_REQUEST = 2
@@ -164,9 +166,17 @@ class ClientErrors(Checker):
                 "`faults: none`"
             )
             return CheckResult(self.name, "unknown", sentence)
+        return self._note_habits(history, options, elsewhere)
+
+    def _note_habits(self, history: Sequence[Event], options: CheckOptions, elsewhere: Counter[str]) -> CheckResult:
         valid = CheckResult(self.name, "valid", "no client bug was observed while no fault was active")
         seen = {event["f"]: event for event in history if event.get("process") == HARNESS and "f" in event}
         notes = [*_describe_ignored(_successes_without_request(history), elsewhere)]
+        habits = {CONTACTED_REPLICAS, REPEATED_READS, FOUND_APART, SHARED_STATE}.intersection(seen)
+        if notes:
+            habits.add(CONTACTED_REPLICAS)
+        if habits:
+            valid.statistics[HABITS] = sorted(habits)
         if (contacted := seen.get(CONTACTED_REPLICAS)) and (len(contacted["replicas"]) > 1 or not notes):
             notes = [
                 f"{contacted['value']}, which hides values that are missing on {contacted['meant_for']}. Unless the client is "

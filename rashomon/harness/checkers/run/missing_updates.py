@@ -15,6 +15,7 @@ from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.traits import load_part, traits_of
 from rashomon.harness.checkers.run.final_reads import final_reads_begin
 from rashomon.harness.checkers.run.lost_operations import FinishedKey, LossRule
+from rashomon.harness.checkers.run.reversals import find_reversal
 from rashomon.harness.checkers.written_values import NO_VALUE, written_value
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.functions import DELETE, READS
@@ -31,6 +32,8 @@ class ReplicaGap(NamedTuple):
     """A final read that shows the write on another replica, or None if no replica has it."""
     earlier: Sequence[HistoryOperation] = ()
     """The operations which show that the value in `read` is older than `write`, if the finding depends on them."""
+    served: HistoryOperation | None = None
+    """A read in which the replica had returned the value of `write`, if no conflict explains its return to the older value."""
 
     @property
     def is_resurrection(self) -> bool:
@@ -40,7 +43,7 @@ class ReplicaGap(NamedTuple):
     @property
     def may_be_conflict(self) -> bool:
         """Whether all replicas agree on another write, which a store without causality may have preferred."""
-        return self.holder is None and self.write.f != DELETE and bool(self.earlier)
+        return self.holder is None and self.write.f != DELETE and bool(self.earlier) and self.served is None
 
 
 def find_missing_updates(history: Sequence[Event], model: Model) -> list[ReplicaGap]:
@@ -73,6 +76,8 @@ def in_registers(history: Sequence[Event], model: Model) -> Iterator[ReplicaGap]
                 if kept is None or (kept.type == "ok" and not precedes(write, kept)):
                     yield ReplicaGap(key, write, read, holder)
                     break
+        if reversal := find_reversal(FinishedKey(key, operations, changes, reads)):
+            yield ReplicaGap(key, reversal.write, reversal.final_read, None, reversal.earlier, reversal.served)
         begin = min(read.began for read in reads) - 1
         latest = [operation for operation in operations if not operation.is_final or operation in reads]
         for lost in find_missing_causal_writes(latest, begin):

@@ -52,7 +52,7 @@ def missing_update_findings(updates: Sequence[ReplicaGap], recovery_seconds: flo
 
 
 def _resurrection_finding(updates: Sequence[ReplicaGap], recovery_seconds: float) -> Finding:
-    key, delete, read, _, (write, served) = updates[0]
+    key, delete, read, _, (write, served), _ = updates[0]
     keys = sorted({update.key for update in updates})
     lines = [
         DELETED_KEY_RETURNED,
@@ -67,7 +67,8 @@ def _resurrection_finding(updates: Sequence[ReplicaGap], recovery_seconds: float
 
 def missing_update_finding(updates: Sequence[ReplicaGap], recovery_seconds: float) -> Finding:
     """Return the finding for writes that were still missing in the last round of final reads."""
-    key, write, read, holder, _ = next((update for update in updates if update.holder is None), updates[0])
+    gap = next((update for update in updates if update.holder is None), updates[0])
+    key, write, read, holder, earlier, served = gap
     keys = sorted({update.key for update in updates if update.read.replica == read.replica})
     noun = "changes" if write.f == DELETE else "writes"
     lines = [
@@ -77,12 +78,18 @@ def missing_update_finding(updates: Sequence[ReplicaGap], recovery_seconds: floa
         f"{_describe_write(write, key)} was acknowledged at {returned(write)}.",
         *(
             f"{shown.replica} returned {seen(_result(shown, key))} at {called(shown)}."
-            for shown in (holder, read)
+            for shown in (holder, served, read)
             if shown is not None
         ),
         f"After {recovery_seconds:g} s without faults, {read.replica} still lacked {noun} to {describe_keys(keys)}.",
     ]
-    return _finding(LOST_WRITE if holder is None else REPLICA_BEHIND, lines, key, [write, read, holder or read])
+    proof = [write, read, holder or read]
+    if served is not None:
+        lines.insert(
+            -1, f"No conflict explains that, because {write.replica} had seen an earlier value before the write."
+        )
+        proof += [*earlier, served]
+    return _finding(LOST_WRITE if holder is None else REPLICA_BEHIND, lines, key, proof)
 
 
 def _describe_write(write: HistoryOperation, key: str) -> str:

@@ -283,6 +283,8 @@ class VerifiedFinalReads(PatientFinalReads):
                 self._missing = [gap for gap in missing if gap.key in suspects and gap.read.replica in members]
         if self._allows_conflicts:
             self._missing = [gap for gap in self._missing if not gap.may_be_conflict]
+        else:  # a stricter rule applies, and its proof is shorter
+            self._missing = [gap for gap in self._missing if gap.served is None]
         self._has_lagged = self._has_lagged or any(gap.holder for gap in self._missing)
         keys |= {update.key for update in self._missing}
         self._awaited = keys if self._awaited is None else keys.intersection(self._awaited)

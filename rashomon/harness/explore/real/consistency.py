@@ -4,13 +4,29 @@ from __future__ import annotations
 
 from pathlib import PurePath
 
+from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.report.consistency import ConsistencyTable, TableBuilder
+from rashomon.harness.report.fault_kinds import NO_FAULT, USUAL_KINDS, in_order, planned_kinds
+
+
+def columns_of(plan: Plan) -> list[str]:
+    return in_order([*USUAL_KINDS, *(kind for shape in plan.shapes for kind in plan.kinds_of(shape))])
+
+
+def excluded_kinds(plan: Plan) -> dict[str, str]:
+    """Return the columns that no run will fill, each with the reason and what to change."""
+    planned = {NO_FAULT, *(kind for shape in plan.shapes for kind in plan.kinds_of(shape))}
+    planned.update(kind for case in plan.subject.cases for kind in planned_kinds(case))
+    reasons = dict.fromkeys(USUAL_KINDS, "The search may not use such a fault. Add one to the campaign's `faults`.")
+    for shape, reason in plan.reason_by_skipped_shape.items():
+        reasons |= dict.fromkeys(plan.kinds_of(shape), f"The search has skipped such faults: {reason}.")
+    return {kind: reason for kind, reason in reasons.items() if kind not in planned}
 
 
 def table_of_search(state: SearchState, subject: int, system: str) -> ConsistencyTable | None:
     """Return the table of one system, or None if none of its runs has a workload that the table describes."""
-    builder = TableBuilder(system, set(state.fault_kinds.get(subject, ())))
+    builder = TableBuilder(system, set(state.fault_kinds.get(subject, ())), state.excluded_kinds.get(subject, {}))
     runs = [run for run in state.runs if run.subject == subject]
     if not any(run.guarantees for run in runs):
         return None

@@ -19,6 +19,7 @@ from rashomon.harness.clusters.capabilities import why_not_on_this_processor
 from rashomon.harness.explore.real.entries import (
     WITHOUT_MODEL,
     describe_trigger,
+    ending_at_restart,
     faults_of,
     with_faults,
     with_value_kinds,
@@ -29,6 +30,7 @@ from rashomon.harness.explore.real.playbook import (
     FIRST_OF_THEIR_KIND,
     OPTIONAL_SHAPES,
     SHAPES,
+    SINGLE_CRASHES,
     FaultPattern,
     Faults,
     Reaction,
@@ -56,7 +58,8 @@ from rashomon.harness.explore.real.variants import (
 )
 from rashomon.harness.fault_catalog import FAULTS, fault_traits
 from rashomon.harness.history.request_steps import Exchange
-from rashomon.harness.report.fault_kinds import USUAL_KINDS, in_order, kind_of_fault
+from rashomon.harness.report.fault_kinds import kind_of_fault
+from rashomon.harness.systems.system import EVENTUAL
 from rashomon.harness.workloads import WORKLOADS
 
 _LIMITS_EVERY = 3
@@ -170,15 +173,18 @@ class Plan:
     def first_pass(self, workloads: Sequence[str]) -> list[GeneratedRun]:
         """Return runs that try every fault pattern as soon as possible.
 
-        The opening has a short run for each kind of fault, which fills the consistency report, and one long outage. Then the
-        workloads take turns, but a pattern that varies the values is run with each workload that can write them. If the
-        campaign has limits, every third run has them, as in `generate`. After the opening, crashes overlap with
-        maintenance. The other patterns first run without it, because a transfer of leadership would move their target.
+        The opening has a short run for each kind of fault, one long outage, and the crashes of a single replica. It fills the
+        consistency report, together with `catch_up.py`. Then the workloads take turns, but a pattern that varies the values
+        is run with each workload that can write them. If the campaign has limits, every third run has them, as in
+        `generate`. After the opening, crashes overlap with maintenance. The other patterns first run without it, because a
+        transfer of leadership would move their target.
         """
         runs: list[GeneratedRun] = []
         postponed: list[GeneratedRun] = []
         first_long = next((shape for shape in self.shapes if shape in SHAPES and SHAPES[shape].is_heavy), None)
         early = [*self.shapes[:1], *self._shapes_for_other_kinds()]
+        if self.subject.cases[0].replicas > 1:
+            early += [shape for shape in (first_long, *SINGLE_CRASHES) if shape in self.shapes]
         for number, shape in sorted(enumerate(self.shapes), key=lambda item: [*early, item[1]].index(item[1])):
             rng = rng_for(self._seed, self.subject.name, "first pass", number)
             pattern = self._patterns.get(shape, FaultPattern({}))
@@ -194,8 +200,10 @@ class Plan:
                 [*workloads[turn:], *workloads[:turn]], shape, "short" if number else "opening", rng
             )
             for workload, run in islice(possible, 1):
-                has_maintenance = pattern.has_crashes and not is_opening
-                runs.append(self._with_maintenance(run) if has_maintenance else run._replace(is_opening=is_opening))
+                if is_opening:
+                    runs.append(self._as_opening(run))
+                else:
+                    runs.append(self._with_maintenance(run) if pattern.has_crashes else run)
                 if number == 0 and self._has_time_for_failovers(shape):
                     is_quick = (self.learned.failover_seconds or 0) <= _QUICK_FAILOVER_SECONDS
                     runs.append(self._run_of_shape(workload, shape, "repeated", rng)._replace(is_opening=is_quick))
@@ -204,11 +212,20 @@ class Plan:
                 (postponed if pattern.is_heavy else runs).extend(run for name, run in possible if name in varied)
         return runs + postponed
 
-    def fault_kinds(self) -> list[str]:
-        """Return the columns of the consistency report."""
-        return in_order([*USUAL_KINDS, *(kind for shape in self.shapes for kind in self._kinds_of(shape))])
+    def _as_opening(self, run: GeneratedRun) -> GeneratedRun:
+        """If stale reads are allowed, a restart of all replicas ends the run, so that no later write hides a loss."""
+        entry = run.entry
+        if self.subject.system.consistency == EVENTUAL and run.shape in FIRST_OF_THEIR_KIND:
+            entry = ending_at_restart(entry)
+        return GeneratedRun(run.shape, entry, is_opening=True)
 
-    def _kinds_of(self, shape: str) -> set[str]:
+    def with_pattern(self, name: str, pattern: FaultPattern) -> Entry | None:
+        """Return a short run of the first workload with a pattern that is not in `shapes`, or None if it is impossible."""
+        rng = rng_for(self._seed, self.subject.name, name)
+        entry = self._with_pattern(next(iter(self.subject.workloads)), name, pattern, "short", rng)
+        return None if entry is None or why_impossible(entry) else entry
+
+    def kinds_of(self, shape: str) -> set[str]:
         """Return the kinds of the faults with which a pattern begins."""
         items = self._allowed_items(self._patterns[shape].faults) if shape in self._patterns else []
         return {kind_of_fault(fault, bool(options.get("power"))) for item in items for fault, options in item.items()}
@@ -216,10 +233,10 @@ class Plan:
     def _shapes_for_other_kinds(self) -> list[str]:
         """Return a short pattern for each kind of fault that neither the first pattern nor those of the services have."""
         first = [*self.shapes[:1], *service_patterns(self.used_services)]
-        covered = {kind for shape in first if shape in self.shapes for kind in self._kinds_of(shape)}
+        covered = {kind for shape in first if shape in self.shapes for kind in self.kinds_of(shape)}
         chosen = []
         for shape in (*(shape for shape in FIRST_OF_THEIR_KIND if shape in self.shapes), *self.shapes):
-            kinds = self._kinds_of(shape)
+            kinds = self.kinds_of(shape)
             if len(kinds) == 1 and not kinds <= covered:
                 pattern = self._patterns[shape]
                 if not (pattern.is_heavy or pattern.varies_values):
@@ -345,7 +362,12 @@ class Plan:
     def _with_shape(self, workload: str, shape: str, variant: Variant, rng: random.Random) -> Entry | None:
         """Return a run with the given fault pattern, or None if the campaign does not allow that pattern."""
         pattern = self._patterns.get(shape)
-        if pattern is None or not self.subject.can_overlap(list(pattern.faults)):
+        return None if pattern is None else self._with_pattern(workload, shape, pattern, variant, rng)
+
+    def _with_pattern(
+        self, workload: str, shape: str, pattern: FaultPattern, variant: Variant, rng: random.Random
+    ) -> Entry | None:
+        if not self.subject.can_overlap(list(pattern.faults)):
             return None
         tried = self._allowed_items(pattern.faults)
         if len(tried) < len(pattern.faults):

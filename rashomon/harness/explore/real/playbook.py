@@ -68,6 +68,16 @@ class PointRun(NamedTuple):
     """The options with which the fault also keeps the leader down, so that it has to catch up as a follower."""
 
 
+class CatchUpRun(NamedTuple):
+    """A run in which a follower has to catch up."""
+
+    name: str
+    name_without_leader: str
+    stages: Sequence[Faults]
+    """Faults with `for_seconds`, one after the other. In a system without a leader, the last hits each replica in turn."""
+
+
+CATCH_UP_RUNS = {kind: CatchUpRun(**fields) for kind, fields in _PLAYBOOK["catch_up_runs"].items()}
 POINT_RUNS = {name: PointRun(**fields) for name, fields in _PLAYBOOK["point_runs"].items()}
 SHAPES = {
     name: FaultPattern(**fields) if "faults" in fields else FaultPattern(fields)
@@ -76,6 +86,7 @@ SHAPES = {
 OPTIONAL_SHAPES = {name: FaultPattern(**fields) for name, fields in _PLAYBOOK["optional_shapes"].items()}
 SERVICE_SHAPES: Mapping[str, Faults] = _PLAYBOOK["service_shapes"]
 FIRST_OF_THEIR_KIND: Sequence[str] = _PLAYBOOK["first_of_their_kind"]
+SINGLE_CRASHES: Sequence[str] = _PLAYBOOK["single_crashes"]
 CLUSTER_SHAPES = frozenset(_PLAYBOOK["cluster_shapes"])
 FAULTS_BETWEEN_REPLICAS = frozenset(_PLAYBOOK["between_replicas"])
 FAULT_BY_STEP: Mapping[str, str] = _PLAYBOOK["steps"]

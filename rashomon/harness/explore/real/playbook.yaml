@@ -93,9 +93,35 @@ shapes:
   a member is replaced during a partition:
     faults: {partition: {shape: isolate, target: leader}, replace: {target: one, for_seconds: 2}}
     once_for_seconds: 4
+  the leader loses power:
+    faults: {kill: {target: leader, power: true}}
+    once_for_seconds: 6
 
 # After the first pattern, a search tries one pattern for each other kind of fault. It prefers these, in this order.
 first_of_their_kind: [all are restarted, all lose power, the leader is paused]
+# These patterns end the opening. No replica misses a write while all are down.
+single_crashes: [the leader is killed, the leader loses power]
+
+# The runs of `catch_up.py`, by kind of fault. The keys are the fields of `CatchUpRun`.
+catch_up_runs:
+  network:
+    name: a follower is isolated
+    name_without_leader: each replica is isolated in turn
+    stages: [{partition: {shape: isolate, target: follower, for_seconds: 6}}]
+  pause:
+    name: a follower is paused
+    name_without_leader: each replica is paused in turn
+    stages: [{pause: {target: follower, for_seconds: 6}}]
+  crash:
+    name: a follower is killed
+    name_without_leader: each replica is killed in turn
+    stages: [{kill: {target: follower, power: false, for_seconds: 6}}]
+  power loss:  # only the leader is sure to have data, which shows whether a power loss reaches it
+    name: the leader loses power, and then a follower
+    name_without_leader: each replica loses power in turn
+    stages:
+      - kill: {target: leader, power: true, for_seconds: 0.5}
+      - kill: {target: follower, power: true, for_seconds: 6}
 
 # Many systems do not promise to survive these faults. They are tried only if the campaign lists them under `faults`, or the
 # description under `survives`.

@@ -37,6 +37,8 @@ from itertools import chain, zip_longest
 
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.checkers.guarantees import READS_CURRENT
+from rashomon.harness.explore.real.catch_up import catch_up_trials
+from rashomon.harness.explore.real.consistency import columns_of, excluded_kinds
 from rashomon.harness.explore.real.entries import faults_of, is_value_test
 from rashomon.harness.explore.real.findings import (
     add_findings,
@@ -87,7 +89,8 @@ class Search:
             for number, subject in enumerate(subjects)
         ]
         state.expectations = [Expectation.from_spec(subject.cases[0]) for subject in subjects]
-        state.fault_kinds = {number: plan.fault_kinds() for number, plan in enumerate(self.plans)}
+        state.fault_kinds = {number: columns_of(plan) for number, plan in enumerate(self.plans)}
+        state.excluded_kinds = {number: excluded_kinds(plan) for number, plan in enumerate(self.plans)}
         for finding in (*state.findings, *(earlier.finding for earlier in state.earlier_findings)):
             if not (finding.sightings or finding.is_final):  # an earlier version has saved it
                 finding.sightings = planned_damage(finding.best.entry, finding.anomalies)
@@ -291,6 +294,9 @@ class Search:
                 remaining.append(replace(trial, entry={**trial.entry, "seeds": trial.entry["seeds"] + 1}))
             elif key in self.state.undecided_shapes and "require" not in trial.entry:
                 remaining.append(replace(trial, entry=self.plans[trial.subject].second_try(trial.words, trial.entry)))
+        for number, plan in enumerate(self.plans):
+            if not any(trial.is_opening and trial.subject == number for trial in remaining):
+                remaining[:0] = catch_up_trials(plan, self.state, number)
         return remaining
 
     def untried_shapes(self) -> list[tuple[int, str]]:

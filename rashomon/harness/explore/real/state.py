@@ -351,6 +351,8 @@ class SearchState(BaseModel):
     """The expected outcome for each system, for readers of the file. Earlier versions did not store it."""
     fault_kinds: dict[int, list[str]] = {}
     """The columns of each system's consistency report, including those that no run has reached."""
+    excluded_kinds: dict[int, dict[str, str]] = {}
+    """The columns that no run will fill, each with the reason. Earlier versions did not store them."""
 
     def worst_first(self) -> list[int]:
         """Return the indexes of the findings, beginning with the worst."""

@@ -1,0 +1,72 @@
+"""Finds a register whose replicas have returned for good to a value that one of them had already replaced.
+
+A conflict lets an older write win only against a write that was made without knowledge of it. A write *supersedes* a value
+if its replica had acknowledged or returned that value before the write began, or a value that supersedes it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Sequence
+from typing import NamedTuple
+
+from rashomon.harness.checkers.run.lost_operations import FinishedKey
+from rashomon.harness.checkers.written_values import NO_VALUE, ambiguous_keys, written_value
+from rashomon.harness.history.functions import READS
+from rashomon.harness.history.operations import HistoryOperation, precedes
+from rashomon.harness.history.values import canonical
+
+
+class Reversal(NamedTuple):
+    write: HistoryOperation
+    """The lost write."""
+    earlier: Sequence[HistoryOperation]
+    """The write of the old value, and the operation in which the replica of `write` had seen that value or a successor."""
+    served: HistoryOperation
+    """The read that returned the value of `write`."""
+    final_read: HistoryOperation
+    """The final read of the old value, on the same replica as `served`."""
+
+
+def find_reversal(history: FinishedKey) -> Reversal | None:
+    """Return the proof that all final reads show a superseded value, although a replica had served its successor."""
+    _, operations, changes, final_reads = history
+    values = {canonical(read.result) for read in final_reads}
+    if len(values) != 1 or ambiguous_keys(operations):
+        return None
+    source = next((change for change in changes if _value_of(change) in values), None)
+    if source is None or source.type != "ok":  # an indeterminate write may take effect again
+        return None
+    final_by_replica = {read.replica: read for read in final_reads}
+    successors = _successors_of(source, operations)
+    for read in reversed(operations):
+        is_served = read.f in READS and read.type == "ok" and read.replica in final_by_replica
+        if is_served and _value_of(read) in successors:
+            write, evidence = successors[_value_of(read)]
+            return Reversal(write, (source, evidence), read, final_by_replica[read.replica])
+    return None
+
+
+def _successors_of(
+    source: HistoryOperation, operations: Sequence[HistoryOperation]
+) -> dict[Hashable, tuple[HistoryOperation, HistoryOperation]]:
+    """Return by value the writes that supersede `source`, each with the operation that shows what its replica had seen."""
+    successors: dict[Hashable, tuple[HistoryOperation, HistoryOperation]] = {}
+    evidence_by_replica: dict[str, HistoryOperation] = {}
+    acknowledged = (operation for operation in operations if operation.type == "ok")
+    for operation in sorted(acknowledged, key=lambda operation: operation.ended or 0):
+        if operation.replica is None:
+            continue
+        value = _value_of(operation)
+        evidence = evidence_by_replica.get(operation.replica)
+        is_later_write = written_value(operation) is not NO_VALUE and precedes(source, operation)
+        if is_later_write and evidence is not None and precedes(evidence, operation):
+            successors[value] = operation, evidence
+        if value == _value_of(source) or value in successors:
+            evidence_by_replica.setdefault(operation.replica, operation)
+    return successors
+
+
+def _value_of(operation: HistoryOperation) -> Hashable:
+    """Return the value that an operation has read or written."""
+    value = operation.result if operation.f in READS else written_value(operation)
+    return NO_VALUE if value is NO_VALUE else canonical(value)

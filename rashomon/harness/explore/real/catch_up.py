@@ -1,0 +1,61 @@
+"""Adds an opening run for each kind of fault under which no replica has had to catch up yet.
+
+The opening hits the leader, and a system without failover takes no writes meanwhile. These runs hit a follower instead, or
+each replica in turn if the leader is unknown. They fill the row "replicas recover" of the consistency report.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from rashomon.harness.checkers.guarantees import REPLICAS_RECOVER
+from rashomon.harness.explore.real.plan import Plan
+from rashomon.harness.explore.real.playbook import CATCH_UP_RUNS, FaultPattern, Faults, longest_seconds
+from rashomon.harness.explore.real.state import SearchState
+from rashomon.harness.explore.real.subject import load_entry
+from rashomon.harness.explore.real.trials import Trial
+from rashomon.harness.report.held_rules import MISSED_WRITES, REACHED_DATA
+from rashomon.harness.run_result import RunGuarantees
+
+
+def catch_up_trials(plan: Plan, state: SearchState, subject: int) -> Iterator[Trial]:
+    """Yield the remaining runs for the system with the index `subject`."""
+    results = [run.guarantees for run in state.runs if run.subject == subject and run.guarantees]
+    for kind, run in CATCH_UP_RUNS.items():
+        if f"{subject} {run.name}" in state.runs_by_shape or not _needs_follower(results, kind):
+            continue
+        has_leader = plan.subject.system.leader_role is not None
+        stages = run.stages if has_leader else _in_turn(run.stages[-1], _replicas_of(plan))
+        name = run.name if has_leader else run.name_without_leader
+        if entry := plan.with_pattern(name, _as_pattern(stages)):
+            yield Trial("shape", subject, entry, run.name, is_first_pass=True, is_opening=True)
+
+
+def _needs_follower(results: Sequence[RunGuarantees], kind: str) -> bool:
+    """Return whether a cell has no result, and a run has shown that it needs another target."""
+    cell = (REPLICAS_RECOVER, kind)
+    tests = [test for result in results for test in result.tests if (test.guarantee, test.faults) == cell]
+    missed = [test for result in results for test in result.missed if (test.guarantee, test.faults) == cell]
+    damage = [item for result in results for item in result.damage if item.guarantee == REPLICAS_RECOVER]
+    if any(test.outcome != "unknown" for test in tests) or any(kind in item.faults for item in damage):
+        return False
+    reasons = {test.reason for test in tests} | {test.reason for test in missed}
+    return MISSED_WRITES.name in reasons or REACHED_DATA.name in reasons
+
+
+def _replicas_of(plan: Plan) -> Sequence[str]:
+    (case,) = load_entry(plan.without_faults(next(iter(plan.subject.workloads))))
+    return case.initial_members
+
+
+def _in_turn(stage: Faults, replicas: Sequence[str]) -> list[Faults]:
+    return [{fault: {**options, "target": replica} for fault, options in stage.items()} for replica in replicas]
+
+
+def _as_pattern(stages: Sequence[Faults]) -> FaultPattern:
+    first, *later = stages
+    faults = {
+        fault: {name: value for name, value in options.items() if name != "for_seconds"}
+        for fault, options in first.items()
+    }
+    return FaultPattern(faults, longest_seconds(first), later)

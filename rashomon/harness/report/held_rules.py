@@ -1,0 +1,249 @@
+"""The rules that a run must meet before a cell of the consistency report is `held`. The manual shows the same table.
+
+`rashomon.harness.runs.guarantees` decides which rules a run meets, and stores the name of the first unmet rule for each cell.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Literal
+
+from rashomon.harness.checkers.guarantees import DELETES_KEPT, READS_CURRENT, REPLICAS_RECOVER, WRITES_KEPT
+from rashomon.harness.report.fault_kinds import CRASH, DISK, NETWORK, PAUSE, POWER_LOSS
+from rashomon.harness.run_result import RunGuarantees
+
+LONG_OUTAGE_SECONDS = 4
+"""How long a system must refuse writes without one replica, before it is assumed to need all of them."""
+_KEPT = (WRITES_KEPT, DELETES_KEPT)
+
+
+@dataclass(frozen=True, kw_only=True)
+class HeldRule:
+    name: str
+    """The name under which runs store the rule. It must never change."""
+    requirement: str
+    """What a run must show, for the manual."""
+    problem: str
+    """What is wrong if no run meets the rule."""
+    advice: str
+    guarantees: tuple[str, ...] = ()
+    """The rows to which the rule applies. Empty for all."""
+    kinds: tuple[str, ...] = ()
+    """The columns to which the rule applies. Empty for all."""
+    state: Literal["not tested", "unknown"] = "not tested"
+    """The state of a cell whose runs do not meet the rule."""
+    scope: Literal["run", "schedule", "system"] = "run"
+    """What decides whether the rule is met.
+
+    The repeat of a finding need not meet the rules about the `schedule`, because the finding has occurred with the same
+    faults. A rule about the `system` that one run does not meet is unmet for all runs.
+    """
+
+    def applies_to(self, guarantee: str, kind: str) -> bool:
+        return guarantee in (self.guarantees or [guarantee]) and kind in (self.kinds or [kind])
+
+    def explain(self, detail: str = "") -> str:
+        """Return the problem, with the facts of a run if there are any, and the advice."""
+        problem = f"{self.problem} ({detail})" if detail else self.problem
+        return f"{problem}. {self.advice}."
+
+
+EFFECTIVE_FAULT = HeldRule(
+    name="effective fault",
+    requirement="The effect of the fault was measured.",
+    problem="No such fault had a measurable effect",
+    advice="The report of each run shows what was measured",
+)
+COMPARED_REPLICAS = HeldRule(
+    name="compared replicas",
+    guarantees=_KEPT,
+    requirement="Reads must be current, or the replicas must converge.",
+    problem="A replica of this system may lack a write forever, so a loss cannot be proved",
+    advice="Test a configuration whose replicas converge",
+)
+EARLIER_WRITE = HeldRule(
+    name="earlier write",
+    requirement="A write was acknowledged before the fault ended.",
+    problem="No write was acknowledged early enough",
+    advice="Let the faults begin later",
+)
+LASTING_WRITE = HeldRule(
+    name="lasting write",
+    guarantees=(WRITES_KEPT,),
+    requirement="A lasting write was acknowledged before the fault ended.",
+    problem="Later writes could have hidden the loss of each earlier write",
+    advice="Let the faults begin later, or set the option `single_write` of `register`",
+)
+LASTING_DELETE = HeldRule(
+    name="lasting delete",
+    guarantees=(DELETES_KEPT,),
+    requirement="A key was deleted before the fault ended, stayed deleted, and was read after healing.",
+    problem="No key was deleted early enough",
+    advice="The client needs a `delete`, and a campaign needs the option `delete` of `register`",
+)
+LATER_READ = HeldRule(
+    name="later read",
+    guarantees=(READS_CURRENT,),
+    requirement="A read succeeded after the fault began.",
+    problem="No read succeeded at a time when it could have been stale",
+    advice="Raise `duration_seconds`, or the weight of reads",
+)
+CUT_OFF_READ = HeldRule(
+    name="cut-off read",
+    guarantees=(READS_CURRENT,),
+    kinds=(NETWORK, PAUSE),
+    requirement="A write succeeded during the fault, unless the system needs all replicas. A read of that key went to "
+    "the other side.",
+    problem="No read of a newly written key went to a cut-off replica",
+    advice="Let the faults last longer, and set `clients.dedicated_readers`",
+)
+ALL_DOWN = HeldRule(
+    name="all replicas down",
+    guarantees=_KEPT,
+    kinds=(CRASH, POWER_LOSS),
+    scope="schedule",
+    requirement="All replicas, or all containers of another service, were down at the same time.",
+    problem="Some replica always stayed up, and could have restored the data",
+    advice="Add a `kill` with `target: all`",
+)
+LASTING_OVERWRITE = HeldRule(
+    name="lasting overwrite",
+    guarantees=(WRITES_KEPT,),
+    kinds=(CRASH, POWER_LOSS),
+    scope="schedule",
+    requirement="With `consistency: eventual`, a lasting write had replaced another value, and had been read.",
+    problem="Later writes or a conflict could have hidden a return to an older value",
+    advice="End a run with the restart of all replicas",
+)
+RESTART_FROM_DISK = HeldRule(
+    name="restart from disk",
+    guarantees=_KEPT,
+    kinds=(DISK,),
+    scope="schedule",
+    requirement="The affected replicas were restarted afterwards.",
+    problem="The replicas never had to recover from their files",
+    advice="Add a `kill` after the disk fault",
+)
+MISSED_WRITES = HeldRule(
+    name="missed writes",
+    guarantees=(REPLICAS_RECOVER,),
+    kinds=(NETWORK, PAUSE, CRASH, POWER_LOSS),
+    scope="schedule",
+    requirement="The other replicas took a lasting write during the fault, unless the system needs all replicas.",
+    problem="No replica had to catch up, because no lasting write succeeded during such a fault",
+    advice=f"Let it hit a single follower for more than {LONG_OUTAGE_SECONDS} s, or each replica in turn",
+)
+TRACKED_FILES = HeldRule(
+    name="tracked files",
+    kinds=(POWER_LOSS,),
+    state="unknown",
+    requirement="No data was in a file whose syncs cannot be tracked.",
+    problem="The power loss could not roll back the files with the data",
+    advice="Keep the data in the replica's directory, and turn off writable memory mappings",
+)
+REACHED_DATA = HeldRule(
+    name="reached data",
+    kinds=(POWER_LOSS,),
+    state="unknown",
+    requirement="A power loss reached tracked files that had changed with the writes, other than files of log messages.",
+    problem="The power loss found no file that had changed with the writes",
+    advice="Turn on persistence, and keep the data in the replica's directory or volume",
+)
+NO_LATER_RESTART = HeldRule(
+    name="no later restart",
+    guarantees=(REPLICAS_RECOVER,),
+    state="unknown",
+    scope="schedule",
+    requirement="No other fault restarted or replaced a replica afterwards.",
+    problem="A later restart may have caused the recovery",
+    advice="Add a run without that restart",
+)
+HEALED = HeldRule(
+    name="healed",
+    guarantees=(REPLICAS_RECOVER,),
+    state="unknown",
+    requirement="The healing of the fault did not fail.",
+    problem="The fault could not be healed",
+    advice="The run's report has the error",
+)
+OWN_REPLICA = HeldRule(
+    name="own replica",
+    guarantees=(REPLICAS_RECOVER,),
+    state="unknown",
+    scope="system",
+    requirement="In all runs, the client used only the replica that it was given.",
+    problem="The client also uses other replicas than the given one, which would hide a replica that never recovers",
+    advice="Make it use a single server",
+)
+PLAIN_READS = HeldRule(
+    name="plain reads",
+    guarantees=(REPLICAS_RECOVER, READS_CURRENT),
+    state="unknown",
+    scope="system",
+    requirement="In all runs, the client neither retried reads that found nothing, nor used other keys for each replica.",
+    problem="The client's reads could hide a stale replica",
+    advice="The notes of a run say how to fix the client",
+)
+NO_CLIENT_STATE = HeldRule(
+    name="no client state",
+    state="unknown",
+    scope="system",
+    requirement="In all runs, the clients shared no keys or values.",
+    problem="The clients share keys or values, which could stand in for lost data",
+    advice="Create that state in `connect`",
+)
+DECLARED_MODEL = HeldRule(
+    name="declared model",
+    state="unknown",
+    requirement="The model declares its `changes` and `observations`.",
+    problem="It is unknown whether a change took effect and was observed",
+    advice="Declare `changes` and `observations` in the model",
+)
+DECIDED = HeldRule(
+    name="decided",
+    state="unknown",
+    requirement="The run was complete, and no checker was undecided.",
+    problem="The runs with such a fault could not be checked completely",
+    advice="Remove the cause, and run again",
+)
+NOT_HIDDEN = HeldRule(
+    name="not hidden",
+    state="unknown",
+    requirement="No finding of the run violates the guarantee, or could have hidden a violation.",
+    problem="A finding of the same run could have hidden a violation",
+    advice="Fix the findings first",
+)
+
+RULES = (
+    EFFECTIVE_FAULT,
+    COMPARED_REPLICAS,
+    EARLIER_WRITE,
+    LASTING_WRITE,
+    LASTING_DELETE,
+    LATER_READ,
+    CUT_OFF_READ,
+    ALL_DOWN,
+    LASTING_OVERWRITE,
+    RESTART_FROM_DISK,
+    MISSED_WRITES,
+    NO_LATER_RESTART,
+    HEALED,
+    REACHED_DATA,
+    TRACKED_FILES,
+    OWN_REPLICA,
+    PLAIN_READS,
+    NO_CLIENT_STATE,
+    DECLARED_MODEL,
+    DECIDED,
+    NOT_HIDDEN,
+)
+"""All rules in the order of their evaluation. Of several runs, a cell describes the one that has come furthest."""
+RULE_BY_NAME = {rule.name: rule for rule in RULES}
+
+
+def explain_shortfall(guarantees: RunGuarantees, guarantee: str, kind: str) -> str:
+    """Return why a run has not earned `held` for a cell, and what to change. Empty if it has stored no reason."""
+    cell = (guarantee, kind)
+    reasons = [(test.reason, test.detail) for test in guarantees.tests if (test.guarantee, test.faults) == cell]
+    reasons += [(test.reason, "") for test in guarantees.missed if (test.guarantee, test.faults) == cell]
+    return next((RULE_BY_NAME[name].explain(detail) for name, detail in reasons if name in RULE_BY_NAME), "")

@@ -1,0 +1,137 @@
+"""Reads from a history when the clients did something that a fault could have damaged. All times are in nanoseconds."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from rashomon.harness.history.events import FINAL_READS, HARNESS, Event
+from rashomon.harness.history.functions import DELETE, OVERWRITES
+from rashomon.harness.history.operations import TRANSACTION
+from rashomon.harness.workloads.workload import Workload, keys_of, operation_of, written_keys
+from rashomon.node.machine import Operation
+
+
+class Change(NamedTuple):
+    called: int
+    acknowledged: int
+
+
+@dataclass
+class Activity:
+    """The successful operations of a run.
+
+    A change is *lasting* if it was never overwritten, and the final reads have read its key. Any other can be lost unnoticed.
+    """
+
+    writes: list[Change] = field(default_factory=list)
+    lasting_writes: list[Change] = field(default_factory=list)
+    lasting_deletes: list[Change] = field(default_factory=list)
+    """With stale reads, a delete counts only if its replica had served the value, because it may lose otherwise."""
+    lasting_overwrites: list[Change] = field(default_factory=list)
+    """With stale reads, the lasting writes that have been served, and whose replica had seen an earlier value of the key."""
+    has_overwrites: bool = False
+    """Whether the workload's changes replace values."""
+    first_read: float = math.inf
+    """The first read after a write."""
+    last_read: float = -math.inf
+    last_success_by_replica: dict[str | None, int] = field(default_factory=dict)
+    harness_events: list[Event] = field(default_factory=list)
+
+
+class _Overwrite(NamedTuple):
+    change: Change
+    value: Any
+
+
+class ActivityReader:
+    def __init__(self, workload: type[Workload], may_be_stale: bool) -> None:
+        self._is_read = workload.is_read
+        self._may_be_stale = may_be_stale
+        self._activity = Activity()
+        self._writes_by_key: dict[str, list[Change]] = {}
+        self._deletes_by_key: dict[str, list[Change]] = {}
+        self._unread_overwrite_by_key: dict[str, _Overwrite] = {}
+        self._served_overwrites_by_key: dict[str, list[Change]] = {}
+        self._served: set[tuple[str, str | None]] = set()
+        """The keys for which a replica has returned a value, each with that replica."""
+        self._written: set[tuple[str, str | None]] = set()
+        self._finally_read: set[str] = set()
+
+    def read(self, history: Sequence[Event]) -> Activity:
+        activity = self._activity
+        called_by_process: dict[object, int] = {}
+        is_final = False
+        for event in history:
+            if event.get("process") == HARNESS:
+                activity.harness_events.append(event)
+                is_final = is_final or event.get("value") == FINAL_READS
+            elif event.get("type") == "invoke":
+                called_by_process[event.get("process")] = event["time"]
+            elif event.get("type") in ("ok", "info") and "key" in event:
+                self._add(event, called_by_process.get(event.get("process"), 0), is_final)
+        activity.lasting_writes = self._lasting(self._writes_by_key)
+        activity.lasting_deletes = self._lasting(self._deletes_by_key)
+        activity.lasting_overwrites = self._lasting(self._served_overwrites_by_key)
+        return activity
+
+    def _add(self, event: Event, called: int, is_final: bool) -> None:
+        operation = operation_of(event)
+        has_succeeded = event["type"] == "ok"
+        if has_succeeded:
+            self._activity.last_success_by_replica[event.get("replica")] = event["time"]
+        if is_final:
+            self._finally_read.update(keys_of(operation) if has_succeeded else ())
+        elif self._is_read(operation):
+            if has_succeeded:
+                self._add_read(event)
+        elif operation["f"] == DELETE or event.get("result") is not False:
+            had_value = operation["key"] in self._writes_by_key
+            self._forget(_overwritten_keys(operation))
+            if has_succeeded:
+                self._add_change(operation, event.get("replica"), Change(called, event["time"]), had_value)
+
+    def _add_read(self, event: Event) -> None:
+        activity = self._activity
+        if activity.writes:
+            activity.first_read = min(activity.first_read, event["time"])
+            activity.last_read = event["time"]
+        key = event["key"]
+        if self._may_be_stale and event.get("result") is not None:
+            self._served.add((key, event.get("replica")))
+            overwrite = self._unread_overwrite_by_key.get(key)
+            if overwrite is not None and overwrite.value == event["result"]:
+                self._served_overwrites_by_key[key] = [overwrite.change]
+
+    def _forget(self, keys: Sequence[str]) -> None:
+        for key in keys:
+            self._writes_by_key.pop(key, None)
+            self._deletes_by_key.pop(key, None)
+            self._unread_overwrite_by_key.pop(key, None)
+            self._served_overwrites_by_key.pop(key, None)
+
+    def _add_change(self, operation: Operation, replica: str | None, change: Change, had_value: bool) -> None:
+        place = (operation["key"], replica)
+        if operation["f"] == DELETE:
+            if had_value and (place in self._served or not self._may_be_stale):
+                self._deletes_by_key[operation["key"]] = [change]
+            return
+        self._activity.writes.append(change)
+        for key in written_keys(operation):
+            self._writes_by_key.setdefault(key, []).append(change)
+        if self._may_be_stale and operation["f"] in OVERWRITES:
+            self._activity.has_overwrites = True
+            if place in self._served or place in self._written:
+                self._unread_overwrite_by_key[operation["key"]] = _Overwrite(change, operation["value"])
+            self._written.add(place)
+
+    def _lasting(self, changes_by_key: Mapping[str, Sequence[Change]]) -> list[Change]:
+        return list({change for key in self._finally_read for change in changes_by_key.get(key, ())})
+
+
+def _overwritten_keys(change: Operation) -> list[str]:
+    if change["f"] == TRANSACTION:
+        return [key for f, key, _ in change["value"] if f == "w"]
+    return [change["key"]] if change["f"] in OVERWRITES else []

@@ -1,0 +1,193 @@
+"""Decides whether a fault has exposed a guarantee, so that the run could have seen a violation under that fault.
+
+It evaluates the rules of `rashomon.harness.report.held_rules` that depend on the faults and on the timing of the operations.
+"""
+
+from __future__ import annotations
+
+import math
+from bisect import bisect_left
+from collections.abc import Sequence
+from functools import cached_property
+
+from rashomon.harness.checkers.guarantees import DELETES_KEPT, REPLICAS_RECOVER, WRITES_KEPT
+from rashomon.harness.fault_catalog import recorded_fault_traits
+from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.report import held_rules as rules
+from rashomon.harness.report.fault_kinds import CRASH, POWER_LOSS, kind_of_injection
+from rashomon.harness.report.held_rules import LONG_OUTAGE_SECONDS, HeldRule
+from rashomon.harness.runs.activity import Activity, Change
+from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.systems.system import EVENTUAL, System
+from rashomon.harness.text import counted, list_first, list_names
+
+_MAX_LISTED = 3
+
+
+class _Timeline:
+    """Counts changes by their time."""
+
+    def __init__(self, changes: Sequence[Change]) -> None:
+        self._by_call = sorted(changes)
+        self._acknowledged = sorted(change.acknowledged for change in changes)
+
+    def before(self, time: float) -> int:
+        return bisect_left(self._acknowledged, time)
+
+    def during(self, fault: RecordedInjection) -> int:
+        end = _end_of(fault)
+        first = bisect_left(self._by_call, fault.began, key=lambda change: change.called)
+        last = bisect_left(self._by_call, end, key=lambda change: change.called)
+        return sum(change.acknowledged < end for change in self._by_call[first:last])
+
+
+class Exposure:
+    """The faults of a run, next to its operations. The time before the first fault is given as the fault None."""
+
+    def __init__(
+        self,
+        spec: RunSpec,
+        system: System,
+        activity: Activity,
+        injections: Sequence[RecordedInjection],
+        missed_stale_reads: bool,
+    ) -> None:
+        self._spec = spec
+        self._system = system
+        self._activity = activity
+        self._missed_stale_reads = missed_stale_reads
+        self._possible = [fault for fault in injections if fault.proof != "ineffective"]
+        self._verified = [fault for fault in injections if fault.proof == "verified"]
+        self._restarts = list(filter(_restarts_replicas, self._possible))
+        self._first_fault = min((fault.begun_at for fault in injections), default=math.inf)
+        self._writes = _Timeline(activity.writes)
+        self._lasting_writes = _Timeline(activity.lasting_writes)
+        self._lasting_deletes = _Timeline(activity.lasting_deletes)
+        self._lasting_overwrites = _Timeline(activity.lasting_overwrites)
+
+    def unmet_rules(self, fault: RecordedInjection | None) -> dict[HeldRule, str]:
+        """Return the rules that a fault does not meet, each with its facts. The caller selects those that apply to a cell."""
+        activity = self._activity
+        end = self._end(fault)
+        allows_conflicts = self._system.consistency == EVENTUAL and activity.has_overwrites
+        is_met = {
+            rules.EARLIER_WRITE: self._writes.before(end) > 0,
+            rules.LASTING_WRITE: self._lasting_writes.before(end) > 0,
+            rules.LASTING_DELETE: self._lasting_deletes.before(end) > 0,
+            rules.LASTING_OVERWRITE: self._lasting_overwrites.before(end) > 0 or not allows_conflicts,
+        }
+        if fault is None:
+            is_met[rules.LATER_READ] = activity.first_read < end
+            is_met[rules.NO_LATER_RESTART] = not self._restarts
+            return {rule: "" for rule in is_met if not is_met[rule]}
+        needs_all = kind_of_injection(fault) in self._kinds_that_stop_writes
+        is_met |= {
+            rules.EFFECTIVE_FAULT: fault.proof == "verified",
+            rules.LATER_READ: fault.began < activity.last_read,
+            rules.CUT_OFF_READ: not self._missed_stale_reads and (needs_all or self._writes.during(fault) > 0),
+            rules.ALL_DOWN: self._stops_all(fault),
+            rules.RESTART_FROM_DISK: self._is_followed_by_own_restart(fault),
+            rules.MISSED_WRITES: needs_all or self._lasting_writes.during(fault) > 0,
+            rules.NO_LATER_RESTART: not any(_may_repair(restart, fault) for restart in self._restarts),
+            rules.HEALED: fault.healing not in ("failed", "ineffective"),
+        }
+        return {rule: "" for rule in is_met if not is_met[rule]} | self._unmet_power_rules
+
+    def describe(self, guarantee: str, fault: RecordedInjection | None) -> str:
+        """Return what `held` rests on, such as `kill of n2, 31 writes to catch up on`."""
+        end = self._end(fault)
+        if guarantee == WRITES_KEPT:
+            evidence = f"{counted(self._lasting_writes.before(end), 'write')} read back"
+        elif guarantee == DELETES_KEPT:
+            evidence = f"{counted(self._lasting_deletes.before(end), 'deleted key')} read again"
+        elif guarantee == REPLICAS_RECOVER and fault is not None:
+            missed = self._lasting_writes.during(fault)
+            evidence = f"{counted(missed, 'write')} to catch up on" if missed else "no write to catch up on"
+        else:
+            evidence = counted(self._writes.before(end), "write")
+        if fault is None:
+            return evidence
+        parts = [f"{fault.fault} of {list_names(fault.targets)}" if fault.targets else fault.fault, evidence]
+        if fault.is_power_loss and guarantee == WRITES_KEPT and (files := self._power_files("reached")):
+            parts.append(f"data in {list_first(files, 1)}")
+        return ", ".join(parts)
+
+    def _end(self, fault: RecordedInjection | None) -> float:
+        return self._first_fault if fault is None else _end_of(fault)
+
+    def _stops_all(self, fault: RecordedInjection) -> bool:
+        """Return whether all replicas, or all containers of another service, were down at some time during a fault."""
+        kinds = {POWER_LOSS} if fault.is_power_loss else {CRASH, POWER_LOSS}
+        if kind_of_injection(fault) not in kinds:
+            return False
+        kills = [other for other in self._verified if kind_of_injection(other) in kinds and _overlap(other, fault)]
+        for time in (max(kill.began, fault.began) for kill in kills):
+            down = {target for kill in kills if kill.began <= time < _end_of(kill) for target in kill.targets}
+            if any(down.issuperset(group) for group in self._groups):
+                return True
+        return False
+
+    @cached_property
+    def _groups(self) -> list[Sequence[str]]:
+        services = self._system.services(self._spec.replicas)
+        return [self._spec.initial_members, *filter(None, services.instances.values())]
+
+    def _is_followed_by_own_restart(self, fault: RecordedInjection) -> bool:
+        later = (restart for restart in self._restarts if _end_of(restart) > fault.began)
+        return {target for restart in later for target in restart.targets}.issuperset(fault.targets)
+
+    @cached_property
+    def _kinds_that_stop_writes(self) -> set[str]:
+        """The kinds of fault under which the system has shown that it takes no writes without all its replicas.
+
+        That takes a long outage of a single follower, or of each replica in turn, because a system may also only lack failover.
+        """
+        members = self._spec.initial_members
+        if len(members) == 1:
+            return set(map(kind_of_injection, self._verified))
+        blocking_by_kind: dict[str, set[str]] = {}
+        leader_role = self._system.leader_role
+        for fault in filter(self._is_long_single_outage, self._verified):
+            (target,) = fault.targets
+            is_follower = leader_role is not None and fault.roles.get(target, leader_role) != leader_role
+            blocking_by_kind.setdefault(kind_of_injection(fault), set()).update(members if is_follower else [target])
+        return {kind for kind, blocking in blocking_by_kind.items() if blocking.issuperset(members)}
+
+    def _is_long_single_outage(self, fault: RecordedInjection) -> bool:
+        is_long = fault.healing_at is not None and fault.healing_at - fault.began >= LONG_OUTAGE_SECONDS * 1e9
+        is_alone = not any(_overlap(other, fault) for other in self._possible if other is not fault)
+        return is_long and is_alone and len(fault.targets) == 1 and not self._writes.during(fault)
+
+    @cached_property
+    def _unmet_power_rules(self) -> dict[HeldRule, str]:
+        """The rules about the power losses of the whole run, because a replica that only forwards has no data."""
+        if self._spec.cluster_kind.simulates_protocol:  # the simulator provides the disks
+            return {}
+        outcomes = {fault.power_reach.outcome for fault in self._verified if fault.power_reach}
+        if "untracked" in outcomes:
+            return {rules.TRACKED_FILES: list_first(self._power_files("untracked"), _MAX_LISTED)}
+        return {} if "reached" in outcomes else {rules.REACHED_DATA: ""}
+
+    def _power_files(self, outcome: str) -> list[str]:
+        reaches = (fault.power_reach for fault in self._verified if fault.power_reach)
+        return list(dict.fromkeys(file for reach in reaches if reach.outcome == outcome for file in reach.files))
+
+
+def _end_of(fault: RecordedInjection) -> float:
+    return math.inf if fault.healing_at is None else fault.healing_at
+
+
+def _overlap(first: RecordedInjection, second: RecordedInjection) -> bool:
+    return first.began < _end_of(second) and second.began < _end_of(first)
+
+
+def _restarts_replicas(fault: RecordedInjection) -> bool:
+    traits = recorded_fault_traits(fault.fault)
+    return traits.target_state == "down" or traits.category in ("restart", "membership")
+
+
+def _may_repair(restart: RecordedInjection, fault: RecordedInjection) -> bool:
+    """Return whether a restart ended after a fault. Overlapping faults of one kind are a single outage."""
+    if restart is fault or (kind_of_injection(restart) == kind_of_injection(fault) and _overlap(restart, fault)):
+        return False
+    return (restart.ended or math.inf) >= _end_of(fault)
