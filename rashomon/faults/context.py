@@ -80,6 +80,8 @@ class FaultContext:
     """Whether faults between replicas also affect the data in responses. See `rashomon.faults.directions`."""
     combines_link_faults: bool = field(default=True, kw_only=True)
     """Whether overlapping faults on a link all act. In older runs, only the strongest fault does."""
+    written_values: Callable[[], Mapping[int, str]] = field(default=dict, kw_only=True)
+    """Returns the recognizable part of each recently written value, by the index of its write in the history."""
 
     @classmethod
     def for_cluster(

@@ -16,7 +16,7 @@ from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
 from rashomon.faults.membership import rejoin
 from rashomon.faults.parallel import in_parallel
 from rashomon.faults.probing import Measurements, measure_replicas, other_fault
-from rashomon.faults.real_disks import real_disks_of
+from rashomon.faults.real_disks import EVENT_FIELDS, real_disks_of
 from rashomon.faults.targets import TargetOptions, choose_targets, target_problem
 from rashomon.faults.traits import EXPLORED_TARGETS, FaultTraits
 
@@ -149,11 +149,17 @@ class Kill(ProcessFault):
         return replace(injection, description=f"{injection.description}, power fails")
 
     def finish_injecting(self, context: FaultContext, injection: Injection) -> Iterator[float]:
+        disks = real_disks_of(context.cluster)
+        written = context.written_values() if disks else {}
+        if disks:
+            disks.begin_crash(injection.targets, written)
         if self.options.power:
             lost = in_parallel(context.cluster.lose_unsynced, injection.targets)
             injection.details["lost_bytes"] = dict(zip(injection.targets, lost, strict=True))
-            if disks := real_disks_of(context.cluster):
+            if disks:
                 injection.details["lost_files"] = {name: disks.lost_bytes_by_file(name) for name in injection.targets}
+        if disks:
+            injection.details[EVENT_FIELDS] = disks.describe_crash(injection.targets, written, self.options.power)
         yield from ()
 
     def verify(self, context: FaultContext, injection: Injection) -> Evidence:

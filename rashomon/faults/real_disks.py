@@ -4,13 +4,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Literal, Protocol
+from typing import TYPE_CHECKING, Any, Literal, Protocol
 
 from rashomon.faults.cluster import HEALTHY_DISK, Cluster, DiskState
 
 if TYPE_CHECKING:  # containers import this module too, and have only the standard library
     from rashomon.faults.fault import RunContext
+
+EVENT_FIELDS = "event_fields"
+"""The key of `Injection.details` whose value is added to the event that records the injection."""
 
 
 @dataclass(frozen=True)
@@ -60,6 +64,14 @@ class RealDisks(Protocol):
 
     def lost_bytes_by_file(self, replica: str) -> dict[str, int]:
         """Return the files that the replica's last power loss rolled back. Empty for a built-in replica."""
+
+    def begin_crash(self, replicas: Sequence[str], tracer_by_index: Mapping[int, str]) -> None:
+        """Note that replicas were killed, before they lose power. The mapping is `FaultContext.written_values()`."""
+
+    def describe_crash(
+        self, replicas: Sequence[str], tracer_by_index: Mapping[int, str], loses_power: bool
+    ) -> dict[str, Any]:
+        """Return the fields of a history's event that describe the files at the crash: `power_reach` and `crash_files`."""
 
     def damage(self, replica: str, damage: FileDamage) -> DamagedFile:
         """Damage a file of a replica that is down. Until its data is erased, an exit of the replica is not a crash."""

@@ -6,7 +6,8 @@ import struct
 import pytest
 
 from rashomon.harness.clusters.executables.packet_log import DELIVERED, RST, SENT, SYN, PacketLog, read_entries
-from rashomon.harness.report.explanation.packets.search import TEXT, SegmentIndex
+from rashomon.harness.clusters.value_encodings import TEXT
+from rashomon.harness.report.explanation.packets.search import SegmentIndex
 from rashomon.harness.report.explanation.packets.segments import read_segments
 from tests.support.recorded_traffic import MILLISECOND, PASSED, Wire
 

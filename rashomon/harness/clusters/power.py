@@ -33,6 +33,8 @@ from typing import NamedTuple
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.executables.traced_start import STRACE
+from rashomon.harness.clusters.tracing.activity import FileActivity
+from rashomon.harness.clusters.tracing.calls import read_calls
 from rashomon.harness.clusters.tracing.disk import (
     birth_time,
     copy_content,
@@ -94,11 +96,15 @@ def why_no_tracing() -> str | None:
 
 
 def lose_unsynced(
-    directory: Path, record: Path, only_failed: bool = False, mount_points: Collection[Path] = ()
+    directory: Path,
+    record: Path,
+    only_failed: bool = False,
+    mount_points: Collection[Path] = (),
+    activity: FileActivity | None = None,
 ) -> Loss:
     """Roll the files of a stopped replica back to their last synced state, and remove the trace directory `record`.
     With `only_failed`, discard only the writes whose sync failed, and keep other unsynced changes. The files at
-    and below `mount_points` are not touched.
+    and below `mount_points` are not touched. `activity` observes the calls of the trace.
 
     Raises `ClusterError` without changing any file if the trace is unreliable. May also raise `OSError`.
     """
@@ -110,11 +116,11 @@ def lose_unsynced(
             raise ClusterError(f"the disk of {record.parent} is full, so strace may have missed syncs: free some space")
         # Decoding the written bytes takes most of the time, so a first pass finds the few files that need them.
         replay = Replay(record, wanted=())
-        replay.play(traces)
+        replay.play(activity.observe(read_calls(traces)) if activity else read_calls(traces))
         files = [file for file in files_in(replay.names.home) if file.last_failure_at or not only_failed]
         if wanted := {file.synced for file in files if file.synced and (file.changes or file.interrupted)}:
             replay = Replay(record, wanted)
-            replay.play(traces)
+            replay.play(read_calls(traces))
         return _roll_back(replay, directory, record, only_failed, mount_points)
     finally:
         shutil.rmtree(record, ignore_errors=True)

@@ -15,12 +15,14 @@ from rashomon.faults.cluster import Cluster, ClusterError, Link, NetworkError, P
 from rashomon.faults.context import STOPPED_STATES, FaultContext
 from rashomon.faults.fault import Evidence, Fault, Injection
 from rashomon.faults.lock_holders import LockHolders
+from rashomon.faults.real_disks import EVENT_FIELDS
 from rashomon.faults.schedule import PlannedInjection
 from rashomon.harness.clusters.supervisor import Supervisor
 from rashomon.harness.crash_points import HeldCall
 from rashomon.harness.engine.runtime import History
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import NEMESIS
+from rashomon.harness.history.tracers import tracers_by_index
 from rashomon.harness.workloads.client_process import Sleep, Task, Wait
 
 REPEAT_SECONDS = 0.3
@@ -101,6 +103,7 @@ class Injector:
             follows_data,
             combines_link_faults=combines_link_faults,
         )
+        self._faults.written_values = lambda: tracers_by_index(history.recent())
         self._supervisor: Supervisor | None = getattr(cluster, "supervisor", None)
         self._healed: set[int] = set()
         """The numbers of the injections whose healing is in the history, whether it succeeded or not."""
@@ -150,6 +153,7 @@ class Injector:
             description=injection.description,
             links=[str(link) for link in injection.links],
             evidence=vars(evidence),
+            **injection.details.get(EVENT_FIELDS, {}),
             **times,
             **trigger,
         )
@@ -208,6 +212,7 @@ class Injector:
             closed.follows_data,
             combines_link_faults=closed.combines_link_faults,
         )
+        self._faults.written_values = closed.written_values
         return problems
 
     def now(self) -> float:

@@ -75,6 +75,9 @@ class History(Protocol):
     def recorded(self) -> Sequence[Event]:
         """Return the events so far."""
 
+    def recent(self) -> Sequence[Event]:
+        """Return the last few thousand events, in a time that does not grow with the history."""
+
 
 class TaskRuntime(ABC):
     """Provides the clock of one run and executes its tasks."""

@@ -64,6 +64,8 @@ FINAL_READS = "the final reads begin"
 _MAX_KEPT = 100_000  # the number of events that are cached in memory, which take about 60 MB
 _encode = json.JSONEncoder(separators=(",", ":")).encode
 
+_RECENT_BYTES = 2**21
+
 
 class HistoryWriter:
     """Writes the history of one run to a new file. It is thread-safe, and events are written in order of their times.
@@ -124,6 +126,17 @@ class HistoryWriter:
     def recorded(self) -> SavedHistory:
         """Return the events so far. Raises `OSError` if the file can't be read."""
         return SavedHistory(self.path)
+
+    def recent(self) -> list[Event]:
+        """Return the events in the last megabytes of the file. Empty if the file can't be read."""
+        size = self._size
+        start = max(0, size - _RECENT_BYTES)
+        try:
+            with self.path.open("rb") as file:
+                lines = os.pread(file.fileno(), size - start, start).splitlines()
+        except OSError:
+            return []
+        return list(map(_parse_by_json, lines[1:] if start else lines))
 
     def __len__(self) -> int:
         return self._count

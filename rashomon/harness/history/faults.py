@@ -5,10 +5,12 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import Any, Literal, TypeGuard
 
 from rashomon.faults.cluster import CLIENT
 from rashomon.harness.crash_points import HeldCall
+from rashomon.harness.history.crash_files import CrashFiles, read_crash_files
 from rashomon.harness.history.events import NEMESIS, Event
 from rashomon.harness.text import counted, list_first
 
@@ -86,6 +88,13 @@ class RecordedInjection:
     """The call at which a replica was held, if a crash point triggered the fault."""
     power_reach: PowerReach | None = field(default=None, kw_only=True)
     """None if the fault is no power loss, or if the history does not record what the power loss reached."""
+    recorded_files: object = field(default=None, kw_only=True, repr=False)
+    """The undecoded record of `crash_files`."""
+
+    @cached_property
+    def crash_files(self) -> CrashFiles | None:
+        """The written values in the files of the killed replicas, or None if the history does not record them."""
+        return read_crash_files(self.recorded_files)
 
     @property
     def began(self) -> int:
@@ -211,6 +220,7 @@ def _complete_injection(injection: RecordedInjection, event: Event, time: int) -
     if isinstance(held := event.get("held"), dict) and held.keys() == set(HeldCall._fields):
         injection.held = HeldCall(**held)
     injection.power_reach = _power_reach(event.get("power_reach"))
+    injection.recorded_files = event.get("crash_files")
     injection.lost_unsynced_data = _UNSYNCED in injection.detail
     if injection.proof != "failed":
         injection.applied_at = _applied_at(event, time)
@@ -221,7 +231,7 @@ def _power_reach(recorded: object) -> PowerReach | None:
     if not isinstance(recorded, dict) or recorded.get("outcome") not in ("reached", "untracked", "no data"):
         return None
     files = recorded.get("files")
-    return PowerReach(recorded["outcome"], tuple(map(str, files)) if isinstance(files, list) else ())
+    return PowerReach(recorded["outcome"], tuple(map(str, files)) if isinstance(files, list | tuple) else ())
 
 
 def _add_overall_evidence(injection: RecordedInjection, event: Event) -> None:

@@ -13,6 +13,8 @@ from rashomon.harness.simulator.world import BaseWorld
 
 _encode = json.JSONEncoder(separators=(",", ":")).encode
 
+_RECENT_EVENTS = 15_000
+
 
 class InMemoryHistory:
     """The history of a simulated run, in memory; see `rashomon.harness.history.events.HistoryWriter`."""
@@ -36,6 +38,9 @@ class InMemoryHistory:
 
     def recorded(self) -> list[Event]:
         return self.events
+
+    def recent(self) -> list[Event]:
+        return self.events[-_RECENT_EVENTS:]
 
     def note_observation(self, f: str, text: str, replicas: Sequence[str] = (), **more: Any) -> None:
         """Append an event that only a simulation can observe, such as an invariant violation. See

@@ -125,7 +125,7 @@ class HostNetwork(Protocol):
 
 
 class HostDisk(Protocol):
-    """The disk that holds a replica's directory. Only files that it `holds` may be passed to it."""
+    """The disk that holds a replica's directory. Only `count_change` accepts files that it does not hold."""
 
     def holds(self, path: bytes) -> bool:
         """Return whether a real path is on this disk."""
@@ -135,6 +135,9 @@ class HostDisk(Protocol):
 
     def record_open(self, file: DescriptorCopy) -> None:
         """Note that a file was opened for writing. Its syncs will not report earlier errors."""
+
+    def count_change(self, file: DescriptorCopy) -> None:
+        """Note that a file is created or changed. This file may be on any disk."""
 
     def before_change(self, file: DescriptorCopy, needs_space: bool) -> None:
         """Prepare for a write, or for a change of a file's size."""

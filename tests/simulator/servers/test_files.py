@@ -10,6 +10,8 @@ from pathlib import Path
 import pytest
 
 from rashomon.faults.cluster import DiskState
+from rashomon.harness.clusters.disks.reach import power_reach
+from rashomon.harness.clusters.disks.survey import ValueSearch
 from rashomon.harness.virtual_time.audit import Audit
 from tests.simulator.servers.support import Machines
 
@@ -212,3 +214,36 @@ def test_the_audit_is_the_same_in_any_directory_and_notices_outside_input(tmp_pa
     outside.write_text("b")
     os.utime(outside, (0, 0))
     assert _audit_of(tmp_path / "third", source) != first
+
+
+@pytest.mark.parametrize(
+    ("write", "outcome", "file"),
+    [
+        ("os.write(create('data'), record)", "reached", "n1/data"),
+        ("os.write(create('/tmp/data'), record)", "untracked", "n1:/tmp/data"),
+        ("mapping('data').write(record[::-1])", "untracked", "n1/data"),
+        ("mapping('/dev/shm/data').write(record[::-1])", "untracked", "n1:/dev/shm/data"),
+    ],
+)
+def test_a_power_loss_reaches_only_tracked_data(machines: Machines, write: str, outcome: str, file: str) -> None:
+    machines.world.begun = True
+    program = machines.python(
+        "n1",
+        f"""
+        import functools, mmap
+        create = functools.cache(lambda name: os.open(name, os.O_CREAT | os.O_RDWR))
+        @functools.cache
+        def mapping(name): os.ftruncate(create(name), 4096); os.fsync(create(name)); return mmap.mmap(create(name), 4096)
+        for value in range(1000001, 1000010):
+            record = b"k1 %d\\n" % value
+            os.write(create("log"), b"INFO stored " + record)
+            {write}
+        time.sleep(100)
+        """,
+    )
+    assert machines.run() == []
+    machines.disks["n1"].note_mappings(machines.site.machines["n1"].processes())
+    machines.site.machines["n1"].kill(program)
+    _, survey = machines.disks["n1"].crash(ValueSearch(list(map(str, range(1000001, 1000010))), 0), loses_power=True)
+    reach = power_reach({"n1": survey}, has_tracers=True)
+    assert (reach.outcome, reach.files) == (outcome, (file,))

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Collection, Mapping
+import sys
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Protocol
@@ -12,8 +13,11 @@ from typing import Any, Protocol
 from rashomon.faults.real_disks import DamagedFile, FileDamage
 from rashomon.harness.clusters import power
 from rashomon.harness.clusters.disks.damage import damage_file
+from rashomon.harness.clusters.disks.survey import FileSurvey, Survey, ValueSearch, changed_since
 from rashomon.harness.clusters.executables.private_files import KERNEL_DIRECTORIES
+from rashomon.harness.clusters.tracing.activity import FileActivity, FileUse
 from rashomon.harness.clusters.tracing.calls import end_of_trace
+from rashomon.harness.clusters.tracing.disk import regular_files
 from rashomon.node.synced import lose_unsynced
 
 
@@ -23,8 +27,11 @@ class ReplicaFiles(Protocol):
     def location(self) -> Mapping[str, Any]:
         """Return the fields of `InterceptedDisk` by which the call server recognizes the files."""
 
-    def roll_back(self, only_failed: bool) -> power.Loss:
-        """Discard the unsynced writes of the stopped replica; see `power.lose_unsynced`."""
+    def drop_failed_writes(self) -> power.Loss:
+        """Discard the writes of the stopped replica whose sync has failed; see `power.lose_unsynced`."""
+
+    def crash(self, search: ValueSearch, loses_power: bool) -> tuple[power.Loss, Survey]:
+        """Survey the files of the killed replica, and discard its unsynced writes if it `loses_power`."""
 
     def damage(self, damage: FileDamage) -> DamagedFile:
         """Damage a file of the stopped replica."""
@@ -55,14 +62,55 @@ class LocalFiles:
         mounts = {**dict.fromkeys(map(str, spared), False), **dict.fromkeys(["/", "/dev/shm", str(self.project)], True)}
         return {"directory": str(self.project), "mounts": mounts}
 
-    def roll_back(self, only_failed: bool) -> power.Loss:
+    def drop_failed_writes(self) -> power.Loss:
+        return self._with_shown_names(self._roll_back(only_failed=True))
+
+    def _roll_back(self, only_failed: bool, activity: FileActivity | None = None) -> power.Loss:
         if self.record is None:  # a built-in replica exits at its first failed sync, so it has no other unsynced data
             return power.Loss(lose_unsynced(self.directory), {})
-        loss = power.lose_unsynced(self.directory, self.record, only_failed)
-        if self.project is None:
-            return loss
-        files = [file._replace(name=name_in_project(Path("/", file.name), self.project)) for file in loss.files]
-        return replace(loss, files=files)
+        return power.lose_unsynced(self.directory, self.record, only_failed, activity=activity)
+
+    def crash(self, search: ValueSearch, loses_power: bool) -> tuple[power.Loss, Survey]:
+        paths_by_name = self._paths_by_name()
+        changed = changed_since(paths_by_name, search.since)
+        survey = FileSurvey(paths_by_name, changed)
+        loss = power.Loss(0, {})
+        uses: dict[str, FileUse] = {}
+        has_trace = self.record is not None and (self.record / "root").exists()
+        if loses_power and self.record and has_trace:
+            home = os.fsdecode((self.record / "root").read_bytes())
+            activity = FileActivity(search.since, self._names_below(home))
+            loss = self._roll_back(False, activity)
+            uses = activity.uses()
+        elif loses_power and self.record is None:
+            loss = self._roll_back(False)
+            # The calls of a built-in replica are not counted. Its only files are those of its journal.
+            uses = {name: FileUse(writes=sys.maxsize, syncs=1) for name in changed}
+        result = survey.finish(search.tracers, uses, loss, self.project is not None or (loses_power and has_trace))
+        files = [file._replace(name=self._shown_name(file.name)) for file in result.files]
+        return self._with_shown_names(loss), result._replace(files=files)
+
+    def _paths_by_name(self) -> dict[str, Path]:
+        """Return the files in the replica's directory and in its `/tmp`."""
+        paths = {str(path.relative_to(self.directory)): path for path in regular_files(self.directory)}
+        temporary = self.directory.with_name(f"{self.directory.name}.tmp")  # `Place.temporary`
+        return {
+            **{name: path for name, path in paths.items() if name.partition("/")[0] not in self.spared},
+            **{f"/tmp/{path.relative_to(temporary)}": path for path in regular_files(temporary)},
+        }
+
+    def _names_below(self, home: str) -> Callable[[str], str | None]:
+        """Return the `tracked_name` of a `FileActivity`. `home` is the path at which the programs see the directory."""
+        caches = tuple(f"{cache}/" for cache in cache_directories()) if self.project else ()
+        return lambda path: (
+            path[len(home) + 1 :] if path.startswith(f"{home}/") and not path.startswith(caches) else None
+        )
+
+    def _shown_name(self, name: str) -> str:
+        return name if self.project is None else name_in_project(Path("/", name), self.project)
+
+    def _with_shown_names(self, loss: power.Loss) -> power.Loss:
+        return replace(loss, files=[file._replace(name=self._shown_name(file.name)) for file in loss.files])
 
     def damage(self, damage: FileDamage) -> DamagedFile:
         return damage_file(self.directory, damage, self.spared)

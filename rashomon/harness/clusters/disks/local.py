@@ -5,10 +5,11 @@ from __future__ import annotations
 import math
 import threading
 from collections import Counter
-from collections.abc import Collection, Sequence
-from contextlib import suppress
-from dataclasses import dataclass, field
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
+from typing import Any
 
 from rashomon.faults import timing
 from rashomon.faults.cluster import HEALTHY_DISK, ClusterError, DiskState
@@ -18,6 +19,9 @@ from rashomon.harness.clusters.call_connection import CallServers
 from rashomon.harness.clusters.disks.async_io import AsyncIoLimits
 from rashomon.harness.clusters.disks.files import LocalFiles, ReplicaFiles
 from rashomon.harness.clusters.disks.points import WatchedPoints, begin_watch
+from rashomon.harness.clusters.disks.reach import power_reach, replica_values
+from rashomon.harness.clusters.disks.survey import Survey, ValueSearch
+from rashomon.harness.history.crash_files import CrashFiles
 from rashomon.harness.systems.death import Death
 from rashomon.harness.systems.redact import redact
 from rashomon.harness.text import list_first
@@ -39,10 +43,22 @@ class _ReplicaDisk:
     """When a disk fault last began or ended for the replica's current processes, on the monotonic clock."""
     lost_files: Sequence[power.LostFile] = ()
     """The files that the last power loss rolled back."""
+    tracers: Sequence[str] = ()
+    """The values that the latest crash is searched for."""
+    survey: Survey | None = None
+    """The files at the latest crash."""
     damaged_file: str = ""
     is_left_out: bool = False
     files_lock: threading.RLock = field(default_factory=threading.RLock)
     """Held while the files of the stopped replica are changed, since overlapping faults may do so at the same time."""
+
+
+@contextmanager
+def _discarding(replica: str) -> Iterator[None]:
+    try:
+        yield
+    except (OSError, ClusterError) as error:
+        raise ClusterError(f"cannot discard the unsynced writes of {replica}: {error}") from error
 
 
 class LocalDisks:
@@ -172,7 +188,12 @@ class LocalDisks:
     # Lost data
 
     def lose_unsynced(self, replica: str) -> int:
-        loss = self._roll_back(replica, only_failed=False)
+        disk = self._disks[replica]
+        with disk.files_lock:
+            disk.dropped_syncs = self.calls(replica).failed_syncs
+            with _discarding(replica):
+                loss, disk.survey = disk.files.crash(ValueSearch(disk.tracers, self.workload_began_at), True)
+        self._note_kept(replica, loss)
         self._lost_bytes.append(loss.lost_bytes)
         self._disks[replica].lost_files = loss.files
         early = [file for file in loss.files if file.lost_bytes and file.modified_at < self.workload_began_at]
@@ -184,18 +205,39 @@ class LocalDisks:
 
     def _drop_failed_writes(self, replica: str) -> None:
         if self.calls(replica).failed_syncs > self._disks[replica].dropped_syncs:
-            self._dropped_bytes[replica] += self._roll_back(replica, only_failed=True).lost_bytes
+            disk = self._disks[replica]
+            with disk.files_lock, _discarding(replica):
+                disk.dropped_syncs = self.calls(replica).failed_syncs
+                loss = disk.files.drop_failed_writes()
+            self._note_kept(replica, loss)
+            self._dropped_bytes[replica] += loss.lost_bytes
 
-    def _roll_back(self, replica: str, only_failed: bool) -> power.Loss:
-        disk = self._disks[replica]
-        with disk.files_lock:
-            disk.dropped_syncs = self.calls(replica).failed_syncs
-            try:
-                loss = disk.files.roll_back(only_failed)
-            except (OSError, ClusterError) as error:
-                raise ClusterError(f"cannot discard the unsynced writes of {replica}: {error}") from error
+    def _note_kept(self, replica: str, loss: power.Loss) -> None:
         self._kept.update({f"{replica}/{name}": reason for name, reason in loss.kept.items()})
-        return loss
+
+    # The files at a crash
+
+    def begin_crash(self, replicas: Sequence[str], tracer_by_index: Mapping[int, str]) -> None:
+        tracers = list(tracer_by_index.values())
+        for disk in filter(None, map(self._disks.get, replicas)):
+            disk.tracers, disk.survey = tracers, None
+
+    def describe_crash(
+        self, replicas: Sequence[str], tracer_by_index: Mapping[int, str], loses_power: bool
+    ) -> dict[str, Any]:
+        disks = {replica: self._disks[replica] for replica in replicas if replica in self._disks}
+        for disk in disks.values() if tracer_by_index and not loses_power else ():
+            with disk.files_lock, suppress(OSError, ClusterError):  # the kill works without a survey
+                _, disk.survey = disk.files.crash(ValueSearch(disk.tracers, self.workload_began_at), False)
+        surveys = {replica: disk.survey for replica, disk in disks.items() if disk.survey}
+        fields: dict[str, Any] = {}
+        if loses_power:
+            fields["power_reach"] = asdict(power_reach(surveys, bool(tracer_by_index)))
+        if surveys and tracer_by_index:
+            index_by_tracer = {tracer: index for index, tracer in tracer_by_index.items()}
+            values = {replica: replica_values(survey, index_by_tracer) for replica, survey in surveys.items()}
+            fields["crash_files"] = CrashFiles(frozenset(index_by_tracer.values()), values).to_json()
+        return fields
 
     # Damaged files
 

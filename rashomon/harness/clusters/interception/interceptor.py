@@ -26,6 +26,7 @@ from rashomon.faults.cluster import ClusterError
 from rashomon.faults.real_disks import FileDamage
 from rashomon.harness.clusters.call_connection import NEW_LISTENER, CallConnection
 from rashomon.harness.clusters.disks.damage import damage_one_of
+from rashomon.harness.clusters.disks.survey import FileSurvey, changed_since
 from rashomon.harness.clusters.executables.traced_start import STRACE
 from rashomon.harness.clusters.interception import launcher
 from rashomon.harness.clusters.interception.attaching import (
@@ -35,8 +36,9 @@ from rashomon.harness.clusters.interception.attaching import (
     thread_fields,
 )
 from rashomon.harness.clusters.interception.volumes import MountedVolume, mount_points
-from rashomon.harness.clusters.power import LostFile
+from rashomon.harness.clusters.power import Loss, LostFile
 from rashomon.harness.clusters.replica_processes import environment_of, mount_namespace
+from rashomon.harness.clusters.tracing.activity import FileActivity
 from rashomon.harness.clusters.tracing.calls import end_of_trace
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.death import last_line
@@ -48,7 +50,17 @@ RECORDS = Path("/.rashomon-records")
 
 _RECORD = RECORDS / "current"
 _EARLIER_CALLS, _TRACE, _TRACER_LOG = _RECORD / "0.calls", _RECORD / "1.calls", _RECORD / "strace.log"
-_METHODS = ("launch", "begin_tracing", "freeze", "roll_back", "damage", "discard_trace", "last_calls", "has_failed")
+_METHODS = (
+    "launch",
+    "begin_tracing",
+    "freeze",
+    "crash",
+    "roll_back",
+    "damage",
+    "discard_trace",
+    "last_calls",
+    "has_failed",
+)
 _WAIT_SECONDS = 30.0
 
 
@@ -175,7 +187,20 @@ class Interceptor:
 
     # Files
 
-    def roll_back(self, only_failed: bool) -> dict[str, Any]:
+    def crash(self, tracers: Sequence[str], since: float, loses_power: bool) -> dict[str, Any]:
+        """Survey the files of the killed service, and roll them back if it `loses_power`."""
+        paths_by_name = {str(name): path for volume in self._volumes for name, path in volume.files().items()}
+        survey = FileSurvey(paths_by_name, changed_since(paths_by_name, since))
+        activity = FileActivity(since, self._tracked_name)
+        is_traced = loses_power and self._tracer is not None
+        loss = self.roll_back(False, activity) if loses_power else {"kept": {}, "files": []}
+        result = survey.finish(tracers, activity.uses(), Loss(0, loss["kept"], loss["files"]), is_traced)
+        return {**loss, "survey": result}
+
+    def _tracked_name(self, path: str) -> str | None:
+        return path[1:] if any(volume.holds(path) for volume in self._volumes) else None
+
+    def roll_back(self, only_failed: bool, activity: FileActivity | None = None) -> dict[str, Any]:
         """Discard the unsynced writes in all volumes."""
         kept: dict[str, str] = {}
         files: list[LostFile] = []
@@ -187,7 +212,8 @@ class Interceptor:
             if tracer.returncode:
                 raise ClusterError(f"strace failed, and may have missed syncs ({_tracer_message()})")
             for volume in self._volumes:
-                loss = volume.roll_back([_EARLIER_CALLS, _TRACE], only_failed)
+                loss = volume.roll_back([_EARLIER_CALLS, _TRACE], only_failed, activity)
+                activity = None  # all volumes have the same trace
                 kept |= {str(volume.name_of(name)): reason for name, reason in loss.kept.items()}
                 files += [file._replace(name=str(volume.name_of(file.name))) for file in loss.files]
             return {"kept": kept, "files": files}

@@ -17,6 +17,7 @@ from rashomon.faults.parallel import in_parallel
 from rashomon.faults.real_disks import DamagedFile, FileDamage
 from rashomon.harness.clusters import power
 from rashomon.harness.clusters.disks.local import LocalDisks
+from rashomon.harness.clusters.disks.survey import Survey, SurveyedFile, ValueSearch
 from rashomon.harness.clusters.interception import launcher, project
 from rashomon.harness.clusters.interception.interceptor import SOCKET
 from rashomon.harness.clusters.interception.project import Definition
@@ -193,10 +194,15 @@ class _VolumeFiles:
             raise ClusterError(f"{self._name} has no volume: {_USE_A_VOLUME}")
         return {"mounts": self.mounts}
 
-    def roll_back(self, only_failed: bool) -> power.Loss:
-        loss = self._request("roll_back", only_failed=only_failed)
-        files = [power.LostFile(*file) for file in loss["files"]]
-        return power.Loss(sum(file.lost_bytes for file in files), loss["kept"], files)
+    def drop_failed_writes(self) -> power.Loss:
+        return _loss_in(self._request("roll_back", only_failed=True))
+
+    def crash(self, search: ValueSearch, loses_power: bool) -> tuple[power.Loss, Survey]:
+        if not self.has_own_volume:
+            return power.Loss(0, {}), Survey()
+        response = self._request("crash", **search._asdict(), loses_power=loses_power)
+        files, *flags = response["survey"]
+        return _loss_in(response), Survey([SurveyedFile(*file) for file in files], *flags)
 
     def damage(self, damage: FileDamage) -> DamagedFile:
         if not self.has_own_volume:
@@ -208,3 +214,8 @@ class _VolumeFiles:
 
     def last_calls(self) -> bytes:
         return str(self._request("last_calls") or "").encode("latin-1")
+
+
+def _loss_in(response: Mapping[str, Any]) -> power.Loss:
+    files = [power.LostFile(*file) for file in response["files"]]
+    return power.Loss(sum(file.lost_bytes for file in files), response["kept"], files)

@@ -9,6 +9,7 @@ from collections.abc import Collection, Mapping
 from pathlib import Path
 
 from rashomon.harness.clusters import power
+from rashomon.harness.clusters.tracing.activity import FileActivity
 from rashomon.harness.clusters.tracing.calls import parse_path
 from rashomon.harness.clusters.tracing.disk import copy_content, regular_files
 
@@ -45,6 +46,15 @@ class MountedVolume:
         """Return the name of one of the volume's files in reports, which is its path from the container's root."""
         return (self._mount_point / name).relative_to("/")
 
+    def holds(self, path: str) -> bool:
+        """Return whether a path of the container is in this volume, and not in a mount inside it."""
+        if not Path(path).is_relative_to(self._mount_point):
+            return False
+        return not any(
+            (self._directory / Path(path).relative_to(self._mount_point)).is_relative_to(nested)
+            for nested in self._nested
+        )
+
     def files(self) -> Mapping[Path, Path]:
         """Return the path of each regular file, by its name."""
         paths = regular_files(self._directory, self._nested)
@@ -74,10 +84,12 @@ class MountedVolume:
             else:
                 shutil.copyfile(path, copy)
 
-    def roll_back(self, traces: Collection[Path], only_failed: bool) -> power.Loss:
+    def roll_back(
+        self, traces: Collection[Path], only_failed: bool, activity: FileActivity | None = None
+    ) -> power.Loss:
         for trace in traces:
             (self._record / trace.name).hardlink_to(trace)
-        return power.lose_unsynced(self._directory, self._record, only_failed, self._nested)
+        return power.lose_unsynced(self._directory, self._record, only_failed, self._nested, activity)
 
     def close(self) -> None:
         os.close(self._descriptor)

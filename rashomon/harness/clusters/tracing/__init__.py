@@ -6,5 +6,6 @@ processes.py    models descriptor tables, working directories and memory mapping
 names.py        models directories, symbolic links and hard links
 files.py        models the synced and unsynced changes of each file
 mounts.py       finds the file system of a path, for `syncfs`
+activity.py     counts the writes and syncs of each file, also outside the replica's directory
 disk.py         compares and changes the real files
 """

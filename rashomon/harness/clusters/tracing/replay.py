@@ -23,7 +23,6 @@ from rashomon.harness.clusters.tracing.calls import (
     LoggedCall,
     parse_descriptor,
     parse_path,
-    read_calls,
 )
 from rashomon.harness.clusters.tracing.files import UNSEEN, File, FileChange
 from rashomon.harness.clusters.tracing.mounts import syncfs_applies
@@ -65,11 +64,11 @@ class Replay:
         self._file_numbers = count()
         self._now = 0
 
-    def play(self, traces: Iterable[Path]) -> None:
-        """Apply the system calls in the trace files. Raises `ClusterError` if the traces may be missing syncs."""
+    def play(self, calls: Iterable[tuple[LoggedCall, bool]]) -> None:
+        """Apply the result of `read_calls`. Raises `ClusterError` if the traces may be missing syncs."""
         handlers = self._handlers()
         in_progress: dict[LoggedCall, _Steps] = {}
-        for call, has_ended in read_calls(traces):
+        for call, has_ended in calls:
             self._now += 1
             if has_ended:
                 if steps := in_progress.pop(call, None):

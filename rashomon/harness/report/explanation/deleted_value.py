@@ -15,13 +15,13 @@ from rashomon.harness.checkers.result import MessageExplanation
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.functions import DELETE, READS
 from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.tracers import tracers_in
 from rashomon.harness.report.explanation.missing_update import MissingUpdate
 from rashomon.harness.report.explanation.packets.carriers import SightedValue
 from rashomon.harness.report.explanation.packets.recorded_run import RecordedRun
 from rashomon.harness.report.explanation.path_cause import PathCause
 from rashomon.harness.report.explanation.proof_messages import end_ns
 from rashomon.harness.report.explanation.traffic import seconds
-from rashomon.harness.report.explanation.written_values import tracers_in
 
 
 class MissedDelete(NamedTuple):

@@ -1,41 +1,21 @@
-"""Finds the write behind a value, and the write that a finding's last operation has missed.
-
-A *tracer* is the part of a written value that can be recognized anywhere: a number of at least seven digits, or the name of a
-record, such as `r3-17`.
-"""
+"""Finds the write behind a value, and the write that a finding's last operation has missed. See `history/tracers.py`."""
 
 from __future__ import annotations
 
-import json
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from rashomon.harness.checkers.models.records import CREATE
 from rashomon.harness.checkers.result import Finding
 from rashomon.harness.history.events import Event
-from rashomon.harness.history.functions import READS, SETS_VALUE, TAKES_VALUE
+from rashomon.harness.history.functions import READS, SETS_VALUE
 from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.tracers import tracers_in, written_tracer
 from rashomon.harness.report.explanation.proof_messages import end_ns
 
-_TRACER = re.compile(r"\br\d+-\d+|(?<![\d.])\d{7,20}")
-_WRITING = {*TAKES_VALUE, CREATE} - {"remove"}
 LATE_REPLY_NS = 50_000_000
 """A quorum read returns before its last replies arrive."""
-
-
-def tracers_in(value: Any) -> list[str]:
-    if type(value) is int:
-        return _TRACER.findall(str(value))
-    return [] if value is None else _TRACER.findall(json.dumps(value, ensure_ascii=False, default=str))
-
-
-def _written_tracer(f: Any, value: Any) -> str | None:
-    if f not in _WRITING:
-        return None
-    is_cas = f == "cas" and isinstance(value, list | tuple) and len(value) == 2
-    return next(iter(tracers_in(value[1] if is_cas else value)), None)
 
 
 class MissedWrite(NamedTuple):
@@ -55,12 +35,12 @@ class WrittenValues:
 
     def __init__(self, operations: Sequence[HistoryOperation], history: Iterable[Event]) -> None:
         self.operations = sorted(operations, key=lambda operation: operation.call_ns)
-        written = [(_written_tracer(operation.f, operation.value), operation) for operation in self.operations]
+        written = [(written_tracer(operation.f, operation.value), operation) for operation in self.operations]
         counts = Counter(tracer for tracer, _ in written)
         self.write_by_tracer = {tracer: write for tracer, write in written if tracer and counts[tracer] == 1}
         self._tracer_by_index = {write.index: tracer for tracer, write in self.write_by_tracer.items()}
         self._resent = {
-            _written_tracer(event.get("f"), event.get("value")) for event in history if event.get("attempts")
+            written_tracer(event.get("f"), event.get("value")) for event in history if event.get("attempts")
         }
         self._operations_by_key: dict[str, list[HistoryOperation]] = defaultdict(list)
         for operation in self.operations:

@@ -9,7 +9,7 @@ import errno
 import os
 import shutil
 from collections import defaultdict
-from collections.abc import Generator, Mapping
+from collections.abc import Generator, Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -20,13 +20,16 @@ from rashomon.faults.real_disks import DamagedFile, DiskCalls, FileDamage
 from rashomon.harness.clusters import power
 from rashomon.harness.clusters.disks.damage import damage_file
 from rashomon.harness.clusters.disks.local import LocalDisks
-from rashomon.harness.clusters.tracing.disk import copy_content, regular_files
-from rashomon.harness.clusters.tracing.files import File, FileChange
+from rashomon.harness.clusters.disks.survey import FileSurvey, Survey, ValueSearch
+from rashomon.harness.clusters.tracing.activity import FileUse
+from rashomon.harness.clusters.tracing.disk import copy_content, have_same_content, regular_files
+from rashomon.harness.clusters.tracing.files import UNSEEN, File, FileChange
 from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND
 from rashomon.harness.simulator.world import BaseWorld
 from rashomon.harness.virtual_time.descriptors import DescriptorCopy
 from rashomon.harness.virtual_time.file_view import InodeTable
 from rashomon.harness.virtual_time.host import CallFailed
+from rashomon.harness.virtual_time.server.process import ServerProcess
 
 _SLOW_STEP_NS = 50 * MILLISECOND
 """A delayed sync ends at most this long after its disk is healed."""
@@ -40,6 +43,7 @@ class ServerDisk:
 
     def __init__(self, world: BaseWorld, directory: Path, inodes: InodeTable, tracks_syncs: bool) -> None:
         self.calls = DiskCalls()
+        self._world = world
         self._loop = world.loop
         self._sync_ns = round(world.settings.sync_ms * MILLISECOND)
         self._directory = directory
@@ -53,6 +57,10 @@ class ServerDisk:
         self._checked_at: WeakKeyDictionary[DescriptorCopy, int] = WeakKeyDictionary()
         """For each open file, the step at which it was opened or last reported a failed sync. See `File.sync`."""
         self._steps = 0
+        self._uses: defaultdict[int, FileUse] = defaultdict(FileUse)
+        """The use of each file on any disk since the replica started, by its virtual inode."""
+        self._changed: set[int] = set()
+        """The virtual inodes of the files that have changed since the workload began, also before a restart."""
 
     def _step(self) -> int:
         self._steps += 1
@@ -68,6 +76,21 @@ class ServerDisk:
 
     def record_open(self, file: DescriptorCopy) -> None:
         self._checked_at[file] = self._step()
+
+    def count_change(self, file: DescriptorCopy) -> None:
+        if self._world.begun:
+            self._uses[number := self._inodes.number_of(file.identity)].writes += 1
+            self._changed.add(number)
+
+    def note_mappings(self, processes: Iterable[ServerProcess]) -> None:
+        """Note the files that the programs can change without a call. Call this before they are killed."""
+        for process in processes if self._tracks_syncs else ():
+            for path in filter(os.path.isfile, process.mapped_files()):
+                self._uses[self._number_of(Path(os.fsdecode(path)))].has_unseen_changes = True
+
+    def _number_of(self, path: Path) -> int:
+        status = path.stat()
+        return self._inodes.number_of((status.st_dev, status.st_ino))
 
     def before_change(self, file: DescriptorCopy, needs_space: bool) -> None:
         if needs_space and self.calls.state.full:
@@ -104,6 +127,8 @@ class ServerDisk:
     def sync(self, file: DescriptorCopy | None, byte_range: tuple[int, int] | None) -> Generator[int, None, None]:
         began_at, began_ns = self._step(), self._loop.now
         models = list(self._models.values()) if file is None else list(filter(None, [self._model(file)]))
+        if file is not None and self._world.begun:
+            self._uses[self._inodes.number_of(file.identity)].syncs += 1
         if self.calls.state.slow_ms:
             self.calls = replace(self.calls, delayed_syncs=self.calls.delayed_syncs + 1)
         while (remaining_ns := began_ns + self.calls.state.slow_ms * MILLISECOND - self._loop.now) > 0:
@@ -134,16 +159,54 @@ class ServerDisk:
 
     def discard_trace(self) -> None:
         self._models.clear()
+        self._uses.clear()
         self._changed_seconds.clear()
         shutil.rmtree(self._scratch, ignore_errors=True)
+
+    def drop_failed_writes(self) -> power.Loss:
+        return self.roll_back(only_failed=True)
+
+    def crash(self, search: ValueSearch, loses_power: bool) -> tuple[power.Loss, Survey]:
+        paths_by_name = self._paths_by_name()
+        number_by_name = {name: number for name, path in paths_by_name.items() if (number := self._number_of(path))}
+        uses = {name: self._uses[number] for name, number in number_by_name.items() if number in self._uses}
+        survey = FileSurvey(paths_by_name, [name for name, number in number_by_name.items() if number in self._changed])
+        if not loses_power:
+            return power.Loss(0, {}), survey.finish(search.tracers, uses, power.Loss(0, {}), has_all_places=True)
+        inside = (name for name in number_by_name if not name.startswith("/"))
+        unseen = [name for name in inside if self._has_unseen_changes(number_by_name[name], paths_by_name[name])]
+        uses |= {name: replace(uses.get(name, FileUse()), has_unseen_changes=True) for name in unseen}
+        loss = self.roll_back(only_failed=False)
+        loss = replace(loss, kept=dict.fromkeys(unseen, UNSEEN) | loss.kept)
+        return loss, survey.finish(search.tracers, uses, loss, has_all_places=True)
+
+    def _has_unseen_changes(self, number: int, path: Path) -> bool:
+        """Return whether a file is mapped, or differs from its model although it has no unsynced changes."""
+        if number in self._uses and self._uses[number].has_unseen_changes:
+            return True
+        model = self._models.get(number)
+        if model is None or model.changes or model.unknown or model.synced is None:
+            return False
+        return not have_same_content(model.synced, path)
+
+    def _paths_by_name(self) -> dict[str, Path]:
+        """Return all files that the programs can change. Those outside the replica's directory have absolute names."""
+        run = self._directory.parent
+        roots = [
+            ("", self._directory),
+            ("/", run / f"{self._directory.name}.tmp"),
+            ("/", run / ".overlay"),
+            ("/rashomon-shared/", run / "shared"),
+        ]
+        paths = {f"{prefix}{path.relative_to(root)}": path for prefix, root in roots for path in regular_files(root)}
+        return dict(sorted(paths.items()))
 
     def roll_back(self, only_failed: bool) -> power.Loss:
         """Discard the unsynced changes, or with `only_failed` those whose sync has failed."""
         paths_by_file: defaultdict[File, list[Path]] = defaultdict(list)
         seconds_by_name: dict[str, float] = {}
         for path in sorted(regular_files(self._directory)) if self._models else ():
-            status = path.stat()
-            model = self._models.get(self._inodes.number_of((status.st_dev, status.st_ino)))
+            model = self._models.get(self._number_of(path))
             if model is not None and (model.changes or model.unknown):
                 paths_by_file[model].append(path)
                 seconds_by_name[str(path.relative_to(self._directory))] = self._changed_seconds.get(model, 0.0)

@@ -184,6 +184,7 @@ class ServerHost(Host):
     def kill(self, replica: str) -> None:
         if (victim := self.replicas[replica]).state != "down":
             self._add_step(victim, "kill", incarnation=victim.incarnation)
+            self._disks.by_replica[replica].note_mappings(victim.processes())
             self._end(victim, -signal.SIGKILL)
 
     def request_shutdown(self, replica: str, number: int) -> bool:

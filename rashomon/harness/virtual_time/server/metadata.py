@@ -54,6 +54,8 @@ def disk_of(call: SystemCall, file: DescriptorCopy) -> HostDisk | None:
 def note_change(call: SystemCall, file: DescriptorCopy) -> None:
     """Set the time of a file that the call changes."""
     call.host.files.inodes.of(file.identity).changed_ns = call.program.clock.wall_ns
+    if call.host.disk is not None:
+        call.host.disk.count_change(file)
 
 
 def _status_by_tracer(call: SystemCall) -> os.stat_result | None:

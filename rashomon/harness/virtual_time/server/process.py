@@ -64,6 +64,12 @@ class ServerProcess(VirtualProcess):
     def command_line(self) -> str:
         return self._describe_first_process("cmdline")
 
+    def mapped_files(self) -> set[bytes]:
+        """Return the real paths of the files that the processes have mapped as shared and writable."""
+        maps = (Path(f"/proc/{process.pid}/maps").read_bytes() for process in self._program.living_processes())
+        rows = (line.split(maxsplit=5) for text in maps for line in text.splitlines())
+        return {row[5] for row in rows if row[5:] and row[1][1:2] == b"w" and row[1].endswith(b"s")}
+
     def _describe_first_process(self, file: str) -> str:
         paths = [Path(f"/proc/{process.pid}/{file}") for process in self._program.living_processes()[:1]]
         return "".join(os.fsdecode(path.read_bytes().replace(b"\0", b" ")).strip() for path in paths)

@@ -7,11 +7,13 @@ from bisect import bisect_left, bisect_right
 from typing import NamedTuple
 
 from rashomon.faults.cluster import CLIENT
+from rashomon.harness.clusters.value_encodings import ENCODINGS, TEXT, needles
 from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.tracers import tracers_in
 from rashomon.harness.report.explanation.packets.excerpts import Excerpts, response_to
-from rashomon.harness.report.explanation.packets.search import ENCODINGS, TEXT, SegmentIndex, needles
+from rashomon.harness.report.explanation.packets.search import SegmentIndex
 from rashomon.harness.report.explanation.packets.segments import Segment
-from rashomon.harness.report.explanation.written_values import WrittenValues, tracers_in
+from rashomon.harness.report.explanation.written_values import WrittenValues
 
 _UNFINISHED_NS = 5_000_000_000
 """How long the requests of an operation with an unknown outcome are looked for."""

@@ -11,7 +11,8 @@ import re
 from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Iterable
 
-from rashomon.harness.report.explanation.packets.search import TEXT, Sighting
+from rashomon.harness.clusters.value_encodings import TEXT
+from rashomon.harness.report.explanation.packets.search import Sighting
 from rashomon.harness.report.explanation.packets.segments import ByteStream, Segment
 from rashomon.harness.systems.redact import is_secret_name, redact
 from rashomon.harness.text import shorten

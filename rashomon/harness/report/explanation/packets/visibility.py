@@ -18,11 +18,13 @@ from functools import cache, cached_property
 from itertools import islice
 from typing import NamedTuple
 
+from rashomon.harness.clusters.value_encodings import ENCODINGS, TEXT, needles
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.operations import HistoryOperation
-from rashomon.harness.report.explanation.packets.search import ENCODINGS, TEXT, SegmentIndex, Sighting, needles
+from rashomon.harness.history.tracers import tracers_in
+from rashomon.harness.report.explanation.packets.search import SegmentIndex, Sighting
 from rashomon.harness.report.explanation.packets.segments import Segment
-from rashomon.harness.report.explanation.written_values import WrittenValues, tracers_in
+from rashomon.harness.report.explanation.written_values import WrittenValues
 
 _MAX_SAMPLES = 40
 _MIN_SAMPLES = 3

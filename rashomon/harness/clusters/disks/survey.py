@@ -1,0 +1,183 @@
+"""Describes the files that a killed replica had changed: their kind, and the written values in them.
+
+The interceptor of a container imports this module, so it uses only the standard library. No content leaves it.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import struct
+from collections.abc import Collection, Mapping, Sequence
+from pathlib import Path
+from typing import Literal, NamedTuple
+
+from rashomon.harness.clusters.disks.value_scan import ValueScan
+from rashomon.harness.clusters.power import Loss
+from rashomon.harness.clusters.tracing.activity import FileUse
+from rashomon.harness.clusters.tracing.disk import data_chunks
+from rashomon.harness.clusters.tracing.replay import NOT_CREATED
+
+FileKind = Literal["scratch", "messages", "timestamps", "text", "binary"]
+"""What the content of a file looks like:
+
+    scratch       a known format that a library or a runtime rebuilds, such as SQLite's index of its write-ahead log
+    messages      lines for people to read
+    timestamps    lines with a time of day, which may be messages or records
+    text, binary  anything else
+"""
+
+_SCRATCH_PATH = re.compile(r"(^|/)(hsperfdata_|__pycache__/|go-build|dev/shm/(PostgreSQL|sem)\.)")
+_SCRATCH_HEADERS = (struct.pack("I", 3007000), struct.pack("I", 0xBEEFC0DE), b"\x7fELF")
+"""The first bytes of SQLite's `-shm` file, of LMDB's lock file, and of a program."""
+_CONTROL_BYTE = re.compile(rb"[\x00-\x08\x0e-\x1a]")
+_MESSAGE = re.compile(
+    rb"\b[A-Za-z]{3,} [a-z]{3,}(?: |$)|\b(?i:debug|info|notice|warn|warning|error)\b|\b(?:GET|PUT|POST|DELETE) /"
+)
+_TIME_OF_DAY = re.compile(rb"\d\d:\d\d:\d\d")
+_HEAD_BYTES = 2**14
+_EMPTY_PAGE = bytes(4096)
+_MAX_FILES = 2000
+_MAX_FILE_BYTES = 2**22
+_MAX_SEARCHED_BYTES = 2**23
+_MAX_READ_BYTES = 2**28
+"""Most of a preallocated file consists of zeros, which are read but not searched."""
+_CLOCK_TICK_SECONDS = 0.01
+
+
+class ValueSearch(NamedTuple):
+    tracers: Sequence[str]
+    """The tracers of the latest writes, the latest last."""
+    since: float
+    """The time at which the workload began."""
+
+
+class SurveyedFile(NamedTuple):
+    name: str
+    kind: FileKind
+    size: int | None = None
+    """The number of bytes that are not zero. None if the file could not be read."""
+    is_tracked: bool = True
+    writes: int = 0
+    is_synced: bool = False
+    has_unseen_changes: bool = False
+    held: Sequence[str] = ()
+    """The tracers that the file had at the crash."""
+    discarded: Sequence[str] = ()
+    """The tracers that the power loss removed."""
+
+
+class Survey(NamedTuple):
+    """See `ReplicaValues` for the two flags."""
+
+    files: Sequence[SurveyedFile] = ()
+    is_complete: bool = False
+    has_all_places: bool = False
+
+
+class _Content(NamedTuple):
+    head: bytes
+    searched: bytes
+
+
+def changed_since(paths_by_name: Mapping[str, Path], since: float) -> list[str]:
+    """Return the names of the files that have changed since a Unix time, the latest first."""
+    time_by_name = {name: path.lstat().st_ctime for name, path in paths_by_name.items()}
+    changed = [name for name, time in time_by_name.items() if time >= since - _CLOCK_TICK_SECONDS]
+    return sorted(changed, key=lambda name: -time_by_name[name])
+
+
+class FileSurvey:
+    """Reads the `changed` files of a stopped replica. Create it before a power loss rolls them back.
+
+    The files outside the tracked directories have absolute paths as their names.
+    """
+
+    def __init__(self, paths_by_name: Mapping[str, Path], changed: Collection[str]) -> None:
+        self._paths_by_name = paths_by_name
+        self._changed = set(changed)
+        self._is_complete = True
+        self._reset_limits()
+        self._before = {name: self._read(name) for name in changed}
+
+    def _reset_limits(self) -> None:
+        self._remaining_files = _MAX_FILES
+        self._remaining_searched_bytes = _MAX_SEARCHED_BYTES
+        self._remaining_read_bytes = _MAX_READ_BYTES
+
+    def finish(self, tracers: Sequence[str], uses: Mapping[str, FileUse], loss: Loss, has_all_places: bool) -> Survey:
+        """Search the files for the tracers. After a kill without a power loss, `loss` is empty."""
+        self._reset_limits()
+        after = {file.name: self._read(file.name) for file in loss.files if self._before.get(file.name)}
+        after = {name: content for name, content in after.items() if content is not None}
+        for name, use in uses.items():
+            is_untracked = name.startswith("/") or name in loss.kept
+            if is_untracked and name not in self._before and (use.writes or use.has_unseen_changes):
+                self._before[name] = self._read(name) if name in self._paths_by_name else self._sampled(use)
+        contents = [*self._before.values(), *after.values()]
+        scan = ValueScan(tracers, [content.searched if content else b"" for content in contents])
+        found_after = dict(zip(after, scan.found[len(self._before) :], strict=True))
+        files = []
+        for (name, content), found in zip(self._before.items(), scan.found, strict=False):
+            use = uses.get(name, FileUse())
+            # A file that was not created by the replica's own programs is the work of a script, such as a backup.
+            has_unseen_changes = name in loss.kept and loss.kept[name] != NOT_CREATED and not use.writes
+            file = SurveyedFile(
+                name,
+                _kind_of(name, content.head if content else b""),
+                size=len(content.searched) - content.searched.count(0) if content else None,
+                is_tracked=not (name.startswith("/") or name in loss.kept),
+                writes=use.writes,
+                is_synced=bool(use.syncs or use.is_synchronous),
+                has_unseen_changes=use.has_unseen_changes or has_unseen_changes,
+                held=sorted(found),
+                discarded=sorted(found - found_after.get(name, found)),
+            )
+            files.append(file)
+        return Survey(sorted(files), self._is_complete and scan.is_complete, has_all_places)
+
+    def _sampled(self, use: FileUse) -> _Content | None:
+        self._is_complete = False
+        return _Content(bytes(use.sample[:_HEAD_BYTES]), bytes(use.sample)) if use.sample else None
+
+    def _read(self, name: str) -> _Content | None:
+        """Return the beginning of a file, and as much of its end as the limits allow. None if it cannot be read."""
+        self._remaining_files -= 1
+        limit = min(_MAX_FILE_BYTES, self._remaining_searched_bytes)
+        if min(self._remaining_files, limit, self._remaining_read_bytes) <= 0:
+            self._is_complete = False
+            return None
+        searched = bytearray()
+        try:
+            with self._paths_by_name[name].open("rb", buffering=0) as file:
+                if hasattr(os, "posix_fadvise"):  # reading ahead would turn preallocated space into data
+                    os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_RANDOM)
+                head = file.read(_HEAD_BYTES)
+                for _, chunk in data_chunks(file.fileno()):
+                    searched += _without_empty_pages(chunk)
+                    self._remaining_read_bytes -= len(chunk)
+                    self._is_complete &= len(searched) <= limit and self._remaining_read_bytes > 0
+                    del searched[:-limit]
+                    if self._remaining_read_bytes <= 0:
+                        break
+        except (OSError, KeyError):
+            self._is_complete = False
+            return None
+        self._remaining_searched_bytes -= len(searched)
+        return _Content(head, bytes(searched))
+
+
+def _without_empty_pages(chunk: bytes) -> bytes:
+    pages = (chunk[start : start + len(_EMPTY_PAGE)] for start in range(0, len(chunk), len(_EMPTY_PAGE)))
+    return b"".join(page for page in pages if page != _EMPTY_PAGE)
+
+
+def _kind_of(name: str, head: bytes) -> FileKind:
+    if _SCRATCH_PATH.search(name) or head.startswith(_SCRATCH_HEADERS):
+        return "scratch"
+    if not head or _CONTROL_BYTE.search(head):
+        return "binary"
+    lines = [line for line in head.splitlines() if line.strip()]
+    if 2 * sum(bool(_MESSAGE.search(line)) for line in lines) > len(lines):
+        return "messages"
+    return "timestamps" if 2 * sum(bool(_TIME_OF_DAY.search(line)) for line in lines) > len(lines) else "text"
