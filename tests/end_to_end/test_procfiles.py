@@ -86,6 +86,12 @@ def test_steps_replicas_ports_and_data_are_found(project: Path) -> None:
     assert files_of(project, "Procfile") == before
 
 
+def test_a_step_that_needs_the_files_of_a_replica_gets_them(project: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(discovery, "_REPEAT_SECONDS", 0.0)
+    found = discover(project, "./store 8001 one", "./store 8002 two", "test -s two/pid")
+    assert [line.files_of for line in found.lines] == ["", "", "n2"]
+
+
 def test_old_data_is_hidden_but_not_the_configuration_next_to_it(project: Path) -> None:
     (project / "node/data").mkdir(parents=True)
     (project / "node/port").write_text("8001")

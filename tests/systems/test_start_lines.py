@@ -9,12 +9,16 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.faults.cluster import ClusterError
 from rashomon.harness.campaign.load import describes_system, parse_campaign
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.harness.systems.place import Place
+from rashomon.harness.systems.redact import redact
+from rashomon.harness.systems.start_lines.commands import commands_of, without
+from rashomon.harness.systems.start_lines.env_file import read_env_file
 from rashomon.harness.systems.start_lines.lines import StartLine, likely_ports_of_replicas
-from rashomon.harness.systems.start_lines.procfile import has_start_lines, read_start_lines
+from rashomon.harness.systems.start_lines.procfile import env_file_of, has_start_lines, read_start_lines
 from tests.support.snapshots import wording
 
 TWO_LINES = ["./kv --id 1", "./kv --id 2"]
@@ -131,6 +135,65 @@ def test_a_line_runs_after_the_settings_before_it_and_without_the_variables_of_s
     assert second.environment == {"PYTHONDONTWRITEBYTECODE": "1", "size": "3"}
 
 
+@pytest.mark.parametrize(
+    ("line", "commands"),
+    [
+        ("rm -rf data && mkdir data; ./kv | tee log", ["rm -rf data", "mkdir data", "./kv | tee log"]),
+        (
+            "if true; then rm a; fi\n./kv 'a; b' $(c; d) # e; f",
+            ["if true; then rm a; fi", "./kv 'a; b' $(c; d) # e; f"],
+        ),
+        ("find a -exec rm {} \\; &&\n  ./kv;", ["find a -exec rm {} \\;", "./kv"]),
+        ("cd a; (rm b; ./kv) > log", ["cd a", "rm b", "./kv"]),
+        ("sh -c 'rm b; ./kv'", ["rm b", "./kv"]),
+    ],
+)
+def test_a_line_is_split_into_its_commands(line: str, commands: list[str]) -> None:
+    assert [command.text.strip() for command in commands_of(line)] == commands
+
+
+def test_commands_are_left_out_of_a_nested_shell() -> None:
+    line = "rm a;sh -c 'rm b&&./kv'"
+    assert without(line, list(commands_of(line)[:2])) == " true ;sh -c ' true &&./kv'"
+
+
+@pytest.mark.parametrize(("line", "seconds"), [("sleep 3", 3), ("sleep .5s # elect", 0.5), ("sleep 1; ./join", 0)])
+def test_a_pause_is_only_a_sleep(line: str, seconds: float) -> None:
+    assert StartLine(run=line).pause_seconds == seconds
+
+
+def test_an_env_file_is_read_without_running_it() -> None:
+    lines = ["# A=0", "export A=a b # one", "B='$A #'", 'C="${A}\\n$A', '2"', "D=$(rm x)#$Unset", "E=", "no variable"]
+    Path(".env").write_text("\r\n".join(lines))
+    assert read_env_file(Path(".env")) == {"A": "a b", "B": "$A #", "C": "a b\na b\n2", "D": "$(rm x)#$Unset", "E": ""}
+
+
+@pytest.mark.parametrize(("content", "name"), [("one: ./kv", ".env"), ("./kv", "")])
+def test_only_a_procfile_with_names_uses_the_env_file(content: str, name: str) -> None:
+    Path("Procfile").write_text(content)
+    assert env_file_of(read_start_lines(Path("Procfile"))) == ""
+    Path(".env").write_text("DATA=data")
+    assert env_file_of(read_start_lines(Path("Procfile"))) == name
+
+
+def test_the_first_port_of_an_env_file_is_not_recorded() -> None:
+    Path(".env").write_text("PORT=7000")
+    assert commands_in("a: ./kv\nb: ./kv")[1] == "export PORT=$((PORT + 100)); ./kv"
+
+
+def test_lines_get_the_variables_of_an_env_file_only_if_the_description_names_it() -> None:
+    Path(".env").write_text("size=1\nKV_TOKEN=from-the-env-file")
+    place = Place("n1", "n1", 0, 0, Path("n1"))
+    assert "KV_TOKEN" not in load_external_system(describe())().programs_at(place).environment
+    system = load_external_system(describe(env_file=".env", options={"size": 3}))()
+    environment = system.programs_at(place).environment
+    assert (environment["KV_TOKEN"], environment["size"]) == ("from-the-env-file", "3")
+    assert redact("from-the-env-file") == "***"
+    Path(".env").unlink()
+    with pytest.raises(ClusterError, match="remove `env_file`"):
+        system.programs_at(place)
+
+
 def test_the_port_of_an_example_selects_the_same_rank_on_every_replica() -> None:
     lines = [StartLine(run="a", ports=[7000, 8000]), StartLine(run="join"), StartLine(run="b", ports=[8001, 7001])]
     assert likely_ports_of_replicas(lines, [80, 8001]) == [[8000, 7000], [8001, 7001]]
@@ -142,6 +205,8 @@ def test_the_port_of_an_example_selects_the_same_rank_on_every_replica() -> None
     [
         ({"start": ["./kv"]}, snapshot("`start` has 0 lines with `ports`, but needs 1 to 25")),
         ({"start": [REPLICAS[0], REPLICAS[0]]}, snapshot("two lines have the port 8001")),
+        ({"start": [{"run": "init", "files_of": "n1"}, *REPLICAS]}, snapshot("no earlier line starts n1")),
+        ({"start": [REPLICAS[0], {**REPLICAS[1], "files_of": "n1"}]}, snapshot("only a step can use the files")),
         ({"run": "kv"}, snapshot("`run` cannot be used with `start`")),
         ({"prepare": "kv"}, snapshot("`prepare` cannot be used with `start`")),
         ({"addresses": ["db1"]}, snapshot("a system needs exactly one of")),

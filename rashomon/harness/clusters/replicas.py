@@ -231,7 +231,7 @@ class ReplicaSet:
 
     def _doubt_about_restart(self, replica: str) -> str | None:
         """Return why a correct replica may fail if it is started again now, or None."""
-        return self.host.doubt_about_restarts()
+        return None
 
     def is_disturbed(self, name: str) -> bool:
         """Return whether a fault is stopping a container, keeps it down, or allows it to exit."""
@@ -433,7 +433,9 @@ class ReplicaSet:
         death = describe_death(replica, code, log, system.harmless_exit_codes, system.quoted_lines)
         if self._options_at_start.get(replica, {}) not in self._working_options:
             death = death._replace(doubt=death.doubt or _UNTESTED_OPTIONS)
-        doubt = death.doubt or self.host.doubt_about_exit(replica) or self._restart_doubts.get(replica)
+        doubt = death.doubt or self.host.doubt_about_exit(replica)
+        if replica in self._restart_doubts:
+            doubt = doubt or self._restart_doubts.get(replica) or self.host.doubt_about_restart(replica)
         death = death._replace(doubt=doubt)
         hint = system.hint_for_death(self.places[replica], code, death.reason)
         if code and self.host.real_disks is not None:

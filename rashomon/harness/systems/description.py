@@ -99,6 +99,11 @@ class Description(BaseModel):
         description="The files and directories in which the commands of `start` keep their data. Every run begins without "
         "them, even if they exist. A relative path starts at the directory of the description.",
     )
+    env_file: str = Field(
+        default="",
+        description="A file with lines of the form `NAME=value`, such as `.env`, whose variables the commands of `start` get. "
+        "It is read at every start, and never copied. A relative path starts at the directory of the description.",
+    )
     addresses: list[str] = Field(
         default=[],
         description="The addresses of an existing cluster that is already running, as `host:port`, or `host` for all ports "
@@ -386,6 +391,8 @@ class Description(BaseModel):
     def _fits_start_lines(self) -> Description:
         if self.data_paths and not self.start:
             raise validation_error("only the commands of `start` see existing files: remove this key", "data_paths")
+        if self.env_file and not self.start:
+            raise validation_error("only the commands of `start` get these variables: remove this key", "env_file")
         for key in _NOT_WITH_START if self.start else ():
             if getattr(self, key):
                 raise validation_error(f"`{key}` cannot be used with `start`: write every command as a line there", key)

@@ -11,7 +11,7 @@ from rashomon.harness.cli.new_system.replicas import ReplicaSetup
 from rashomon.harness.history.values import visible
 from rashomon.harness.systems.redact import redact
 from rashomon.harness.systems.start_lines.lines import StartLine, ports_by_replica, replica_lines
-from rashomon.harness.systems.start_lines.procfile import read_start_lines
+from rashomon.harness.systems.start_lines.procfile import env_file_of, read_start_lines
 from rashomon.harness.text import counted, list_first, shorten
 
 _MAX_LISTED = 5
@@ -27,7 +27,8 @@ def setup_from_start_lines(path: Path) -> ReplicaSetup:
     replica_by_index = {index: replica for replica, index in replica_lines(found.lines).items()}
     for index, line in enumerate(found.lines):
         ports = f"  (port {', '.join(map(str, line.ports))})" if line.ports else ""
-        click.echo(visible(f"  {replica_by_index.get(index, 'step'):<6}{shorten(redact(line.run), 70)}{ports}"))
+        files = f"  (with the files of {line.files_of})" if line.files_of else ""
+        click.echo(visible(f"  {replica_by_index.get(index, 'step'):<6}{shorten(redact(line.run), 70)}{ports}{files}"))
     if found.hidden:
         hidden = list_first(found.hidden, _MAX_LISTED)
         click.echo(visible(f"Data from an earlier start is hidden from every run, and stays as it is: {hidden}."))
@@ -42,9 +43,12 @@ def setup_from_start_lines(path: Path) -> ReplicaSetup:
     keys: dict[str, Any] = {"start": list(map(_as_entry, found.lines))}
     if found.data_paths:
         keys["data_paths"] = found.data_paths
+    if env_file := env_file_of(pasted):
+        click.echo(f"The lines get the variables of {env_file} in every run. Their values are not recorded.")
+        keys["env_file"] = env_file
     lowest_ports = [min(ports) for ports in ports_by_replica(found.lines).values()]
     return ReplicaSetup(keys, port=lowest_ports, lines=found.lines)
 
 
 def _as_entry(line: StartLine) -> str | dict[str, Any]:
-    return line.model_dump() if line.ports else line.run
+    return line.model_dump(exclude_defaults=True) if line.ports or line.files_of else line.run

@@ -173,8 +173,8 @@ class Host(ABC):
         """
         return None
 
-    def doubt_about_restarts(self) -> str | None:
-        """Return why a correct replica may fail to start again on this host, or None."""
+    def doubt_about_restart(self, replica: str) -> str | None:
+        """Return why the host may have made the latest restart of a replica fail, or None."""
         return None
 
     def doubt_about_exit(self, replica: str) -> str | None:

@@ -73,7 +73,7 @@ class Processes(Host):
         return replace(place, folder=directory, token=children.token, ends_with_stdin=ends_with_stdin)
 
     def start(self, place: Place, system: System) -> None:
-        programs = system.programs_at(place)
+        programs = self._programs_at(place, system)
         if not (directory := self._children.directory / place.replica).exists():
             directory.mkdir()
         is_prepared = Path(PREPARED_ELSEWHERE.format(directory)).exists()
@@ -87,6 +87,9 @@ class Processes(Host):
         if self._disks.calls(place.replica).errors:
             self._log_offsets[place.replica] = self._children.log_path(place.replica).stat().st_size
         self._spawn(place.replica, place.replica, programs)
+
+    def _programs_at(self, place: Place, system: System) -> Programs:
+        return system.programs_at(place)
 
     def _start_call_server(self, system: System) -> None:
         """Start the call server if the run may have faults that need it."""
@@ -194,7 +197,7 @@ class Processes(Host):
         child = self._children.get(replica)
         return child.poll() if child else None
 
-    def doubt_about_restarts(self) -> str | None:
+    def doubt_about_restart(self, replica: str) -> str | None:
         if not (self._children.directory / REPEATED_IDS).exists():
             return None
         return "this kernel gives a restarted replica its old process ID, which it may take for another instance"

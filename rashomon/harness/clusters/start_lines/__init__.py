@@ -1,12 +1,13 @@
 """Runs start lines, which assume that they share one machine, as replicas that faults can separate.
 
-network.py      the shared `localhost`, with `executables/shared_localhost.py`
-views.py        the private files of each replica, with `executables/private_files.py`
-placeholders.py finds the directories that a view copies, so that they can be renamed without root
-host.py         the replicas' processes
-order.py        starts the replicas and runs the steps, in the order of the lines
-discovery.py    finds out by experiment which lines are replicas, and on which ports they listen
-data_paths.py   finds the paths at which the lines keep their data
+network.py         the shared `localhost`, with `executables/shared_localhost.py`
+views.py           the private files of each replica, with `executables/private_files.py`
+placeholders.py    finds the directories that a view copies, so that they can be renamed without root
+host.py            the replicas' processes
+order.py           starts the replicas and runs the steps, in the order of the lines
+restart_lines.py   the line with which a replica restarts; `cleanups.py` finds the commands that it leaves out
+discovery.py       finds out by experiment which lines are replicas, and on which ports they listen
+data_paths.py      finds the paths at which the lines keep their data
 
 Design decisions:
 

@@ -32,8 +32,9 @@ from rashomon.harness.systems.client import Client
 from rashomon.harness.systems.death import last_output_of
 from rashomon.harness.systems.place import Place
 from rashomon.harness.systems.redact import redact
+from rashomon.harness.systems.start_lines.env_file import read_env_file
 from rashomon.harness.systems.start_lines.lines import StartLine, ports_by_replica, programs_of_line, replica_lines
-from rashomon.harness.systems.start_lines.procfile import PastedLine
+from rashomon.harness.systems.start_lines.procfile import PastedLine, env_file_of
 from rashomon.harness.systems.start_lines.system import hint_for_failed_line
 from rashomon.harness.systems.system import System
 from rashomon.harness.text import list_first, shorten
@@ -116,6 +117,7 @@ class _Trial:
         self._file = file
         self._pasted = pasted
         self._project = project
+        self._variables = read_env_file(project / name) if (name := env_file_of(pasted)) else {}
         self._pasted_by_replica: dict[str, PastedLine] = {}
         names = [f"n{number}" for number in range(1, min(len(pasted), MAX_REPLICAS) + 2)]
         self._children = Children(_UnknownSystem(), len(names))
@@ -169,8 +171,11 @@ class _Trial:
         began = time.monotonic()
         waited_seconds = 0.0
         while code := self._start_last_line(replica, pasted):
-            if not self._pasted_by_replica or self._hint(replica, code) or waited_seconds > _REPEAT_SECONDS:
-                self._fail_after_exit(replica, pasted)
+            if not self._pasted_by_replica or self._hint(replica, code):
+                raise self._error_after_exit(replica, pasted)
+            if waited_seconds > _REPEAT_SECONDS:
+                self._keep_as_step_of_replica(replica, pasted)
+                return
             self._discard(replica)
             time.sleep(RETRY_SECONDS)
             waited_seconds = time.monotonic() - began
@@ -186,8 +191,8 @@ class _Trial:
 
     def _start_last_line(self, replica: str, pasted: PastedLine) -> int | None:
         """Start a line, and return its exit code, or None if it listens."""
-        changes = self._children.directory / replica
-        programs = programs_of_line(self.lines, len(self.lines) - 1, self._project, changes, {})
+        changes = self._children.directory / (self.lines[-1].files_of or replica)
+        programs = programs_of_line(self.lines, len(self.lines) - 1, self._project, changes, self._variables)
         command = self._network.enter(replica, programs)
         child = self._children.spawn(replica, command, programs.environment, is_supervised=True)
         if not self._wait(lambda: child.poll() is not None or bool(self._ports_of(replica, pasted)), _LINE_SECONDS):
@@ -207,6 +212,23 @@ class _Trial:
         self._remove(steps)
         (self._children.directory / name).rename(steps)
         self._discard(name)
+
+    def _keep_as_step_of_replica(self, name: str, pasted: PastedLine) -> None:
+        """Try a line that keeps failing with the files of each running replica. It may need a socket or a database file."""
+        error = self._error_after_exit(name, pasted)
+        for replica in self._pasted_by_replica:
+            self.lines[-1] = StartLine(run=pasted.command, files_of=replica)
+            try:
+                code = self._start_last_line(name, pasted)
+            except ClusterError:
+                break
+            if code == 0:
+                self._discard(name)
+                return
+            if code is None:
+                advice = "replicas do not see each other's files, so let an earlier step create what it needs"
+                self._fail(name, pasted, f"starts only with the files of {replica}: {advice}")
+        raise error
 
     def _discard(self, name: str) -> None:
         self._remove(self._children.directory / name)
@@ -290,19 +312,20 @@ class _Trial:
         def is_met() -> bool:
             for replica, pasted in self._pasted_by_replica.items():
                 if self._children.state(replica) == "down":
-                    self._fail_after_exit(replica, pasted)
+                    raise self._error_after_exit(replica, pasted)
             return condition()
 
         return wait_until(is_met, seconds, poll_seconds=0.05)
 
-    def _fail_after_exit(self, replica: str, pasted: PastedLine) -> NoReturn:
+    def _error_after_exit(self, replica: str, pasted: PastedLine) -> ClusterError:
         child = self._children.get(replica)
         assert child is not None
         hint = self._hint(replica, child.returncode)
         output = self._output(replica)
         if not (output or hint) and (redirection := _REDIRECTION.search(pasted.command)):
             hint = f"; remove `{redirection[0]}` to see why"
-        self._fail(replica, pasted, f"exited with code {child.returncode}{output}{hint}")
+        problem = f"exited with code {child.returncode}{output}{hint}"
+        return ClusterError(f"{self._describe(pasted)} {problem}", replica=replica)
 
     def _hint(self, replica: str, exit_code: int) -> str:
         return hint_for_failed_line(self._project, exit_code, self._children.end_of_log(replica))

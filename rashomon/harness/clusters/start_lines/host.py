@@ -1,19 +1,27 @@
-"""The host of start lines: local processes, with a note if they have used data that was there before the run."""
+"""The host of start lines: local processes that restart without their clean-up, and notes on their private files."""
 
 from __future__ import annotations
 
 from contextlib import suppress
+from dataclasses import replace
 
+from rashomon.faults.cluster import WipeResult
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.disks.files import name_in_project
 from rashomon.harness.clusters.hosts.processes import Processes
 from rashomon.harness.clusters.start_lines.data_paths import ChangedPaths
 from rashomon.harness.clusters.start_lines.network import SharedLocalhost
+from rashomon.harness.clusters.start_lines.restart_lines import RestartLines
 from rashomon.harness.clusters.start_lines.views import STEPS
+from rashomon.harness.systems.place import Place, Programs
 from rashomon.harness.systems.redact import redact
+from rashomon.harness.systems.start_lines.system import StartLinesSystem, limit_of_private_files
+from rashomon.harness.systems.system import System
 from rashomon.harness.text import list_first
 
 _MAX_LISTED = 5
+_RECENT_CHARACTERS = 4096
+"""The end of a log in which an error may explain an exit."""
 
 
 class LineProcesses(Processes):
@@ -23,6 +31,30 @@ class LineProcesses(Processes):
         super().__init__(children, network.enter)
         self._network = network
         self._disks.preparation = "a step of `start`"
+        self._restart_lines = RestartLines(children, network)
+        self._started: set[str] = set()
+        """The replicas that have been started since their files were last erased."""
+
+    def _programs_at(self, place: Place, system: System) -> Programs:
+        assert isinstance(system, StartLinesSystem)
+        programs = system.programs_at(place)
+        if place.replica not in self._started:
+            self._started.add(place.replica)
+            return programs
+        line = self._restart_lines.line_of(place.replica, system)
+        return replace(programs, commands=system.programs_in_place_of(place.replica, line, place.folder).commands)
+
+    def empty(self, replica: str) -> WipeResult:
+        self._started.discard(replica)
+        return super().empty(replica)
+
+    def doubt_about_restart(self, replica: str) -> str | None:
+        if self._restart_lines.has_cleanup(replica):
+            return "its line may depend on the clean-up that restarts skip; if it does not, make that a line of its own"
+        return super().doubt_about_restart(replica)
+
+    def doubt_about_exit(self, replica: str) -> str | None:
+        return limit_of_private_files(self.end_of_log(replica)[-_RECENT_CHARACTERS:])
 
     def notes(self) -> list[str]:
         views = self._network.views
@@ -30,7 +62,10 @@ class LineProcesses(Processes):
         for replica in self._network.replicas:
             with suppress(OSError):  # a running replica has removed a directory
                 paths.add(views.cluster / replica, views.cluster / STEPS, views.hidden_paths())
-        notes = super().notes()
+        notes = [*super().notes(), *self._restart_lines.notes()]
+        for replica in self._network.replicas:
+            if limit := limit_of_private_files(self.end_of_log(replica)):
+                notes.append(f"the log of {replica} has an error that it may not get outside Rashomon: {limit}")
         if reused := sorted(name_in_project(path, views.project) for path in paths.modified):
             notes.append(
                 f"the replicas changed their copies of files that existed before the run: "

@@ -125,7 +125,7 @@ class OrderedReplicas(ReplicaSet):
         between = self._lines_between(predecessors[0], replica) if predecessors else []
         if steps := [line.run for line in between if not (line.ports or line.pause_seconds or line.is_shell_setting)]:
             return f"it was restarted together with {predecessors[0]}, but without the step `{shorten(redact(steps[0]), 60)}`"
-        return super()._doubt_about_restart(replica)
+        return None
 
     def _earlier(self, replica: str) -> Sequence[str]:
         return self.names[: self.names.index(replica)]
@@ -154,7 +154,8 @@ class OrderedReplicas(ReplicaSet):
     def _run_step(self, index: int, may_repeat: bool) -> None:
         system = self._lines_system
         place = self.places[self.names[0]]
-        programs = system.programs_of_line(index, place.shared)
+        owner = system.description.start[index].files_of
+        programs = system.programs_of_line(index, self.places[owner].folder if owner else place.shared)
         deadline = timing.monotonic() + self.ready_seconds
         while True:
             with closing(self.host.start_script("steps", place, programs)) as process:

@@ -54,6 +54,14 @@ class PrivateViews(NamedTuple):
             "caches": list(map(str, cache_directories())),
         }
 
+    def copy_changes(self, name: str, new_name: str) -> Path:
+        """Copy the changes of a view for another view, and return their directory. Raises `ClusterError`."""
+        try:
+            _copy_layer(self.cluster / name, self.cluster / new_name)
+        except OSError as error:
+            raise ClusterError(f"cannot copy the private files of {name}: {error}") from error
+        return self.cluster / new_name
+
     def hidden_paths(self) -> list[Path]:
         """Return the real locations of the data paths, with parents before their children."""
         return sorted((self.project / os.path.expanduser(name)).resolve() for name in self.data_paths)  # noqa: PTH111
@@ -61,11 +69,7 @@ class PrivateViews(NamedTuple):
     def _initialize(self, changes: Path, work: Path) -> None:
         steps = changes.with_name(STEPS)
         if steps.exists() and any(steps.iterdir()):
-            copy = subprocess.run(
-                ["cp", "-a", "--reflink=auto", f"{steps}/.", changes], capture_output=True, check=False
-            )
-            if copy.returncode:
-                raise OSError(last_line(copy.stderr.decode(errors="replace")))
+            _copy_layer(steps, changes)
             return
         # Without root, the kernel cannot copy up a directory that belongs to another user.
         for directory in self._needed_directories():
@@ -107,6 +111,12 @@ class PrivateViews(NamedTuple):
         names = [str(self.project), os.path.expanduser("~"), tempfile.gettempdir(), "/tmp", "/var/tmp", "/run/lock"]  # noqa: PTH111
         names += filter(None, [os.environ.get("XDG_RUNTIME_DIR")])
         return [Path(name).resolve() for name in names if os.path.isdir(name)]  # noqa: PTH112 (it never raises)
+
+
+def _copy_layer(source: Path, target: Path) -> None:
+    copy = subprocess.run(["cp", "-a", "--reflink=auto", f"{source}/.", target], capture_output=True, check=False)
+    if copy.returncode:
+        raise OSError(last_line(copy.stderr.decode(errors="replace")))
 
 
 def _mirror(directory: Path, changes: Path) -> None:

@@ -2,5 +2,7 @@
 
 lines.py       the key `start` of a description
 procfile.py    reads the lines from a file, for `rashomon init`
+commands.py    splits a line into its commands
+env_file.py    reads the file that the key `env_file` names
 system.py      the `System` of such a description
 """

@@ -19,7 +19,7 @@ from rashomon.harness.yaml_document import validation_error
 _SHELL_SETTINGS = ("cd", "pushd", "popd", "export", "unset", "source", ".", "set", "alias", "ulimit", "umask")
 """The commands that are built into a shell in order to change that shell."""
 _ASSIGNMENT = re.compile(r"[A-Za-z_]\w*=")
-_SUBSTITUTION = re.compile(r"\$\([^()]*\)|`[^`]*`")
+_SUBSTITUTION = re.compile(r"\$\(\([^()]*\)\)|\$\([^()]*\)|`[^`]*`")
 _PAUSE = re.compile(r"\s*sleep +(\d*\.?\d+)s?\s*(#.*)?")
 
 
@@ -35,6 +35,12 @@ class StartLine(BaseModel):
         default=[],
         description="The TCP and UDP ports of `localhost` on which the replica listens. The next line starts when one of them "
         "is open, and no other replica can use them.",
+    )
+
+    files_of: str = Field(
+        default="",
+        description="For a step, an earlier replica such as `n1`, whose files, locks and Unix sockets the step uses. Later "
+        "lines do not see the changes of such a step.",
     )
 
     @model_validator(mode="before")
@@ -76,6 +82,11 @@ def _check_lines(lines: list[StartLine]) -> list[StartLine]:
             )
             raise validation_error(sentence, number, "ports")
         taken.update(line.ports)
+        if line.files_of and (line.ports or line.is_shell_setting):
+            raise validation_error("only a step can use the files of a replica: remove this key", number, "files_of")
+        if line.files_of and line.files_of not in replica_lines(lines[:number]):
+            sentence = f"no earlier line starts {line.files_of}: name a running replica, such as n1"
+            raise validation_error(sentence, number, "files_of")
     return lines
 
 

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import os
 import re
-import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -13,7 +11,8 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats.text import open_text
 from rashomon.harness.systems.death import last_line
 from rashomon.harness.systems.description import PROGRAM_SUFFIXES
-from rashomon.harness.systems.start_lines.lines import shell
+from rashomon.harness.systems.start_lines.commands import syntax_error_of
+from rashomon.harness.systems.start_lines.env_file import ENV_FILE, read_env_file
 
 _MAX_CHARACTERS = 100_000
 _MAX_COMMANDS = 60
@@ -36,6 +35,8 @@ class PastedLine(NamedTuple):
     number: int
     """The line of the file at which the command begins."""
     command: str
+    is_named: bool = False
+    """Whether the line has a process name, as in a Procfile."""
 
 
 def has_start_lines(path: Path) -> bool:
@@ -71,16 +72,29 @@ def read_start_lines(path: Path) -> list[PastedLine]:
         command = _complete(f"{path}:{number}", start[name.end() :] if name else start, numbered)
         if not command:
             raise BadInput(f"{path}:{number}: `{start}` has no command: {_ADVICE}")
-        if name and re.search(r"\$\{?PORT\b", command):
-            command = f"export PORT={_FIRST_PORT + _PORT_STEP * named}; {command}"
         if name:
+            command = _with_port(command, named)
             named += 1
-        lines += [PastedLine(number, part) for part in _split_final_cd(_BACKGROUND.sub("", command))]
+        lines += [PastedLine(number, part, bool(name)) for part in _split_final_cd(_BACKGROUND.sub("", command))]
         if len(lines) > _MAX_COMMANDS:
             raise BadInput(f"{path} has more than {_MAX_COMMANDS} commands: {_ADVICE}")
     if not lines:
         raise BadInput(f"{path} has no command: write one line for each replica, such as `./server --port 8001`")
     return lines
+
+
+def env_file_of(lines: Sequence[PastedLine]) -> str:
+    """Return the name of the file whose variables a process manager would give to the lines, or an empty string."""
+    return ENV_FILE if any(line.is_named for line in lines) and Path(ENV_FILE).is_file() else ""
+
+
+def _with_port(command: str, index: int) -> str:
+    """Set `$PORT` for a process of a Procfile. The first port may come from `.env`, whose values are never recorded."""
+    if Path(ENV_FILE).is_file() and "PORT" in read_env_file(Path(ENV_FILE)):
+        return f"export PORT=$((PORT + {_PORT_STEP * index})); {command}"
+    if re.search(r"\$\{?PORT\b", command):
+        return f"export PORT={_FIRST_PORT + _PORT_STEP * index}; {command}"
+    return command
 
 
 def _split_final_cd(command: str) -> list[str]:
@@ -111,13 +125,9 @@ def _complete(location: str, command: str, following: Iterator[tuple[int, str]])
             separator = " " if start[-1:].isspace() or rest[:1].isspace() else ""
             command = start.rstrip() + separator + rest.strip()
             continue
-        environment = {**os.environ, "LC_ALL": "C"}  # bash warns about a locale that is not installed
-        problem = subprocess.run(
-            [shell(), "-n"], input=command.encode(), env=environment, capture_output=True, check=False
-        ).stderr
-        if not problem:
+        if not (problem := syntax_error_of(command)):
             return command.strip()
-        first_problem = first_problem or last_line(problem.decode(errors="replace").partition("\n")[0])
+        first_problem = first_problem or last_line(problem.partition("\n")[0])
         if (line := next(following, None)) is None:
             reason = re.sub(r"^\w+: (line )?\d+: ", "", first_problem)
             raise BadInput(f"{location}: this is not a shell command ({reason}): fix it, or fill in its placeholders")

@@ -14,9 +14,17 @@ from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.place import Place, Programs
 from rashomon.harness.systems.replica_kinds import ReplicaKind
-from rashomon.harness.systems.start_lines.lines import programs_of_line, replica_lines
+from rashomon.harness.systems.start_lines.env_file import read_env_file
+from rashomon.harness.systems.start_lines.lines import StartLine, programs_of_line, replica_lines
 
 _NOT_FOUND = 127
+_USER_ERROR = re.compile(r"\b(run|running) (\w+ )?as root\b|\broot\W? (user|privileges|execution)\b|\bchown: ")
+_LIMITS_BY_ERROR = {
+    errno.EROFS: "that path cannot be made private to the run, so it is read-only: use a path in a subdirectory of the "
+    "project, of your home directory or of /tmp",
+    errno.EXDEV: "the private files allow no rename between top-level directories such as /tmp and /home, and without root "
+    "none of an existing directory with files: set TMPDIR in the line, or add the directory to `data_paths`",
+}
 
 
 class StartLinesSystem(ExternalSystem):
@@ -51,8 +59,10 @@ class StartLinesSystem(ExternalSystem):
         return f"{self.path.name} has start lines for {self.replicas} replicas, not {replicas}: change its `start`"
 
     def _kind_of(self, replica: str) -> ReplicaKind:
-        lines = self.description.start
-        return ReplicaKind(run=lines[replica_lines(lines)[replica]].run)
+        return ReplicaKind(run=self.line_of(replica).run)
+
+    def line_of(self, replica: str) -> StartLine:
+        return self.description.start[replica_lines(self.description.start)[replica]]
 
     def programs_at(self, place: Place) -> Programs:
         programs = self.programs_of_line(replica_lines(self.description.start)[place.replica], place.folder)
@@ -60,7 +70,17 @@ class StartLinesSystem(ExternalSystem):
 
     def programs_of_line(self, index: int, changes: Path) -> Programs:
         """Return how to run a line. It gets no variable such as `$REPLICAS`, which its program might read."""
-        return programs_of_line(self.description.start, index, self.project, changes, self.option_variables)
+        return programs_of_line(self.description.start, index, self.project, changes, self._line_variables())
+
+    def programs_in_place_of(self, replica: str, script: str, changes: Path) -> Programs:
+        """Return how to run a script with the settings of a replica's line."""
+        index = replica_lines(self.description.start)[replica]
+        lines = [*self.description.start[:index], StartLine(run=script)]
+        return programs_of_line(lines, index, self.project, changes, self._line_variables())
+
+    def _line_variables(self) -> dict[str, str]:
+        name = self.description.env_file
+        return {**(read_env_file(self.project / name) if name else {}), **self.option_variables}
 
     def hint_for_death(self, place: Place, exit_code: int | None, reason: str) -> str:
         return hint_for_failed_line(self.project, exit_code, reason)
@@ -75,11 +95,19 @@ def hint_for_failed_line(project: Path, exit_code: int | None, output: str) -> s
     """Return advice to append to the error message for a line that has failed, or an empty string."""
     if exit_code == _NOT_FOUND:
         return f"; build or install the program first. The lines run in {project}"
-    if re.search(os.strerror(errno.EROFS), output, re.IGNORECASE):
-        return (
-            "; that path cannot be made private to the run, so it is read-only: use a path in a subdirectory of the project, "
-            "of your home directory or of /tmp"
-        )
+    if limit := limit_of_private_files(output):
+        return f"; {limit}"
     if re.search(os.strerror(errno.EADDRINUSE), output, re.IGNORECASE):
         return "; the lines share `localhost`, so give each replica its own ports"
+    if os.geteuid() != 0 and _USER_ERROR.search(output):
+        return "; the lines run as root of a user namespace, which has no other users: use `run` with `user` instead"
     return ""
+
+
+def limit_of_private_files(output: str) -> str | None:
+    """Return the limit of the private files that may have caused an error in a program's output, or None."""
+    for code, limit in _LIMITS_BY_ERROR.items():
+        text = os.strerror(code).removeprefix("Invalid ")  # Node.js and musl omit that word
+        if re.search(rf"{text}|\b{errno.errorcode[code]}\b", output, re.IGNORECASE):
+            return limit
+    return None
