@@ -241,8 +241,8 @@ def test_a_file_without_a_name_belongs_to_the_directory_that_it_was_in(process):
     assert process.location._other_path_by_file == {}
 
 
-def test_a_failed_search_is_bounded_and_not_repeated(process, monkeypatch):
-    monkeypatch.setattr(files, "_MAX_SEARCHED_FILES", 1)
+def test_a_failed_search_is_bounded_and_not_repeated(process):
+    process.location.max_searched_files = 1
     Path("data/deep").mkdir()
     descriptors = []
     for name in ("a", "b"):
@@ -251,7 +251,7 @@ def test_a_failed_search_is_bounded_and_not_repeated(process, monkeypatch):
         os.link(name, f"data/deep/{name}")
         Path(name).unlink()
     assert [process.change("WRITE", file) for file in descriptors] == ["write a (deleted)", "write b (deleted)"]
-    monkeypatch.setattr(files, "_MAX_SEARCHED_FILES", 100)
+    process.location.max_searched_files = 100
     assert [process.change("WRITE", file) for file in descriptors] == ["write data/deep/a", "write b (deleted)"]
 
 
@@ -261,9 +261,9 @@ def test_shared_memory_is_no_file(process):
         assert process.change("WRITE", memory.fileno()) is None
 
 
-def test_the_directory_of_another_user_counts_only_if_it_is_the_replicas(process, monkeypatch):
+def test_the_directory_of_another_user_counts_only_if_it_is_the_replicas(process):
     other = process.home.with_name("n10")
-    monkeypatch.setattr(files, "_OTHER_USERS_DIRECTORY", str(other))
+    process.location.alias = str(other)
     descriptor = process.open(other / "other")
     assert process.change("WRITE", descriptor) is None
     Path("other").touch()

@@ -30,10 +30,7 @@ PUNCH_HOLE = 2
 _AT_FDCWD = -100
 _DELETED = " (deleted)"
 """What /proc appends to the path by which a file was opened, once that path has been removed."""
-_OTHER_USERS_DIRECTORY = "/mnt"
-"""Where `inside.py` mounts a replica's directory for another user."""
 _MAX_SYMBOLIC_LINKS = 40
-_MAX_SEARCHED_FILES = 10_000
 _IOCB = "12xIH2xI"  # struct iocb of <linux/aio_abi.h>: aio_rw_flags, aio_lio_opcode, aio_fildes
 _CALL_BY_OPCODE = {1: Syscall.PWRITEV2, 2: Syscall.FSYNC, 3: Syscall.FDATASYNC, 8: Syscall.PWRITEV2}
 """The ordinary calls that correspond to IOCB_CMD_PWRITE, IOCB_CMD_FSYNC, IOCB_CMD_FDSYNC and IOCB_CMD_PWRITEV."""
@@ -111,6 +108,9 @@ class FileLocation:
     """For a container or a start line: its mount points, and whether the faults apply to each of them. Names are then
     absolute, except within `directory`.
     """
+    alias: str = "/mnt"
+    """Where `inside.py` mounts `directory` for another user."""
+    max_searched_files: int = 10_000
     _other_path_by_file: dict[tuple[str, int], str | None] = field(default_factory=dict)
     """The results of `_other_path`, by the removed path and the inode."""
 
@@ -188,7 +188,7 @@ class FileLocation:
                 return None
             is_relative = self.directory and _is_within(shown, self.directory)
             return os.path.relpath(shown, self.directory) if is_relative else shown
-        for root in (self.directory, _OTHER_USERS_DIRECTORY):
+        for root in (self.directory, self.alias):
             if _is_within(shown, root):
                 name = os.path.relpath(shown, root or "/")
                 if status and not is_deleted:
@@ -205,9 +205,9 @@ class FileLocation:
             known = self._other_path_by_file[key]
             if known is None or _is_same_file(_in_root(tid, known), status):
                 return known
-        if len(self._other_path_by_file) >= _MAX_SEARCHED_FILES:
+        if len(self._other_path_by_file) >= self.max_searched_files:
             self._other_path_by_file.clear()
-        paths = islice(self._paths_near(tid, shown), _MAX_SEARCHED_FILES)
+        paths = islice(self._paths_near(tid, shown), self.max_searched_files)
         found = next((path for path in paths if _is_same_file(_in_root(tid, path), status)), None)
         self._other_path_by_file[key] = found
         return found
