@@ -25,6 +25,7 @@ from rashomon.harness.explore.real.state import (
 )
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.point_coverage import PointCoverage
+from rashomon.harness.report.held_rules import DECIDED
 from rashomon.harness.run_result import Damage, GuaranteeTest, RunGuarantees
 
 ENTRY = {"systems": "raft", "workloads": "register", "faults": {"both": [{"partition": {}}, {"pause": {}}]}, "seeds": 7}
@@ -281,3 +282,14 @@ def test_the_output_says_why_repeats_were_not_conclusive_and_what_to_do():
     assert describe_recheck(earlier) == snapshot(
         "Earlier finding 4 (lost write, stale read) no longer counts: it was absent from 6 conclusive repeats. Before the change, it occurred in 3 of 4 repeats."
     )
+
+
+def test_the_output_quotes_the_unmet_rule_and_only_the_most_frequent_reasons():
+    earlier = earlier_loss(lost_under("network", "pause"))
+    earlier.inconclusive_by_reason = {"rare": 1, "second": 3, "first": 4}
+    test = GuaranteeTest(guarantee=WRITES_KEPT, faults="network", reason=DECIDED.name)
+    repeat(earlier, *[replace(VALID, guarantees=RunGuarantees(names=[WRITES_KEPT], tests=[test]))] * 2)
+    assert (
+        'In 4 repeats, first. In 3 repeats, second. In 2 repeats, "writes are kept" was not shown to hold under network '
+        f"and pause. {DECIDED.explain()} Run the same command"
+    ) in describe_recheck(earlier)

@@ -22,10 +22,12 @@ from rashomon.harness.explore.real.subject import load_entry
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.report.fault_kinds import NO_FAULT, planned_kinds
+from rashomon.harness.report.held_rules import explain_shortfall
 from rashomon.harness.text import counted, join_names
 
 _ATTEMPTS_PER_REPEAT = 2
 """An invocation gives up on a finding after this many attempts for each repeat that it needs, and goes on searching."""
+_MAX_LISTED_REASONS = 3
 
 
 class Rechecks:
@@ -124,7 +126,10 @@ def _why_untested(finding: RealFinding, outcome: RunOutcome) -> str:
     if outcome.guarantees is None or guarantee not in outcome.guarantees.names:
         return "" if outcome.verdict == "valid" else "the run was not valid"
     untested = [kind for kind in kinds if kind not in outcome.guarantees.passed_kinds(guarantee)]
-    return f'"{guarantee}" was not shown to hold under {join_names(untested)}' if untested else ""
+    if not untested:
+        return ""
+    shortfall = explain_shortfall(outcome.guarantees, guarantee, untested[0])
+    return f'"{guarantee}" was not shown to hold under {join_names(untested)}. {shortfall}'.rstrip(". ")
 
 
 def name_earlier_finding(earlier: EarlierFinding) -> str:
@@ -142,10 +147,9 @@ def describe_recheck(earlier: EarlierFinding) -> str:
         rate = f" Before the change, it occurred in {len(best.showed)} of {counted(best.tried, 'repeat')}."
         return f"{name} no longer counts: {absence}.{rate if best.tried else ''}"
     sentences = [f"{name} still counts: {absence}, and needs {earlier.needed - earlier.valid} more."]
-    sentences += [
-        f"In {counted(repeats, 'repeat')}, {reason}." for reason, repeats in earlier.inconclusive_by_reason.items()
-    ]
+    reasons = Counter(earlier.inconclusive_by_reason).most_common(_MAX_LISTED_REASONS)
+    sentences += [f"In {counted(repeats, 'repeat')}, {reason}." for reason, repeats in reasons]
     sentences.append("Run the same command again to continue.")
-    if earlier.inconclusive_by_reason:
+    if reasons:
         sentences.append("If its condition can no longer occur, dismiss the earlier findings with --seed N.")
     return " ".join(sentences)
