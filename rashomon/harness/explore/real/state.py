@@ -305,6 +305,15 @@ class EarlierFinding(BaseModel):
         return self.recurred_as is None and self.valid < self.needed
 
 
+class LoadedFiles(BaseModel):
+    """The files that the replicas of a system were seen to use (see `loaded_files.py`)."""
+
+    digests: dict[str, str] = {}
+    """By path, which is relative to the description within the project. A name without a slash is on the `PATH`."""
+    written: list[str] = []
+    """The relative paths of the data and the logs in the project."""
+
+
 class SearchState(BaseModel):
     """The content of `explore-real.json`."""
 
@@ -314,7 +323,9 @@ class SearchState(BaseModel):
     digests: dict[str, str] = {}
     """The hashes that `fingerprint` combines, by file name. Earlier versions did not store them."""
     programs: dict[str, str] = {}
-    """The digests of the programs and images that the replicas run. Earlier versions did not store them."""
+    """The digests of the programs and images that the descriptions declare. Earlier versions did not store them."""
+    loaded_files: dict[int, LoadedFiles] = {}
+    """By the index of the system. Earlier versions did not store them."""
     seed: int
     seconds: float = 0.0
     draws: int = 0
