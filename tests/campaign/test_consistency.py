@@ -41,11 +41,12 @@ def test_the_promise_selects_the_checker_and_the_operations(load):
     case = load(description=EVENTUAL)
     assert checker_names(case) == ("staleness", "availability", "faults", "liveness", "client")
     assert (case.workload.options["cas"], case.workload.options["single_write"]) == (0, 1)
+    assert case.workload.options["single_overwrite"] == 1
     assert "linearizable" in checker_names(load(description=EVENTUAL, checks={"checkers": ["linearizable"]}))
 
 
 def test_a_campaign_without_the_new_keys_stores_neither_option(load):
-    assert not {"delete", "single_write"} & load().workload.options.keys()
+    assert not {"delete", "single_write", "single_overwrite"} & load().workload.options.keys()
 
 
 def test_other_workloads_are_replaced_or_rejected(load):

@@ -76,13 +76,3 @@ def test_a_skipped_kind_of_fault_gives_its_reason(tmp_path, monkeypatch):
     search = search_of(describe(tmp_path))
     play(search, recovering_only_from("leader"), 1)
     assert "strace is missing" in recovery_cells(search)["power loss"].reason
-
-
-@pytest.mark.parametrize(("promise", "ends_run"), [("consistency: eventual\n", True), ("", False)])
-def test_with_eventual_consistency_the_restart_of_all_replicas_ends_its_run(tmp_path, promise, ends_run):
-    cases = openings(search_of(describe(tmp_path, leader=f"leader_role: leader\n{promise}")), lambda case: VALID)
-    restarts = [case for case in cases if targets_of(case) == ["all"]]
-    assert len(restarts) == 2
-    for case in restarts:
-        ((stream, choice),) = faults_of(case)
-        assert (case.duration_seconds == stream.at_seconds[0] + choice.for_seconds) == ends_run

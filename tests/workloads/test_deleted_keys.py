@@ -37,3 +37,12 @@ def test_a_run_of_120_operations_has_both_kinds_of_keys(clients, options):
 def test_the_other_clients_send_what_they_sent():
     plain, deleting = (Register(RegisterOptions(delete=weight), 100, 1) for weight in (0, 1))
     assert all(plain.plan(20, number) == deleting.plan(20, number) for number in range(100))
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_most_overwritten_keys_are_written_twice_and_then_read(seed):
+    keys = functions_by_key(6, range(600), seed, single_overwrite=1)
+    overwritten = [functions for key, functions in keys.items() if ".o" in key]
+    assert len(overwritten) > 200
+    assert overwritten.count(["write", "write", "read"]) > len(overwritten) / 2
+    assert max(map(len, overwritten)) == 3

@@ -113,7 +113,7 @@ LASTING_OVERWRITE = HeldRule(
     scope="schedule",
     requirement="With `consistency: eventual`, a lasting write had replaced another value, and had been read.",
     problem="Later writes or a conflict could have hidden a return to an older value",
-    advice="End a run with the restart of all replicas",
+    advice="Let the faults begin later, or set the option `single_overwrite` of `register`",
 )
 RESTART_FROM_DISK = HeldRule(
     name="restart from disk",

@@ -25,7 +25,8 @@ operations on busy keys therefore go to keys that only one client writes. The ot
 
 **Deletes and single writes.** With the option `delete`, clients also write, read and delete private keys,
 `k<client>.d<number>` (see `deleted_keys.py`). With `single_write`, they write keys that are never changed again,
-`k<client>.w<number>`. The final reads have to read all these keys on every replica, so only the first 20 clients use them.
+`k<client>.w<number>`. With `single_overwrite`, they write a key twice, read it, and leave it alone: `k<client>.o<number>`. The
+final reads have to read all these keys on every replica, so only the first 20 clients use them.
 """
 
 from __future__ import annotations
@@ -61,6 +62,7 @@ compare it.
 _MISSING_KEY_FACTOR = 5
 _PRIVATE_SHARE = 0.5
 _MAX_CLIENTS_WITH_OWN_KEYS = 20
+_OVERWRITE_STEPS = 3
 _GOLDEN_RATIO = (5**0.5 - 1) / 2
 
 
@@ -89,6 +91,12 @@ class RegisterOptions(StoredValueOptions):
         description="The weight of writes to keys that are written only once, relative to `read`, `write` and `cas`. No "
         "conflict can explain the loss of such a write. Only the first 20 clients send them. The default is the weight of "
         "`delete`, or 1 with `consistency: eventual`.",
+    )
+    single_overwrite: Weight = Field(
+        default=0.0,
+        description="The weight of keys that are written twice and then read, relative to `read`, `write` and `cas`. No "
+        "conflict can explain a return to the first value. The default is 1 with `consistency: eventual`, except in a "
+        "search in virtual time.",
     )
     failing_cas: Share = Field(
         default=0.1,
@@ -128,6 +136,8 @@ class RegisterOptions(StoredValueOptions):
             del options["delete"]
         if self.single_write is None:
             del options["single_write"]
+        if not self.single_overwrite:
+            del options["single_overwrite"]
         return options
 
     @model_validator(mode="after")
@@ -163,7 +173,7 @@ class Register(KeyedWorkload):
     model = "register"
     checkers = ("linearizable", "availability", "faults")
     eventual_checker = "staleness"
-    eventual_options = {"cas": 0.0, "single_write": 1.0}
+    eventual_options = {"cas": 0.0, "single_write": 1.0, "single_overwrite": 1.0}
     Options = RegisterOptions
     traits = WorkloadTraits(
         option_values={
@@ -185,6 +195,8 @@ class Register(KeyedWorkload):
         if step := self._deletion_step(client, number):
             value = self.number(process, number) if step.f == "write" else None
             return {"f": step.f, "key": f"{self.key_prefix}{client}.d{step.cycle}", "value": value}
+        if operation := self._overwrite_step(process, number):
+            return operation
         if self._is_single_write(client, number):
             return {"f": "write", "key": f"{self.key_prefix}{client}.w{number}", "value": self.number(process, number)}
         key, f = self.key(process, number), self._function(process, number)
@@ -200,6 +212,21 @@ class Register(KeyedWorkload):
             return None
         other_operations = (options.read + options.write + options.cas) / options.delete
         return deletion_step(self.seed, client, number, math.ceil(min(other_operations, sys.maxsize)))
+
+    def _overwrite_step(self, process: int, number: int) -> Operation | None:
+        """A cycle begins with two writes of a new key, and ends with its read, by which time they have usually arrived."""
+        options = self.options
+        client = client_of(process, self.clients)
+        if not (options.single_overwrite and self._has_own_keys(client)):
+            return None
+        other_operations = (options.read + options.write + options.cas) / options.single_overwrite
+        # With the length of a cycle of deletes, the two could collide in every cycle.
+        length = _OVERWRITE_STEPS + math.ceil(min(other_operations, sys.maxsize)) + 1
+        cycle, position = divmod(number, length)
+        key = f"{self.key_prefix}{client}.o{cycle}"
+        if position in (1, 2):  # the first operation of a client belongs to its deletes
+            return {"f": "write", "key": key, "value": self.number(process, number)}
+        return {"f": "read", "key": key, "value": None} if position == length - 1 else None
 
     def _is_single_write(self, client: int, number: int) -> bool:
         options = self.options

@@ -51,14 +51,6 @@ def with_faults(entry: Entry, name: str, faults: list[FaultItem]) -> Entry:
     return {**entry, "faults": {name: faults} if faults else "none"}
 
 
-def ending_at_restart(entry: Entry) -> Entry:
-    """Return a run that ends with the restart of all replicas, if that is its only fault."""
-    kills = [item["kill"] for item in faults_of(entry) if "kill" in item]
-    if len(kills) != 1 or kills[0].get("target") != "all":
-        return entry
-    return {**entry, "duration_seconds": max(kills[0]["at_seconds"]) + kills[0]["for_seconds"]}
-
-
 def describe_trigger(trigger: Mapping[str, Any]) -> str:
     """Describe a trigger in words, such as `data/*.dump is replaced` or `a replica logs "snapshot written"`."""
     return f"{trigger['file']} is {trigger['is']}" if "file" in trigger else f'a replica logs "{trigger["log"]}"'

@@ -19,7 +19,6 @@ from rashomon.harness.clusters.capabilities import why_not_on_this_processor
 from rashomon.harness.explore.real.entries import (
     WITHOUT_MODEL,
     describe_trigger,
-    ending_at_restart,
     faults_of,
     with_faults,
     with_value_kinds,
@@ -59,7 +58,6 @@ from rashomon.harness.explore.real.variants import (
 from rashomon.harness.fault_catalog import FAULTS, fault_traits
 from rashomon.harness.history.request_steps import Exchange
 from rashomon.harness.report.fault_kinds import kind_of_fault
-from rashomon.harness.systems.system import EVENTUAL
 from rashomon.harness.workloads import WORKLOADS
 
 _LIMITS_EVERY = 3
@@ -200,10 +198,8 @@ class Plan:
                 [*workloads[turn:], *workloads[:turn]], shape, "short" if number else "opening", rng
             )
             for workload, run in islice(possible, 1):
-                if is_opening:
-                    runs.append(self._as_opening(run))
-                else:
-                    runs.append(self._with_maintenance(run) if pattern.has_crashes else run)
+                has_maintenance = pattern.has_crashes and not is_opening
+                runs.append(self._with_maintenance(run) if has_maintenance else run._replace(is_opening=is_opening))
                 if number == 0 and self._has_time_for_failovers(shape):
                     is_quick = (self.learned.failover_seconds or 0) <= _QUICK_FAILOVER_SECONDS
                     runs.append(self._run_of_shape(workload, shape, "repeated", rng)._replace(is_opening=is_quick))
@@ -211,13 +207,6 @@ class Plan:
                 varied = self.workloads_with_varied_values()
                 (postponed if pattern.is_heavy else runs).extend(run for name, run in possible if name in varied)
         return runs + postponed
-
-    def _as_opening(self, run: GeneratedRun) -> GeneratedRun:
-        """If stale reads are allowed, a restart of all replicas ends the run, so that no later write hides a loss."""
-        entry = run.entry
-        if self.subject.system.consistency == EVENTUAL and run.shape in FIRST_OF_THEIR_KIND:
-            entry = ending_at_restart(entry)
-        return GeneratedRun(run.shape, entry, is_opening=True)
 
     def with_pattern(self, name: str, pattern: FaultPattern) -> Entry | None:
         """Return a short run of the first workload with a pattern that is not in `shapes`, or None if it is impossible."""

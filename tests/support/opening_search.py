@@ -1,0 +1,16 @@
+"""The command line of Rashomon, with a search that ends after its opening runs."""
+
+from rashomon.harness.cli.main import main
+from rashomon.harness.explore.real.search import Search
+
+next_trial = Search.next_trial
+
+
+def next_opening_trial(search, *arguments, **options):
+    has_opening = any(trial.is_opening for trial in search.first_pass())
+    return next_trial(search, *arguments, **options) if has_opening else None
+
+
+if __name__ == "__main__":
+    Search.next_trial = next_opening_trial
+    main()
