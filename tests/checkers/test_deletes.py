@@ -242,5 +242,25 @@ def test_the_cause_is_a_leader_that_missed_the_delete():
     )
 
 
+@pytest.mark.parametrize(
+    ("killed", "path", "cause"),
+    [
+        (["n1", "n2"], "/kv/k0.0", "n1 had the deleted value again after it restarted"),
+        (["n2"], "/kv/k0.0", ""),
+        (["n1", "n2"], "/encoded-key", ""),
+    ],
+)
+@pytest.mark.parametrize("killed_at", [1500, 2500])
+def test_a_replica_that_forwarded_the_read_is_not_blamed(killed, path, cause, killed_at):
+    cluster = cluster_with_delete()
+    cluster.fault("kill", killed_at, 2800, "n2")
+    cluster.read(2900, "n2", None)
+    cluster.message(2902, "n2", "n1", {}, path)
+    cluster.fault("kill", 3000, 3500, *killed)
+    for at in (6002, 6102):
+        cluster.message(at, "n2", "n1", {}, path, response={"value": 1_000_001})
+    assert lines_after_return(cluster, "n2")[0] == cause
+
+
 def test_no_cause_is_named_without_evidence():
     assert lines_after_return(cluster_with_delete(), "n1")[0] == ""

@@ -46,3 +46,11 @@ def test_only_the_end_of_a_large_file_is_searched(tmp_path: Path, monkeypatch: p
     files = survey.FileSurvey({"journal": tmp_path / "journal"}, ["journal"])
     result = files.finish(VALUES, {}, Loss(0, {}), has_all_places=True)
     assert (result.files[0].held, result.is_complete) == (VALUES[-2:], False)
+
+
+def test_a_file_with_an_old_timestamp_counts_only_if_it_has_values(tmp_path: Path) -> None:
+    (tmp_path / "mapped").write_text("\n".join(VALUES))
+    (tmp_path / "pid").write_text("17")
+    files = survey.FileSurvey({path.name: path for path in tmp_path.iterdir()}, [], ["pid", "mapped"])
+    result = files.finish(VALUES, {}, Loss(0, {}), has_all_places=True)
+    assert [(file.name, file.held) for file in result.files] == [("mapped", VALUES)]

@@ -240,13 +240,62 @@ def test_names_and_times_are_shown_between_replicas(run, word, is_shown):
     assert (str(word) in run.explanation().messages[0].body["text"]) == is_shown
 
 
-@pytest.mark.parametrize("lost", [0, 9])
-def test_a_power_loss_is_named_if_it_discarded_data(run, lost):
+DISCARDED = "n1 had received the write, and lacked it after a power loss had discarded its unsynced writes"
+RESTARTED = "n1 had received the write, restarted, and then lacked it"
+SURVIVORS = (OLD, 9_000_010)
+
+
+@pytest.mark.parametrize(
+    ("files", "cause", "sentence"),
+    [
+        ({"journal": ([*SURVIVORS, NEW], [NEW])}, DISCARDED, "The power loss discarded 1000025 from journal on n1."),
+        ({"journal": ([*SURVIVORS, NEW], [])}, RESTARTED, "1000025 was still in journal on n1 after the kill."),
+        ({"journal": (SURVIVORS, [])}, RESTARTED, "No file of n1 had 1000025 at the kill."),
+        (
+            {"journal": (SURVIVORS, []), "server.log": ([NEW], [NEW])},
+            RESTARTED,
+            "No file of n1 had 1000025 at the kill, except for server.log on n1.",
+        ),
+        (
+            {"db": ([*SURVIVORS, NEW], []), "wal": ([NEW], [NEW])},
+            RESTARTED,
+            "The power loss discarded 1000025 from wal on n1. 1000025 was still in db on n1 after the kill.",
+        ),
+        ({"encrypted": ([], [])}, RESTARTED, ""),
+        ({"journal": ([OLD, NEW], [])}, RESTARTED, ""),
+        (None, RESTARTED, ""),
+    ],
+)
+def test_a_power_loss_is_blamed_only_if_it_discarded_the_value(run, files, cause, sentence):
     run.replicated_write(3000, NEW)
-    run.fault("kill", 3500, 4000, "n3")
-    run.events[-3]["evidence"]["detail"] = f"n3 lost {lost} bytes that were not synced"
-    run.read(4500, "n3", OLD)
-    assert ("a power loss had discarded its unsynced writes" in run.lines()[0]) == bool(lost)
+    run.fault("kill", 3500, 4000, "n1")
+    run.events[-3]["evidence"]["detail"] = "n1 lost 9 bytes that were not synced"
+    if files is not None:
+        run.record_files({"n1": files})
+    run.read(4400, "n1", 9_000_010, "k9.0")
+    run.final_reads(4500, "n1", OLD)
+    lines = run.lines()
+    assert (lines[0], " ".join(lines[3:-1])) == (cause, sentence)
+
+
+@pytest.mark.parametrize(("is_complete", "is_stated"), [(True, True), (False, False)])
+def test_no_file_had_the_value_if_no_file_had_changed(run, is_complete, is_stated):
+    run.replicated_write(3000, NEW)
+    run.fault("kill", 3500, 4000, "n1", "n2", "n3")
+    run.record_files({"n1": {}, "n2": {}, "n3": {}}, is_complete)
+    run.final_reads(4500, "n1", None)
+    assert ("No file of any replica had" in run.lines()[3]) == is_stated
+
+
+def test_a_replica_that_only_forwarded_the_write_is_not_named():
+    run = ScriptedCluster(samples=0)
+    run.leaders = []
+    for number, value in enumerate([*range(9_000_001, 9_000_006), NEW]):
+        run.write(100 + 300 * number, "n2", value)
+        run.append(102 + 300 * number, "n2", "n1", value)
+    run.fault("kill", 3500, 4000, "n1", "n2", "n3")
+    run.final_reads(4500, "n2", None)
+    assert run.lines()[0] == "n1 had received the write, and it was missing after a restart"
 
 
 def test_an_acknowledgment_by_a_former_leader_names_its_successor(run):

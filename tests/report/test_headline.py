@@ -46,27 +46,26 @@ def cut_off(replica, began, healed):
 
 
 @pytest.mark.parametrize(
-    ("detail", "error", "others", "cause"),
+    ("lost_file", "error", "others", "cause"),
     [
         (
-            "n1 lost 9 bytes that were not synced (9 in id)",
-            "n1 crashed: exit code 1",
+            "data/id",
+            "n1 crashed: exit code 1; last output: cannot parse data/id",
             [],
             snapshot("n1 could not start after a power loss had discarded its unsynced writes"),
         ),
-        (
-            "n1 lost 0 bytes that were not synced",
-            "n1 crashed: exit code 1",
-            [],
-            snapshot("n1 could not start again after kill #1"),
-        ),
+        ("data/id", "n1 crashed: exit code 1; last output: invalid id", [], "n1 could not start again after kill #1"),
+        ("out.txt", "n1 crashed: exit code 1; last output: bad data/db", [], "n1 could not start again after kill #1"),
         ("", "n1 crashed: ended by SIGSEGV", [], None),
         ("", "n1 crashed: exit code 1", [RecordedInjection(2, "disk-full", 1)], None),
     ],
 )
-def test_a_crash_during_a_restart_names_the_fault(detail, error, others, cause):
-    crash = Finding("liveness", "replica crashed", "n1 crashed.\nAt 3 s, n1 crashed: exit code 1.")
-    kill = RecordedInjection(1, "kill", 1, targets=["n1", "n2"], detail=detail, healing="failed", healing_detail=error)
+def test_a_crash_during_a_restart_names_the_fault(lost_file, error, others, cause):
+    crash = Finding(
+        "liveness", "replica crashed", f"n1 crashed.\nAt 3 s, {error.replace('ended by SIGSEGV', 'exit code 1')}."
+    )
+    kill = RecordedInjection(1, "kill", 1, targets=["n1", "n2"], healing="failed", healing_detail=error)
+    kill.measurements = [{"replica": "n1", "file": lost_file, "lost_bytes": 9}] if lost_file else []
     (check,) = explain_failed_starts([CheckResult("liveness", "violation", "", [crash])], [kill, *others])
     explanation = check.findings[0].explanation
     assert (explanation and explanation.cause) == cause

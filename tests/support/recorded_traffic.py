@@ -8,6 +8,8 @@ import socket
 from rashomon.harness.checkers.check import check
 from rashomon.harness.clusters.executables.packet_log import ACK, DELIVERED, SENT, PacketLog, tcp_packet
 from rashomon.harness.clusters.recording import RecordedTraffic
+from rashomon.harness.history.crash_files import CrashFiles, FileValues, ReplicaValues
+from rashomon.harness.history.tracers import tracers_by_index
 from rashomon.harness.report.explanation.findings import explain_with_recording
 from rashomon.harness.report.explanation.recorded_findings import RecordedCluster
 
@@ -143,6 +145,22 @@ class ScriptedCluster:
         for f, at in (("inject", first), ("heal", last)):
             self.events.append({**event, "f": f, "type": "invoke", "time": at * MILLISECOND})
             self.events.append({**event, **effect, "f": f, "type": "ok", "time": at * MILLISECOND})
+
+    def record_files(self, files_by_replica, is_complete=True):
+        """Add files to the last fault. Each has the values that it held, and those that were discarded."""
+        index_by_value = {event.get("value"): event["index"] for event in self.history() if event["type"] == "invoke"}
+
+        def file(name, *values):
+            return FileValues(
+                name, name.endswith(".log"), *(frozenset(map(index_by_value.get, part)) for part in values)
+            )
+
+        replicas = {
+            replica: ReplicaValues([file(name, *values) for name, values in files.items()], is_complete, True)
+            for replica, files in files_by_replica.items()
+        }
+        searched = frozenset(tracers_by_index(self.history()))
+        self.events[-3]["crash_files"] = CrashFiles(searched, replicas).to_json()
 
     def history(self):
         return [{"index": index, **event} for index, event in enumerate(sorted(self.events, key=lambda e: e["time"]))]

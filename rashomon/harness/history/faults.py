@@ -10,6 +10,7 @@ from typing import Any, Literal, TypeGuard
 
 from rashomon.faults.cluster import CLIENT
 from rashomon.harness.crash_points import HeldCall
+from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.crash_files import CrashFiles, read_crash_files
 from rashomon.harness.history.events import NEMESIS, Event
 from rashomon.harness.text import counted, list_first
@@ -19,6 +20,8 @@ _UNSYNCED = "not synced"
 _POWER_FAILS = "power fails"
 """The end of the description of a kill with `power`. Stored histories depend on its wording."""
 _MAX_LINKS_LISTED = 3
+EXITED = "exited_by_fault"
+"""The field of a note that names a replica which has exited because of a fault."""
 
 Proof = Literal["verified", "ineffective", "unverified", "failed", "unfinished"]
 """What is known about the effect of injecting or healing a fault:
@@ -88,6 +91,8 @@ class RecordedInjection:
     """The call at which a replica was held, if a crash point triggered the fault."""
     power_reach: PowerReach | None = field(default=None, kw_only=True)
     """None if the fault is no power loss, or if the history does not record what the power loss reached."""
+    exited: list[str] = field(default_factory=list, kw_only=True)
+    """The targets that exited because of this disk fault or damaged file, as they may. Empty in older histories."""
     recorded_files: object = field(default=None, kw_only=True, repr=False)
     """The undecoded record of `crash_files`."""
 
@@ -107,11 +112,6 @@ class RecordedInjection:
     @property
     def is_power_loss(self) -> bool:
         return self.description.endswith(_POWER_FAILS)
-
-    def unsynced_loss_of(self, replica: str) -> str:
-        """Return the clause of `detail` that names the files in which a replica lost unsynced data, or ""."""
-        clauses = (clause for clause in self.detail.split("; ") if clause.startswith(f"{replica} lost "))
-        return next((clause for clause in clauses if _UNSYNCED in clause and " lost 0 " not in clause), "")
 
     @property
     def targets_with_roles(self) -> str:
@@ -153,6 +153,8 @@ def find_injections(history: Iterable[Event]) -> list[RecordedInjection]:
     by_number: dict[int, RecordedInjection] = {}
     for event in history:
         number, time = event.get("number"), event.get("time")
+        if EXITED in event:
+            _add_exit(by_number.values(), str(event[EXITED]))
         if event.get("process") != NEMESIS or not isinstance(number, int) or not _is_time(time):
             continue
         injection = by_number.setdefault(number, RecordedInjection(number, str(event.get("fault", "?")), begun_at=time))
@@ -225,6 +227,15 @@ def _complete_injection(injection: RecordedInjection, event: Event, time: int) -
     if injection.proof != "failed":
         injection.applied_at = _applied_at(event, time)
         injection.completed_at = completed if _is_time(completed := event.get("completed")) else None
+
+
+def _add_exit(injections: Iterable[RecordedInjection], replica: str) -> None:
+    """Attribute an exit to the latest fault on the replica's disk."""
+    for injection in reversed(list(injections)):
+        traits = recorded_fault_traits(injection.fault)
+        if replica in injection.targets and (traits.intercepts_disk_calls or traits.damages_files):
+            injection.exited.append(replica)
+            return
 
 
 def _power_reach(recorded: object) -> PowerReach | None:

@@ -13,7 +13,7 @@ from typing import Any, Protocol
 from rashomon.faults.real_disks import DamagedFile, FileDamage
 from rashomon.harness.clusters import power
 from rashomon.harness.clusters.disks.damage import damage_file
-from rashomon.harness.clusters.disks.survey import FileSurvey, Survey, ValueSearch, changed_since
+from rashomon.harness.clusters.disks.survey import FileSurvey, Survey, ValueSearch, split_by_time
 from rashomon.harness.clusters.executables.private_files import KERNEL_DIRECTORIES
 from rashomon.harness.clusters.tracing.activity import FileActivity, FileUse
 from rashomon.harness.clusters.tracing.calls import end_of_trace
@@ -72,21 +72,21 @@ class LocalFiles:
 
     def crash(self, search: ValueSearch, loses_power: bool) -> tuple[power.Loss, Survey]:
         paths_by_name = self._paths_by_name()
-        changed = changed_since(paths_by_name, search.since)
-        survey = FileSurvey(paths_by_name, changed)
-        loss = power.Loss(0, {})
-        uses: dict[str, FileUse] = {}
-        has_trace = self.record is not None and (self.record / "root").exists()
-        if loses_power and self.record and has_trace:
-            home = os.fsdecode((self.record / "root").read_bytes())
-            activity = FileActivity(search.since, self._names_below(home))
-            loss = self._roll_back(False, activity)
-            uses = activity.uses()
-        elif loses_power and self.record is None:
-            loss = self._roll_back(False)
+        changed, earlier = split_by_time(paths_by_name, search.since)
+        survey = FileSurvey(paths_by_name, changed, earlier)
+        if loses_power and self.record is None:
             # The calls of a built-in replica are not counted. Its only files are those of its journal.
+            loss = self._roll_back(only_failed=False)
             uses = {name: FileUse(writes=sys.maxsize, syncs=1) for name in changed}
-        result = survey.finish(search.tracers, uses, loss, self.project is not None or (loses_power and has_trace))
+            rolled_back = replace(loss, files=[power.LostFile(name, 0, 0) for name in changed if loss.lost_bytes])
+            return loss, survey.finish(search.tracers, uses, rolled_back, has_all_places=False)
+        if loses_power and self.record and (root := self.record / "root").exists():
+            activity = FileActivity(search.since, self._names_below(os.fsdecode(root.read_bytes())))
+            loss = self._roll_back(False, activity)
+            result = survey.finish(search.tracers, activity.uses(), loss, has_all_places=True)
+        else:
+            loss = power.Loss(0, {})
+            result = survey.finish(search.tracers, {}, loss, has_all_places=self.project is not None)
         files = [file._replace(name=self._shown_name(file.name)) for file in result.files]
         return self._with_shown_names(loss), result._replace(files=files)
 

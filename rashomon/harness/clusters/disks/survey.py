@@ -40,6 +40,8 @@ _EMPTY_PAGE = bytes(4096)
 _MAX_FILES = 2000
 _MAX_FILE_BYTES = 2**22
 _MAX_SEARCHED_BYTES = 2**23
+_MAX_EARLIER_FILES = 10
+_MAX_EARLIER_BYTES = 2**18
 _MAX_READ_BYTES = 2**28
 """Most of a preallocated file consists of zeros, which are read but not searched."""
 _CLOCK_TICK_SECONDS = 0.01
@@ -80,40 +82,48 @@ class _Content(NamedTuple):
     searched: bytes
 
 
-def changed_since(paths_by_name: Mapping[str, Path], since: float) -> list[str]:
-    """Return the names of the files that have changed since a Unix time, the latest first."""
+def split_by_time(paths_by_name: Mapping[str, Path], since: float) -> tuple[list[str], list[str]]:
+    """Return the names of the files that have changed since a Unix time, and of the others. The latest come first."""
     time_by_name = {name: path.lstat().st_ctime for name, path in paths_by_name.items()}
-    changed = [name for name, time in time_by_name.items() if time >= since - _CLOCK_TICK_SECONDS]
-    return sorted(changed, key=lambda name: -time_by_name[name])
+    names = sorted(time_by_name, key=lambda name: -time_by_name[name])
+    count = sum(time >= since - _CLOCK_TICK_SECONDS for time in time_by_name.values())
+    return names[:count], names[count:]
 
 
 class FileSurvey:
     """Reads the `changed` files of a stopped replica. Create it before a power loss rolls them back.
 
-    The files outside the tracked directories have absolute paths as their names.
+    The files outside the tracked directories have absolute paths as their names. A mapped file can change without a new
+    timestamp, so the first few of the `earlier` files are searched too.
     """
 
-    def __init__(self, paths_by_name: Mapping[str, Path], changed: Collection[str]) -> None:
+    def __init__(
+        self, paths_by_name: Mapping[str, Path], changed: Collection[str], earlier: Sequence[str] = ()
+    ) -> None:
         self._paths_by_name = paths_by_name
-        self._changed = set(changed)
+        self._is_complete = True
+        self._reset_limits(_MAX_EARLIER_BYTES)
+        self._earlier = {name: self._read(name) for name in earlier[:_MAX_EARLIER_FILES]}
         self._is_complete = True
         self._reset_limits()
         self._before = {name: self._read(name) for name in changed}
 
-    def _reset_limits(self) -> None:
+    def _reset_limits(self, searched_bytes: int = _MAX_SEARCHED_BYTES) -> None:
         self._remaining_files = _MAX_FILES
-        self._remaining_searched_bytes = _MAX_SEARCHED_BYTES
+        self._remaining_searched_bytes = searched_bytes
         self._remaining_read_bytes = _MAX_READ_BYTES
 
     def finish(self, tracers: Sequence[str], uses: Mapping[str, FileUse], loss: Loss, has_all_places: bool) -> Survey:
         """Search the files for the tracers. After a kill without a power loss, `loss` is empty."""
         self._reset_limits()
-        after = {file.name: self._read(file.name) for file in loss.files if self._before.get(file.name)}
+        after = {file.name: self._read_again(file.name) for file in loss.files if self._before.get(file.name)}
         after = {name: content for name, content in after.items() if content is not None}
         for name, use in uses.items():
             is_untracked = name.startswith("/") or name in loss.kept
             if is_untracked and name not in self._before and (use.writes or use.has_unseen_changes):
                 self._before[name] = self._read(name) if name in self._paths_by_name else self._sampled(use)
+        unchanged = self._earlier.keys() - self._before.keys()
+        self._before = self._earlier | self._before
         contents = [*self._before.values(), *after.values()]
         scan = ValueScan(tracers, [content.searched if content else b"" for content in contents])
         found_after = dict(zip(after, scan.found[len(self._before) :], strict=True))
@@ -133,8 +143,12 @@ class FileSurvey:
                 held=sorted(found),
                 discarded=sorted(found - found_after.get(name, found)),
             )
-            files.append(file)
+            if found or name not in unchanged:
+                files.append(file)
         return Survey(sorted(files), self._is_complete and scan.is_complete, has_all_places)
+
+    def _read_again(self, name: str) -> _Content | None:
+        return self._read(name) if self._paths_by_name[name].exists() else _Content(b"", b"")
 
     def _sampled(self, use: FileUse) -> _Content | None:
         self._is_complete = False

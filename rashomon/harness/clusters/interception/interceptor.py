@@ -26,7 +26,7 @@ from rashomon.faults.cluster import ClusterError
 from rashomon.faults.real_disks import FileDamage
 from rashomon.harness.clusters.call_connection import NEW_LISTENER, CallConnection
 from rashomon.harness.clusters.disks.damage import damage_one_of
-from rashomon.harness.clusters.disks.survey import FileSurvey, changed_since
+from rashomon.harness.clusters.disks.survey import FileSurvey, split_by_time
 from rashomon.harness.clusters.executables.traced_start import STRACE
 from rashomon.harness.clusters.interception import launcher
 from rashomon.harness.clusters.interception.attaching import (
@@ -190,7 +190,7 @@ class Interceptor:
     def crash(self, tracers: Sequence[str], since: float, loses_power: bool) -> dict[str, Any]:
         """Survey the files of the killed service, and roll them back if it `loses_power`."""
         paths_by_name = {str(name): path for volume in self._volumes for name, path in volume.files().items()}
-        survey = FileSurvey(paths_by_name, changed_since(paths_by_name, since))
+        survey = FileSurvey(paths_by_name, *split_by_time(paths_by_name, since))
         activity = FileActivity(since, self._tracked_name)
         is_traced = loses_power and self._tracer is not None
         loss = self.roll_back(False, activity) if loses_power else {"kept": {}, "files": []}

@@ -18,6 +18,7 @@ For real replicas, and servers in virtual time:
 - `written_values.py` finds the write that a finding has missed, and `packets/` the messages with its value.
 - `replica_states.py` knows the leaders, pauses and restarts.
 - `write_path.py` knows who had the write when, and `value_path.py` describes that.
+- `stored_value.py` knows which files had the write at a kill.
 - `diagnosis.py` tells the causes apart. `path_cause.py` lists their kinds.
 - `repeated_writes.py` explains a write that took effect twice, and `failed_starts.py` a crash during a restart.
 

@@ -48,13 +48,36 @@ def explain_missed_delete(run: RecordedRun, missed: MissedDelete, value: Sighted
     delete, read, tracer = missed
     if delete.replica is None or read.replica is None:
         return None
-    cause = _DeletePath(run, missed, value, delete.replica, read.replica).cause() or PathCause("")
+    deleter, source = _deleter(run, delete, delete.replica), _source(run, value, read, read.replica)
+    cause = _DeletePath(run, missed, value, deleter, source).cause() or PathCause("")
+    forwarded_delete = f", after it had sent the key to {deleter}" if deleter != delete.replica else ""
+    forwarded_read = f", after it had sent the key to {source}" if source not in (None, read.replica) else ""
     facts = [
-        f"{delete.replica} acknowledged the delete of {delete.key} at {seconds(end_ns(delete))}.",
+        f"{delete.replica} acknowledged the delete of {delete.key} at {seconds(end_ns(delete))}{forwarded_delete}.",
         cause.line,
-        f"{read.replica} returned {tracer} at {seconds(end_ns(read))}.",
+        f"{read.replica} returned {tracer} at {seconds(end_ns(read))}{forwarded_read}.",
     ]
     return MessageExplanation("", list(cause.messages), [], cause.phrase, list(filter(None, facts)), values=[tracer])
+
+
+def _deleter(run: RecordedRun, delete: HistoryOperation, entry: str) -> str:
+    """Return the node that has applied a delete, which `entry` got from the client."""
+    receivers = run.receivers_of_key(delete, entry)
+    return receivers[0] if len(receivers) == 1 and run.forwards(entry, delete.call_ns) else entry
+
+
+def _source(run: RecordedRun, value: SightedValue, read: HistoryOperation, reader: str) -> str | None:
+    """Return the node whose state a read shows, or None if the traffic leaves that open."""
+    if consulted := run.receivers_of_key(read, reader):
+        return consulted[0] if len(consulted) == 1 and run.responders(read, reader) else None
+    if not run.senders(reader, read.call_ns, end_ns(read)):
+        return reader
+    # The data that arrived may have been the response to a request whose key is encrypted or encoded.
+    messages = value.traffic.messages
+    has_got_value = any(
+        message.target == reader and read.call_ns <= message.arrival_ns <= end_ns(read) for message in messages
+    )
+    return reader if messages and not (has_got_value or value.hides_key()) else None
 
 
 @dataclass
@@ -63,7 +86,8 @@ class _DeletePath:
     missed: MissedDelete
     value: SightedValue
     deleter: str
-    reader: str
+    source: str | None
+    """The node whose state had the deleted value. It need not be the replica that answered the read."""
 
     def __post_init__(self) -> None:
         self._deleted_ns = end_ns(self.missed.delete)
@@ -74,14 +98,22 @@ class _DeletePath:
         return next(filter(None, (test() for test in tests)), None)
 
     def _gone_since(self, node: str) -> int | None:
-        """Return the last time at which a node acknowledged the delete or returned null after it, if it did."""
+        """Return the last time at which a node applied the delete or supplied null after it, if it did."""
         times = [
             end_ns(operation)
             for operation in self.run.values.operations
-            if (operation.key, operation.replica, operation.type) == (self.missed.delete.key, node, "ok")
+            if (operation.key, operation.type) == (self.missed.delete.key, "ok")
             if operation.result is None and self._deleted_ns <= end_ns(operation) <= self.missed.read.call_ns
+            if self._served_by(operation) == node
         ]
         return max(times, default=None)
+
+    def _served_by(self, operation: HistoryOperation) -> str | None:
+        if operation.replica is None:
+            return None
+        if operation.f not in READS:
+            return _deleter(self.run, operation, operation.replica)
+        return _source(self.run, self.value, operation, operation.replica) or operation.replica
 
     def _outage(self, node: str) -> str:
         """Return a phrase such as `was cut off`, if a fault may have kept the delete from a node."""
@@ -116,7 +148,7 @@ class _DeletePath:
         """The value reached a replica again that had deleted it. With a leader, that may be an ordinary replay of its log."""
         if self.run.states.has_roles:
             return None
-        for node in dict.fromkeys((self.deleter, self.reader)):
+        for node in dict.fromkeys(filter(None, (self.deleter, self.source))):
             gone_ns = self._gone_since(node)
             for message in self.value.arrivals(node, self.missed.read.call_ns) if gone_ns is not None else ():
                 if message.arrival_ns < (gone_ns or 0) or self.run.is_reply(message, self.missed.delete.key):
@@ -129,14 +161,18 @@ class _DeletePath:
         return None
 
     def _restarted(self) -> PathCause | None:
-        gone_ns = self._gone_since(self.reader)
-        stop = None if gone_ns is None else self.run.states.restart(self.reader, gone_ns, self._read_ns)
-        if stop is None:
+        if self.source is None or (gone_ns := self._gone_since(self.source)) is None:
             return None
-        line = f"{self.reader} {stop.verb} at {seconds(stop.time_ns)}."
-        return PathCause(f"{self.reader} had the deleted value again after it restarted", line)
+        if (stop := self.run.states.restart(self.source, gone_ns, self._read_ns)) is None:
+            return None
+        line = f"{self.source} {stop.verb} at {seconds(stop.time_ns)}."
+        return PathCause(f"{self.source} had the deleted value again after it restarted", line)
 
     def _missed_in_outage(self) -> PathCause | None:
-        if self._gone_since(self.reader) is not None or not (outage := self._outage(self.reader)):
+        if (
+            self.source is None
+            or self._gone_since(self.source) is not None
+            or not (outage := self._outage(self.source))
+        ):
             return None
-        return PathCause(f"{self.reader} {outage} during the delete, and kept the value")
+        return PathCause(f"{self.source} {outage} during the delete, and kept the value")

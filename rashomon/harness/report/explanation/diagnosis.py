@@ -19,7 +19,8 @@ from rashomon.harness.report.explanation.path_cause import (
     PathCause,
 )
 from rashomon.harness.report.explanation.repeated_writes import forwarded_twice
-from rashomon.harness.report.explanation.traffic import seconds
+from rashomon.harness.report.explanation.stored_value import StoredValue
+from rashomon.harness.report.explanation.traffic import Stop, seconds
 from rashomon.harness.report.explanation.write_path import JUST_RESUMED_NS, WritePath, name_replicas
 from rashomon.harness.report.fault_timeline import has_no_majority
 
@@ -148,7 +149,8 @@ def _lost_by_all(path: WritePath) -> PathCause | None:
         return None
     if not (path.is_source_known and path.lacks(path.source, path.read_end_ns)):
         return None
-    phrase = f"{name_replicas(holders)} had received the write and restarted, and it never reached {path.source}"
+    keepers = name_replicas(path.keepers(path.read_end_ns))
+    phrase = f"{keepers} had received the write and restarted, and it never reached {path.source}"
     return PathCause(phrase, kind=RESTART)
 
 
@@ -175,11 +177,17 @@ def _missing_after_restarts(path: WritePath) -> PathCause | None:
     stops = [stop for node in holders if (stop := states.restart(node, seen_ns, path.read_end_ns))]
     if len(stops) < len(holders):
         return None
-    phrase = f"{name_replicas(holders)} had received the write, and it was missing after"
-    if all(map(states.unsynced_loss, stops)):
-        line = f"{states.unsynced_loss(stops[0])}."
-        return PathCause(f"{phrase} a power loss had discarded unsynced writes", line, kind=RESTART)
+    keepers = path.keepers(path.read_end_ns)
+    phrase = f"{name_replicas(keepers)} had received the write, and it was missing after"
+    if all(_has_discarded(path, stop) for stop in stops if stop.node in keepers):
+        return PathCause(f"{phrase} a power loss had discarded unsynced writes", kind=RESTART)
     return PathCause(f"{phrase} a restart", kind=RESTART)
+
+
+def _has_discarded(path: WritePath, stop: Stop) -> bool:
+    """Return whether a power loss removed the write's value from the files of the node that it stopped."""
+    stored = StoredValue.at(path, path.run.states.fault_of(stop))
+    return stored is not None and stored.is_discarded(stop.node)
 
 
 def _discarded(path: WritePath) -> PathCause | None:
@@ -275,13 +283,12 @@ def _after_receipt(path: WritePath) -> PathCause | None:
     shown = [read.call_ns for read in own_reads if read.f != "cas" and not path.run.receivers_of_key(read, source)]
     last_ns = max([holders[source], *arrivals, *shown])
     if stop := states.restart(source, last_ns, path.read_end_ns):
-        others = {node: since for node, since in holders.items() if node != source}
-        if loss := states.unsynced_loss(stop):
+        others = {node: holders[node] for node in path.keepers(read_ns) if node != source}
+        phrase = f"{source} had received the write, restarted, and then lacked it"
+        if _has_discarded(path, stop):
             phrase = (
                 f"{source} had received the write, and lacked it after a power loss had discarded its unsynced writes"
             )
-            return PathCause(phrase, f"{loss}. {path.describe_stops(others)}".strip(), kind=RESTART)
-        phrase = f"{source} had received the write, restarted, and then lacked it"
         return PathCause(phrase, path.describe_stops(others), kind=RESTART)
     pause = states.pause(source, holders[source], holders[source])
     if pause and not path.is_lost and source != path.origin and read_ns <= (pause.ended or read_ns) + JUST_RESUMED_NS:

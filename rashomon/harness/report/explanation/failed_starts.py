@@ -5,11 +5,15 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from dataclasses import replace
+from pathlib import PurePosixPath
 
 from rashomon.harness.checkers.result import CheckResult, Finding, MessageExplanation
 from rashomon.harness.checkers.run.liveness import CRASHED
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.text import list_first
+
+_MAX_LISTED = 3
 
 
 def explain_failed_starts(checks: Sequence[CheckResult], faults: Sequence[RecordedInjection]) -> list[CheckResult]:
@@ -22,7 +26,7 @@ def explain_failed_starts(checks: Sequence[CheckResult], faults: Sequence[Record
             is_later = (finding.prefix_end or 0) >= (fault.healing_at or 0)
             has_same_error = _without_digits(fault.healing_detail) in _without_digits(finding.sentence)
             if replica in fault.targets and is_later and has_same_error:
-                return replace(finding, explanation=_explain(replica, fault))
+                return replace(finding, explanation=_explain(replica, fault, finding.sentence))
         return finding
 
     # Another fault, such as a full disk or a wrong clock, may have kept the replica from starting.
@@ -41,10 +45,34 @@ def _only_stops(fault: RecordedInjection) -> bool:
     return traits.target_state == "down" and not traits.loses_data
 
 
-def _explain(replica: str, fault: RecordedInjection) -> MessageExplanation:
+def _lost_files(replica: str, fault: RecordedInjection) -> list[tuple[str, int]]:
+    """Return the files in which a replica lost unsynced bytes, with their number. Logs of messages are left out."""
+    surveyed = fault.crash_files.by_replica.get(replica) if fault.crash_files else None
+    logs = {file.name for file in surveyed.files if file.is_log} if surveyed else set()
+    rows = ((row.get("file"), row.get("lost_bytes")) for row in fault.measurements if row.get("replica") == replica)
+    return [
+        (name, count)
+        for name, count in rows
+        if isinstance(name, str) and type(count) is int and count and name not in logs
+    ]
+
+
+def _names(error: str, file: str) -> bool:
+    """Return whether an error names a file. A name that is an ordinary word, such as `log`, must look like a path there."""
+    name = PurePosixPath(file).name
+    escaped = re.escape(name)
+    if name.isalpha() or name.isdigit():
+        return bool(
+            re.search(rf"""(?:[/'"`]|\bfile ){escaped}(?![\w/-]|\.\w)|(?<![\w.-]){escaped}(?::| file\b)""", error)
+        )
+    return bool(re.search(rf"(?<![\w.-]){escaped}(?![\w/-]|\.\w)", error))
+
+
+def _explain(replica: str, fault: RecordedInjection, error: str) -> MessageExplanation:
     facts = [fault.held.describe_as_last()] if fault.held else []
     cause = f"{replica} could not start again after {'a crash' if fault.held else f'{fault.fault} #{fault.number}'}"
-    if loss := fault.unsynced_loss_of(replica):
+    if lost := [f"{count:,} bytes of {name}" for name, count in _lost_files(replica, fault) if _names(error, name)]:
+        loss = f"{replica} lost {list_first(lost, _MAX_LISTED)} that were not synced"
         cause = f"{replica} could not start after a power loss had discarded its unsynced writes"
         facts = [" ".join([*facts, f"{loss}."])]  # several facts would replace the replica's own error
     return MessageExplanation("", [], [], cause, facts)

@@ -66,9 +66,11 @@ class ReplicaStates:
         stops = (stop for stop in self.stops if stop.node == replica and first_ns <= stop.time_ns <= last_ns)
         return next((stop for stop in stops if stop.back_ns <= last_ns), None)
 
-    def unsynced_loss(self, stop: Stop) -> str:
-        """Return a clause about the unsynced data that a replica lost when it stopped, or ""."""
-        return "".join(fault.unsynced_loss_of(stop.node) for fault in self._faults if fault.began == stop.time_ns)
+    def fault_of(self, stop: Stop) -> RecordedInjection | None:
+        """Return the fault that stopped a replica, or None if the replica has exited by itself."""
+        return next(
+            (fault for fault in self._faults if fault.began == stop.time_ns and stop.node in fault.targets), None
+        )
 
     def pause(self, replica: str, first_ns: float, last_ns: float) -> RecordedInjection | None:
         """Return a fault that had paused a replica at some time between two others."""

@@ -15,9 +15,8 @@ from rashomon.harness.checkers.result import MessageExplanation
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import show
 from rashomon.harness.report.explanation.diagnosis import find_cause
-from rashomon.harness.report.explanation.path_cause import (
-    PathCause,
-)
+from rashomon.harness.report.explanation.path_cause import RESTART, PathCause
+from rashomon.harness.report.explanation.stored_value import describe_stored_value
 from rashomon.harness.report.explanation.traffic import SentMessage, seconds
 from rashomon.harness.report.explanation.write_path import WritePath, name_replicas
 from rashomon.harness.text import join_names
@@ -29,7 +28,9 @@ def explain_missed_write(path: WritePath) -> MessageExplanation:
     cause = find_cause(path) or PathCause("")
     route, messages = _describe_route(path)
     changes = _describe_changes(path) if cause.line is None else cause.line
-    facts = [_describe_write(path), route, f"{_describe_disks(path)} {changes}".strip(), _describe_read(path)]
+    files = describe_stored_value(path) if path.is_lost or cause.kind == RESTART else ""
+    events = " ".join(filter(None, [_describe_disks(path), changes, files]))
+    facts = [_describe_write(path), route, events, _describe_read(path)]
     shown = [*(path.value.for_results(message, path.run.excerpts) for message in messages), *cause.messages]
     shown.sort(key=lambda message: message.time)
     return MessageExplanation("", shown, [], cause.phrase, list(filter(None, facts)), cause_kind=cause.kind)
@@ -98,6 +99,7 @@ def _describe_disks(path: WritePath) -> str:
     fault_by_node = {
         node: f"{fault.fault} #{fault.number}"
         for node, since_ns in path.holders(path.read_end_ns).items()
+        if node in path.keepers(path.read_end_ns)
         if states.restart(node, since_ns, path.read_end_ns) and (fault := states.disk_failure(node, since_ns))
     }
     if not fault_by_node:

@@ -74,6 +74,12 @@ class WritePath:
     def holders(self, last_ns: float) -> dict[str, float]:
         return {node: since for node, since in self.since_by_holder.items() if since <= last_ns or node == self.origin}
 
+    def keepers(self, last_ns: float) -> list[str]:
+        """Return the nodes that had the write by a time, without an origin that seems to have only passed it on."""
+        holders = list(self.holders(last_ns))
+        has_relayed = len(holders) > 1 and self.may_have_relayed and not self.run.replicates(self.origin)
+        return [node for node in holders if not (has_relayed and node == self.origin)]
+
     @cached_property
     def earlier_reads(self) -> list[HistoryOperation]:
         """The operations that showed the write before the read."""

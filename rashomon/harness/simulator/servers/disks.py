@@ -84,9 +84,10 @@ class ServerDisk:
 
     def note_mappings(self, processes: Iterable[ServerProcess]) -> None:
         """Note the files that the programs can change without a call. Call this before they are killed."""
-        for process in processes if self._tracks_syncs else ():
+        for process in processes:
             for path in filter(os.path.isfile, process.mapped_files()):
-                self._uses[self._number_of(Path(os.fsdecode(path)))].has_unseen_changes = True
+                self._uses[number := self._number_of(Path(os.fsdecode(path)))].has_unseen_changes = True
+                self._changed.add(number)
 
     def _number_of(self, path: Path) -> int:
         status = path.stat()

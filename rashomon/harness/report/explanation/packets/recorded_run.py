@@ -43,6 +43,7 @@ class RecordedRun:
         keys = {operation.key for operation in values.operations}
         self._faults = faults
         self._part_by_replica = part_by_replica
+        self.replicas = set(part_by_replica)
         segments = read_segments(recording)
         names = {
             *recording.name_by_address,
