@@ -188,6 +188,7 @@ def test_a_slow_disk_and_a_log_line_that_triggers_a_power_loss(trial: Trial) -> 
     assert results["verdict"] == "valid", results["reason"]
     assert trial.has_happened('"fault":"disk-slow"', '"effective":true', "delayed_syncs")
     assert trial.has_happened('"fault":"kill"', "n1 wrote", "stored /kv/")
+    assert trial.has_happened('"outcome":"reached"', "n1/data/journal")
 
 
 def test_corrupt_damages_a_volume_and_spares_the_files_of_the_user(trial: Trial) -> None:

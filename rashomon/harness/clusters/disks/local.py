@@ -232,7 +232,11 @@ class LocalDisks:
         surveys = {replica: disk.survey for replica, disk in disks.items() if disk.survey}
         fields: dict[str, Any] = {}
         if loses_power:
-            fields["power_reach"] = asdict(power_reach(surveys, bool(tracer_by_index)))
+            reach = power_reach(surveys, bool(tracer_by_index))
+            fields["power_reach"] = asdict(reach)
+            outside = [name for name in reach.files if name.startswith(tuple(f"{replica}:" for replica in surveys))]
+            if reach.outcome == "untracked":
+                self._kept.update(dict.fromkeys(outside, "outside the replica's directory or volumes"))
         if surveys and tracer_by_index:
             index_by_tracer = {tracer: index for index, tracer in tracer_by_index.items()}
             values = {replica: replica_values(survey, index_by_tracer) for replica, survey in surveys.items()}

@@ -59,7 +59,7 @@ class StoredValue:
     def _is_discarded_from(self, file: FileValues) -> bool:
         return self.path.missed.write.index in file.discarded
 
-    def _survivors(self) -> set[int | None]:
+    def _survivors(self) -> set[int]:
         """Return the searched writes that were acknowledged before the kill, and whose values were read after it."""
         values = self.path.run.values
         later = (read for read in values.operations if read.type == "ok" and read.call_ns > self.fault.began)
