@@ -30,6 +30,7 @@ from rashomon.harness.clusters.networks import wire_process
 from rashomon.harness.clusters.networks.direct import DirectAccess
 from rashomon.harness.clusters.networks.namespaces import Namespaces, NamespacesToRunning
 from rashomon.harness.clusters.networks.proxies import Proxies, ProxiesToRunning
+from rashomon.harness.clusters.start_lines.client_files import give_clients_private_files
 from rashomon.harness.clusters.start_lines.host import LineProcesses
 from rashomon.harness.clusters.start_lines.network import SharedLocalhost
 from rashomon.harness.clusters.start_lines.order import OrderedReplicas
@@ -79,6 +80,7 @@ def processes_behind_proxies(replicas: int, system: System, detached: bool = Fal
 def processes_in_namespaces(replicas: int, system: System, detached: bool = False) -> RealCluster:
     children = Children(system, replicas, detached)
     network = Namespaces(replica_names(replicas), children, None if isinstance(system, ExternalSystem) else _PORT)
+    give_clients_private_files(network, children, system)
     return RealCluster(Processes(children, network.enter), network, system, replicas)
 
 
@@ -87,6 +89,7 @@ def start_lines(replicas: int, system: System, detached: bool = False) -> RealCl
     description = system.description
     children = Children(system, replicas, detached)
     network = SharedLocalhost(ports_by_replica(description.start), children, system.project, description.data_paths)
+    give_clients_private_files(network, children, system)
     in_order = partial(OrderedReplicas, network=network)
     return RealCluster(LineProcesses(children, network), network, system, replicas, replica_set=in_order)
 
@@ -101,6 +104,7 @@ def services(replicas: int, system: System, detached: bool = False) -> RealClust
     children = Children(system, replicas, detached)
     host = Services(replicas, children, system)
     network = NamespacesOfServices(replica_names(replicas), host, children)
+    give_clients_private_files(network, children, system)
     supervise = partial(Supervisor, host=host, used_links=network.used_links)
     return RealCluster(host, network, system, replicas, supervise=supervise)
 

@@ -43,6 +43,7 @@ class _SystemOfDraft(ExternalSystem):
     """The change to a draft's system: its port is not known yet."""
 
     has_port: Callable[[str], bool]
+    has_guessed_commands = True
 
     def is_ready(self, place: Place) -> bool:
         return self.has_port(place.replica)

@@ -41,6 +41,8 @@ class ClientInterface(ABC):
     runs_in_virtual_time = True
     image_of = ""
     """The Compose service whose files the client needs, or ""."""
+    needs_private_files = False
+    """Whether the client runs a program of this machine, which must not change the user's files or reach the user's sockets."""
     advice: ClientAdvice = CLASS_ADVICE
     """The questions that help to rule out the client as the cause of a finding."""
 

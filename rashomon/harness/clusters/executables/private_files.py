@@ -18,6 +18,11 @@ Only in the overlays of root can a directory of the lower layer be renamed. For 
     needed      the other directories to which programs usually write
     data        the paths that are hidden at first, and at which programs keep their data
     caches      the directories of compilers and runtimes. Their changes are kept next to `changes`, because they are no data
+
+These keys are optional:
+
+    hides_sockets   whether other trees that contain mounts get overlays too, because a read-only socket still works
+    in_memory       whether new changes stay in memory. The cluster's directory can then be on any file system
 """
 
 from __future__ import annotations
@@ -25,6 +30,7 @@ from __future__ import annotations
 import ctypes
 import os
 import re
+import shutil
 import stat
 import struct
 from collections.abc import Iterator, Mapping
@@ -42,7 +48,9 @@ _MS_BIND, _MS_REC = 0x1000, 0x4000
 _MOUNT_SETATTR, _AT_FDCWD, _AT_RECURSIVE, _MOUNT_ATTR_RDONLY = 442, -100, 0x8000, 1
 _OPTIONS = "index=off,xino=off,metacopy=off,volatile"
 """A volatile overlay completes syncs at once. Any other overlay would sync the whole disk whenever its replica is killed."""
-_REQUIREMENT = "start lines need Linux 5.13 or later, and TMPDIR on a local file system that is not itself an overlay"
+_MAX_OPTIONAL_ENTRIES = 200
+"""Each entry takes a mount, so a larger directory that contains mounts is only replaced if it is needed."""
+_REQUIREMENT = "private files need Linux 5.13 or later, and TMPDIR on a local file system that is not itself an overlay"
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -57,7 +65,12 @@ def mount_view(view: Mapping[str, Any]) -> None:
     with suppress(OSError):  # a container may have locked parts of it
         _set_read_only(Path("/proc"), False)
     os.chdir(cluster)  # an overlay is about to hide it
+    if view.get("in_memory"):
+        overlays.move_changes_to_memory()
     overlays.mount_all()
+    if view.get("hides_sockets"):
+        _mask_sockets(_ROOT)
+        _mask_sockets(Path("/dev"))
     _mount(Path(), cluster, None, _MS_BIND)
     mount_scratch(view)
 
@@ -99,6 +112,11 @@ class _Overlays:
         self._above_mounts = {parent for point in _mount_points() for parent in point.parents}
         self._numbers = count()
         self._options = f"{'redirect_dir=on' if can_rename_directories(Path(view['work'])) else 'userxattr'},{_OPTIONS}"
+        self._hides_sockets = bool(view.get("hides_sockets"))
+
+    def move_changes_to_memory(self) -> None:
+        _mount(Path("tmpfs"), self._work, b"tmpfs", 0)
+        self._changes = shutil.copytree(self._changes, self._work / "changes", symlinks=True)
 
     def mount_all(self) -> None:
         memory = Path("/dev/shm").resolve()
@@ -136,11 +154,17 @@ class _Overlays:
         mode = real.lstat().st_mode
         if stat.S_ISDIR(mode) and path not in self._above_mounts:
             self._overlay(path, real, self._upper_of(path))
-        elif stat.S_ISDIR(mode) and any(needed.is_relative_to(path) for needed in self._needed):
+        elif stat.S_ISDIR(mode) and self._is_replaced(path, real):
             with _opened(real) as opened:
                 self._cover_entries(path, opened)
         elif stat.S_ISDIR(mode) or stat.S_ISREG(mode):
             _mount(real, path, None, _MS_BIND | _MS_REC)
+
+    def _is_replaced(self, path: Path, real: Path) -> bool:
+        """Return whether a directory that contains mounts is replaced by stubs."""
+        if any(needed.is_relative_to(path) for needed in self._needed):
+            return True
+        return self._hides_sockets and len(list(real.iterdir())) <= _MAX_OPTIONAL_ENTRIES
 
     def _overlay(self, path: Path, lower: Path, upper: Path) -> None:
         if not upper.exists():
@@ -167,6 +191,14 @@ def _opened(directory: Path) -> Iterator[Path]:
         yield Path(f"/proc/self/fd/{descriptor}")
     finally:
         os.close(descriptor)
+
+
+def _mask_sockets(directory: Path) -> None:
+    """Hide the sockets in a directory that cannot have an overlay."""
+    for entry in directory.iterdir():
+        with suppress(FileNotFoundError):
+            if stat.S_ISSOCK(entry.lstat().st_mode):
+                _mount(Path(os.devnull), entry, None, _MS_BIND)
 
 
 def _create_stub(real: Path, stub: Path) -> None:

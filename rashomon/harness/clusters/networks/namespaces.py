@@ -42,7 +42,7 @@ from rashomon.harness.clusters.networks.wire_process import EXECUTABLES_DIRECTOR
 from rashomon.harness.clusters.recording import FinishRecording
 from rashomon.harness.files import python_path
 from rashomon.harness.systems.death import last_line
-from rashomon.harness.systems.place import Connect
+from rashomon.harness.systems.place import Connect, RunClients
 from rashomon.harness.systems.system import HARNESS, Place, Programs, System
 
 NETWORK, FORWARDER = "network", "forwarder"
@@ -55,6 +55,9 @@ class Namespaces(ClusterNetwork):
     If `port` is given, every replica listens on that port and has its control port at `port + 1`. Otherwise only the
     system knows the ports.
     """
+
+    run_private_clients: RunClients | None = None
+    """Replaces `run_clients` if the clients need private files."""
 
     def __init__(self, replicas: Sequence[str], children: Children, port: int | None = None) -> None:
         self.replicas = tuple(replicas)
@@ -159,8 +162,13 @@ class Namespaces(ClusterNetwork):
         )
 
     def run_clients(self, member: str, command: Sequence[str], variables: Mapping[str, str]) -> Path:
+        return (self.run_private_clients or self.spawn_clients)(member, command, variables)
+
+    def spawn_clients(
+        self, member: str, command: Sequence[str], variables: Mapping[str, str], view: Mapping[str, Any] | None = None
+    ) -> Path:
         programs = Programs({"clients": command}, variables, self._children.directory)
-        self._children.spawn(member, self.enter(member, programs), variables, is_supervised=True)
+        self._children.spawn(member, self.enter(member, programs, view), variables, is_supervised=True)
         return self._children.wait_for_socket(member)
 
     # Links

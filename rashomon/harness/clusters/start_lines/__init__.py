@@ -2,6 +2,7 @@
 
 network.py         the shared `localhost`, with `executables/shared_localhost.py`
 views.py           the private files of each replica, with `executables/private_files.py`
+client_files.py    the private files of client commands, also with replicas that are no start lines
 placeholders.py    finds the directories that a view copies, so that they can be renamed without root
 host.py            the replicas' processes
 order.py           starts the replicas and runs the steps, in the order of the lines

@@ -55,7 +55,7 @@ class SharedLocalhost(Namespaces):
     def enter(self, member: str, programs: Programs, view: Mapping[str, Any] | None = None) -> list[str]:
         """Run the programs in the project. Their own directory receives their changes, unless it is that of the cluster."""
         cluster = self._children.directory
-        view = self.views.new_view(f"{member}.files" if programs.folder == cluster else programs.folder.name)
+        view = view or self.views.new_view(f"{member}.files" if programs.folder == cluster else programs.folder.name)
         directory = self._project if member in self.replicas else cluster  # where the clients create their socket
         return super().enter(member, replace(programs, folder=directory), view)
 

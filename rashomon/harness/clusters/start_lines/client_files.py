@@ -1,0 +1,59 @@
+"""Starts the processes that run client commands in a private view of the files.
+
+Their network namespace already hides the ports and the abstract sockets of this machine. An overlay also hides the sockets that
+have a path, because a connection needs the socket's own inode.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from rashomon.faults.cluster import ClusterError
+from rashomon.harness.clusters.children import Children
+from rashomon.harness.clusters.networks.namespaces import Namespaces
+from rashomon.harness.clusters.start_lines.views import PrivateViews
+from rashomon.harness.errors import announce
+from rashomon.harness.systems.executables.command_launcher import SHARED_DIRECTORY
+from rashomon.harness.systems.external import ExternalSystem
+from rashomon.harness.systems.place import ProgramEnded
+from rashomon.harness.systems.system import System
+
+
+def give_clients_private_files(network: Namespaces, children: Children, system: System) -> None:
+    """Make a network start its clients in private views, if the system's kind of client needs that."""
+    if isinstance(system, ExternalSystem) and system.client_kind.needs_private_files:
+        network.run_private_clients = _PrivateClients(network, children, system).run
+
+
+@dataclass(frozen=True)
+class _PrivateClients:
+    network: Namespaces
+    children: Children
+    system: ExternalSystem
+
+    def run(self, member: str, command: Sequence[str], variables: Mapping[str, str]) -> Path:
+        """Like `ClusterNetwork.run_clients`. On a machine without overlays, a description still runs, after a warning."""
+        try:
+            return self._run_in_view(member, command, variables)
+        except ProgramEnded as error:
+            is_only_slow = self.children.state(member) != "down"
+            if is_only_slow or self.system.description.start:
+                raise
+            reason = str(error)
+        socket_path = self.network.spawn_clients(member, command, variables)  # raises unless the view was at fault
+        problem = f"the client program cannot get private files here ({reason})"
+        if self.system.has_guessed_commands:
+            raise ClusterError(f"{problem}, so no example was tried")
+        announce(f"{self.system.path.name}: {problem}, so it can change your files and reach your Unix sockets")
+        return socket_path
+
+    def _run_in_view(self, member: str, command: Sequence[str], variables: Mapping[str, str]) -> Path:
+        description = self.system.description
+        project = self.system.path.parent
+        views = PrivateViews(self.children.directory, project, description.data_paths, bool(description.start))
+        view = {**views.new_view(f"{member}.files"), "hides_sockets": True, "in_memory": not description.start}
+        if description.run or description.kinds:
+            variables = {**variables, SHARED_DIRECTORY: str(project)}
+        return self.network.spawn_clients(member, command, variables, view)
