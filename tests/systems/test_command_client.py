@@ -19,7 +19,7 @@ from rashomon.harness.engine.addressing import addressed_replica, recorder_of_cl
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.executables import command_launcher
+from rashomon.harness.systems.executables import command_launcher, command_processes
 from rashomon.harness.systems.executables.clients import Session
 from rashomon.harness.systems.executables.command_operations import CommandOperations
 from tests.support.http_service import call
@@ -149,6 +149,21 @@ def test_an_echo_is_no_response_without_a_prompt(client):
     write = {"session": script(loop), "request": "put {key} {value}", "acknowledged": REPLY}
     with client({"write": write}, ignore=["Welcome"]) as session:
         assert call(session, "write", 1) == {"ok": None}
+
+
+@pytest.mark.parametrize("prompt", ["> ", ""])
+@pytest.mark.parametrize("separator", ["", "\n"], ids=["one line", "many lines"])
+def test_a_long_response_is_decoded_only_a_few_times(client, tmp_path, monkeypatch, prompt, separator):
+    (tmp_path / "log").write_text(log := f"{'x' * 999}{separator}" * 400)
+    loop = f"while printf '{prompt}'; read -r line; do cat log; echo; echo OK; done"
+    write = {"session": script(loop), "request": "put {key} {value}", "acknowledged": REPLY}
+    sizes = []
+    decode = command_processes.visible_text
+    monkeypatch.setattr(command_processes, "_CHUNK_BYTES", 4096)
+    monkeypatch.setattr(command_processes, "visible_text", lambda data: sizes.append(len(data)) or decode(data))
+    with client({"write": write}, prompt=prompt, ignore=["x<any>"]) as session:
+        assert call(session, "write", 1) == {"ok": None}
+    assert sum(sizes) < 10 * len(log)
 
 
 def test_a_session_gets_its_input_once(client, tmp_path):

@@ -19,6 +19,8 @@ MAX_LINE_BYTES = 4000
 """The limit on a request in a session. Terminals and line editors cut a longer line, or take its rest for another request."""
 _MAX_OUTPUT_BYTES = 2**20
 _CHUNK_BYTES = 2**16
+_TAIL_BYTES = 2**12
+"""The end of the output in which a prompt is looked for."""
 _GREETING_SECONDS = 0.3
 _ESCAPE_SEQUENCE = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]*(?:\x07|\x1b\\)|[ -/]*[0-~])")
 _CONTROL_CHARACTER = re.compile(r"[\x00-\x08\x0b-\x1f\x7f]")
@@ -141,14 +143,25 @@ class TerminalSession:
         self.has_ended = not chunk
         return bool(chunk)
 
-    def _read_until(self, is_complete: Callable[[str], bool], deadline: float) -> None:
-        while not is_complete(visible_text(self._output)):
+    def _read_until(self, is_complete: Callable[[int], bool], deadline: float) -> None:
+        """Read until `is_complete`. It gets the offset of the new output, and must not examine all earlier output again."""
+        offset = 0
+        while not is_complete(offset):
+            offset = len(self._output)
             if self.has_ended:
                 last_line = visible_text(self._output).strip().rpartition("\n")[2]
                 raise ConnectionError(f"the command has ended: {last_line or 'no output'}")
             if time.monotonic() > deadline:
                 raise _timeout(self._output)
             self._read(deadline - time.monotonic())
+
+    def _ends_with(self, prompt: str) -> bool:
+        return visible_text(self._output[-_TAIL_BYTES:]).endswith(prompt)
+
+    def _lines_ended_after(self, offset: int) -> str:
+        """Return the lines of the output whose end is at or after an offset."""
+        end = self._output.rfind(b"\n", offset)
+        return visible_text(self._output[self._output.rfind(b"\n", 0, offset) + 1 : end]) if end >= 0 else ""
 
     def greeting(self, deadline: float) -> str:
         """Return what the program prints at its start, until it has paused within a line or the deadline has passed."""
@@ -158,7 +171,7 @@ class TerminalSession:
         return visible_text(self._output)
 
     def await_prompt(self, prompt: str, deadline: float) -> None:
-        self._read_until(lambda text: text.endswith(prompt), deadline)
+        self._read_until(lambda _: self._ends_with(prompt), deadline)
         self._first_prompt = visible_text(self._output).rpartition("\n")[2] if prompt else ""
 
     def discard_output(self) -> None:
@@ -183,11 +196,11 @@ class TerminalSession:
             is_echo = has_line and not after.strip() and (not before.strip() or before.endswith(prompt))
             return rest if is_echo else text  # an error message may also end with the request
 
-        def is_complete(text: str) -> bool:
+        def is_complete(offset: int) -> bool:
             if not prompt:
-                return has_content(without_echo(text).rpartition("\n")[0])
-            is_redrawn = "\n" not in text and b"\r" in self._output  # a line editor repeats the prompt with each key
-            return text.endswith(prompt) and not is_redrawn
+                return has_content(without_echo(self._lines_ended_after(offset)))
+            # A line editor redraws the prompt with each key, after a carriage return.
+            return self._ends_with(prompt) and (b"\n" in self._output or b"\r" not in self._output)
 
         self.discard_output()
         os.write(self._terminal, f"{line}\n".encode())
