@@ -132,6 +132,21 @@ def test_a_program_that_follows_redirects_chooses_its_server(trial: Trial, proje
     assert not trial.has_happened('"f":"read"', '"replica"')
 
 
+def test_a_program_that_falls_back_to_another_server_chooses_its_server(trial: Trial, project: Path) -> None:
+    code, output = init_line_store(trial, WITH_SERVER, "falls-back")
+    assert code == 0, output
+    assert learned(project)["chooses_server"] is True
+
+
+@pytest.mark.parametrize(("quirk", "line"), [("shows-code", "answer 200 in <id> ms"), ("says-done", "done")])
+def test_the_line_with_the_outcome_is_part_of_the_acknowledgment(trial: Trial, project: Path, quirk, line) -> None:
+    code, output = init_line_store(trial, WITH_SERVER, f"logs,{quirk}")
+    assert code == 0, output
+    acknowledged = learned(project)["operations"]["write"]["acknowledged"]
+    assert [entry["like"]["stdout"] for entry in acknowledged] == [f"{line}\nsent"]
+    assert "chooses_server" not in learned(project)
+
+
 def test_a_program_that_hangs_is_named(trial: Trial) -> None:
     code, output = init_line_store(trial, WITH_SERVER, "hangs")
     assert code == 3

@@ -18,7 +18,8 @@ from rashomon.harness.examples.candidates import (
 )
 from rashomon.harness.examples.command_sender import CommandExampleSender
 from rashomon.harness.examples.commands import find_commands, with_all_servers
-from rashomon.harness.examples.forms import StoreForms
+from rashomon.harness.examples.forms import LearnedOperation, StoreForms
+from rashomon.harness.examples.ignored_lines import IgnoredLines, UsualResponses
 from rashomon.harness.examples.sender import Attempt
 from rashomon.harness.examples.variations import OMITTED, Variation, other_fields
 from rashomon.harness.systems.http.observed import ObservedResponse
@@ -246,19 +247,50 @@ def test_a_labeled_counter_varies():
     assert output("ok index=1234").matches(entry.pattern)
 
 
-@pytest.fixture
-def sender():
-    """Return a sender without a cluster."""
-    sender = object.__new__(CommandExampleSender)
-    sender.forms = StoreForms(["4711001"])
-    sender._learned = {}
-    return sender
+@pytest.mark.parametrize("text", ["HTTP {} in {} ms", "{}\n{}", "reply={} took={}", "HTTP {}\nwaited {} ms"])
+def test_a_code_stays_constant_next_to_a_number_that_varies(text):
+    merged = StoreForms().entries([output(text.format(2000, number)) for number in (7, 8, 9)])
+    forms = StoreForms()
+    forms.learn_varying([output(text.format(2000, 7))], [output(text.format(2000, 8))])
+    for (entry,) in (merged, forms.entries([output(text.format(2000, 7))])):
+        assert output(text.format(2000, 31)).matches(entry.pattern)
+        assert not output(text.format(5020, 7)).matches(entry.pattern)
 
 
-def test_a_line_with_a_status_code_is_not_ignored_like_a_log(sender):
-    write, *reads = (output(f"attempt 1\nstatus: {rest}\ndone") for rest in ("200", "200\n4711001", "404"))
-    sender._ignore_common_lines(write, reads)
-    assert sender._learned["ignore"] == ["attempt <id>"]
+def test_a_repeated_line_keeps_each_of_its_codes():
+    (entry,) = StoreForms().entries([output("HTTP 307\nHTTP 200")] * 3)
+    assert not output("HTTP 307\nHTTP 502").matches(entry.pattern)
+
+
+def ignored_lines(*outcome_lines):
+    """Return lines whose forms know that a duration varies."""
+    forms = StoreForms(["4711001"])
+    forms.learn_varying([output("took 8 ms")], [output("took 70 ms")])
+    return IgnoredLines(forms, outcome_lines)
+
+
+@pytest.mark.parametrize("missing", ["HTTP 404", "HTTP 200"])
+def test_a_line_with_a_constant_number_is_no_log(missing):
+    texts = ("HTTP 200", "HTTP 200\n4711001", missing)
+    usual = UsualResponses(*(output(f"connecting\n{text}\ntook 8 ms") for text in texts))
+    assert ignored_lines().choose(usual, False, [7001]) == ["connecting", "took <id> ms"]
+
+
+def test_progress_without_a_prompt_is_ignored_only_with_its_code():
+    texts = ("port 7001\nHTTP 200\nstored", "HTTP 200\n4711001", "HTTP 404")
+    usual = UsualResponses(*(output(text)._replace(status="reply") for text in texts))
+    assert ignored_lines().choose(usual, True, [7001, 7002]) == ["port <id>", "HTTP 200"]
+
+
+def test_an_ignored_line_has_the_outcome_if_a_response_passes_for_a_result_without_it():
+    usual = UsualResponses(*(output(f"hello\n{text}\ndone") for text in ("sent", "4711001", "none")))
+    lines = ignored_lines()
+    assert lines.choose(usual, False, [7001]) == ["hello", "done"]
+    lines.note("write", output("sent"), ["hello"])
+    lines.note("write", output("no connection"), [])
+    write = LearnedOperation({}, {"acknowledged": StoreForms().entries([output("sent")])})
+    assert lines.with_outcome({"write": write}) == ["done"]
+    assert ignored_lines("done").choose(usual, False, [7001]) == ["hello"]
 
 
 @pytest.mark.parametrize("call", ["kv -s /tmp/kv.sock", "kv --endpoints=unix:///run/kv", "SOCKET=kv.sock kv"])
@@ -275,6 +307,15 @@ def test_a_variable_that_is_not_set_is_named():
             "line 1: the value of CONF is ignored, because it may select other code. If the program needs it, give --command a script of the same name that sets it"
         ]
     )
+
+
+@pytest.fixture
+def sender():
+    """Return a sender without a cluster."""
+    sender = object.__new__(CommandExampleSender)
+    sender.forms = StoreForms(["4711001"])
+    sender._learned = {}
+    return sender
 
 
 @pytest.mark.parametrize("accepts_names", [False, True])

@@ -5,7 +5,8 @@
     line_store.py [--server HOST:PORT]                      reads such commands at a prompt
 
 The variable `QUIRKS` lists habits of the client: `logs`, `colors`, `exit-0`, `redirects`, `hangs`, `retries`,
-`progress` and `no-prompt`. With `local-reads`, a follower serves reads from its own copy, which is a bug.
+`progress`, `no-prompt`, `falls-back`, `shows-code` and `says-done`.
+With `local-reads`, a follower serves reads from its own copy, which is a bug.
 """
 
 from __future__ import annotations
@@ -71,7 +72,20 @@ def call(server, words):
         print("sending the write")
         time.sleep(0.05)
     try:
-        has_succeeded, text = request(host, int(port), words)
+        began = time.monotonic()
+        try:
+            has_succeeded, text = request(host, int(port), words)
+        except ConnectionError:
+            if "falls-back" not in QUIRKS:
+                raise
+            has_succeeded, text = request("n1", PORT, words)
+        is_served = not text.endswith("try n1")
+        if "shows-code" in QUIRKS:
+            print(f"answer {200 if is_served else 503} in {int(1000 * (time.monotonic() - began))} ms")
+        if "says-done" in QUIRKS and is_served:
+            print("done")
+        if words[0] == "put" and {"shows-code", "says-done"} & set(QUIRKS):
+            has_succeeded, text = True, "sent"
         if "retries" in QUIRKS and text.endswith("try n1"):
             threading.Event().wait()  # no other server is left to try
         if "redirects" in QUIRKS and text.endswith("try n1"):

@@ -3,24 +3,28 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import closing
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, closing, suppress
 from functools import partial
 from itertools import cycle, product
 from typing import Any
 
 from rashomon.faults import timing
+from rashomon.faults.cluster import CLEAR, CLIENT, Condition, Link, Mode
+from rashomon.faults.parallel import in_parallel
 from rashomon.harness.errors import BadInput
 from rashomon.harness.examples.candidates import Candidate, write_candidates
 from rashomon.harness.examples.example import CommandExample, Example
+from rashomon.harness.examples.forms import LearnedOperation
+from rashomon.harness.examples.ignored_lines import IgnoredLines, UsualResponses
 from rashomon.harness.examples.sender import TIMEOUT_SECONDS, Attempt, ExampleSender
 from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.history.response_forms import without_numbers
-from rashomon.harness.history.response_patterns import ID, REPLY, WILDCARD
+from rashomon.harness.history.response_patterns import REPLY
 from rashomon.harness.systems.client import RequestId
 from rashomon.harness.systems.command.client import timeout_for
 from rashomon.harness.systems.command.description import CommandDescription
-from rashomon.harness.systems.executables.command_operations import CPU_SECONDS, GREETING
+from rashomon.harness.systems.executables.command_operations import CPU_SECONDS, GREETING, IGNORED
 from rashomon.harness.systems.external_client import ExternalClient
 from rashomon.harness.systems.http.observed import ObservedResponse
 
@@ -34,8 +38,9 @@ _MAX_CPU_SECONDS_OF_ROLE = 0.06
 _PAUSE_SECONDS = 0.3
 _PATIENT_SECONDS = 0.5
 """The `quiet_seconds` of a session without a prompt, until it is known which of its lines only report progress."""
-_STATUS_CODE = re.compile(rf"(?i)(?:status|code|err(?:or|no)?|result|\brc|\bret)\W{{0,3}}{ID}")
-"""Matches a number in the form of a line that may tell a success from a failure."""
+_REPLICATION_SECONDS = 1.5
+_DELAY = Condition(Mode.LATENCY, latency_ms=30)
+"""Changes the durations that a program prints, but no outcome."""
 _SLOW_PROGRAM = (
     "If the program waits for input, show its prompt in the examples. If it compiles first, build it and name the result with "
     "--command"
@@ -48,13 +53,20 @@ class CommandExampleSender(ExampleSender):
     advice_on_failure = ". Also check that the program ends by itself after its response"
 
     def __init__(
-        self, draft: str, likely_ports: Sequence[Sequence[int]], may_use_any_port: bool, examples: Sequence[Example]
+        self,
+        draft: str,
+        likely_ports: Sequence[Sequence[int]],
+        may_use_any_port: bool,
+        examples: Sequence[Example],
+        outcome_lines: Collection[str],
     ) -> None:
+        """`outcome_lines` are the lines that must not be ignored, according to earlier experiments."""
         super().__init__(draft, likely_ports, may_use_any_port)
         self._writes = write_candidates(examples)
         self._listening: dict[str, list[int]] = {}
         self._learned: dict[str, Any] = {}
         """The keys of the section that the experiments here have found."""
+        self._lines = IgnoredLines(self.forms, outcome_lines)
         self._has_route = False
         self._starts = 0
 
@@ -83,6 +95,13 @@ class CommandExampleSender(ExampleSender):
         if error.is_mistake and attempt.response is None:
             raise BadInput(f"{error.message}. Build the program, or give its path with --command")
         self._starts += 1
+        return attempt
+
+    def _invoke(self, client: ExternalClient, replica: str, f: str, key: str, value: Any) -> Attempt:
+        attempt = super()._invoke(client, replica, f, key, value)
+        if attempt.response and self._lines.has_chosen:
+            printed = client.invoke({"f": IGNORED, "key": "", "value": None}, RequestId("examples", 0)).result
+            self._lines.note(f, attempt.response, printed)
         return attempt
 
     def _client(self, section: Mapping[str, Any]) -> ExternalClient:
@@ -193,7 +212,7 @@ class CommandExampleSender(ExampleSender):
             self._learned["quiet_seconds"] = None if prompt else _PATIENT_SECONDS
             # Without a prompt, the greeting would pass for the first response.
             greeting = ObservedResponse("", "", REPLY, {"stdout": "" if prompt else "\n".join(lines)})
-            self._learned["ignore"] = self._forms_of_lines(greeting)
+            self._learned["ignore"] = list(map(without_numbers, self._lines.forms_in(greeting)))
 
     def _describe_silence(self, write: Candidate, attempt: Attempt) -> str:
         command = write.operation.get("session") or write.operation["request"]
@@ -213,17 +232,40 @@ class CommandExampleSender(ExampleSender):
         """Find out whether the program contacts other replicas than it should, which lines say nothing, and what it costs."""
         if "session" not in section["operations"]["write"] and "session" not in section["operations"]["read"]:
             self._learned.pop("prompt", None)
-        key = self.new_key()
-        write = self.send(writer, section, "write", key, self.new_value())
-        reads = [self.send(reader, section, "read", read_key) for read_key in (key, self.new_key())]
-        if write.response and all(read.response for read in reads):
-            self._ignore_common_lines(write.response, [read.response for read in reads if read.response])
-        if self._learned.pop("quiet_seconds", None) and write.response and write.response.status == REPLY:
-            self._ignore_progress(write.response)
+        self._ignore_logs(section, writer, reader)
         if "default_port" not in self._learned:
             self._examine_servers(section)
         self._measure_cost()
         return bool(self._learned.get("ignore"))
+
+    def _ignore_logs(self, section: Mapping[str, Any], writer: str, reader: str) -> None:
+        """Find out which numbers vary between responses of the same meaning, and choose the lines to ignore."""
+        samples = []
+        for condition in (CLEAR, CLEAR, _DELAY):
+            with self._in_condition([Link(CLIENT, writer), Link(CLIENT, reader)], condition):
+                if sample := self._sample(section, writer, reader):
+                    samples.append(sample)
+        lacks_prompt = bool(self._learned.pop("quiet_seconds", None))
+        for first, *later in zip(*samples, strict=True):
+            self.forms.learn_varying([first], later)
+        if samples:
+            logs = self._lines.choose(samples[0], lacks_prompt, list(self._port_by_replica.values()))
+            self._learned["ignore"] = [*self._learned.get("ignore", ()), *logs]
+
+    def _sample(self, section: Mapping[str, Any], writer: str, reader: str) -> UsualResponses | None:
+        """Write a key, read it, and read a missing key. Return None unless each gets a response, and the key its value."""
+        key = self.new_key()
+        value = self.new_value()
+        write = self.send(writer, section, "write", key, value)
+        deadline = timing.monotonic() + _REPLICATION_SECONDS
+        while (read := self.send(reader, section, "read", key)).outcome.result != value:
+            if timing.monotonic() > deadline:
+                return None
+            timing.sleep(_PAUSE_SECONDS)
+        missing = self.send(reader, section, "read", self.new_key())
+        if write.response and read.response and missing.response:
+            return UsualResponses(write.response, read.response, missing.response)
+        return None
 
     def _examine_servers(self, section: Mapping[str, Any]) -> None:
         attempts: list[Attempt] = []
@@ -236,23 +278,43 @@ class CommandExampleSender(ExampleSender):
                 self._learned["chooses_server"] = True
         self.waits_for_leader = len({attempt.replica for attempt in attempts if attempt.response}) == 1
 
-    def _ignore_common_lines(self, acknowledgment: ObservedResponse, reads: Sequence[ObservedResponse]) -> None:
-        """Ignore the lines that a write, a read and the read of a missing key all print, such as a log."""
-        lines = self._forms_of_lines(acknowledgment)
-        common = [line for line in lines if all(line in self._forms_of_lines(read) for read in reads)]
-        if common == lines:
-            common = common[:-1]  # it may be the acknowledgment, which a failure lacks
-        common = [line for line in common if not _STATUS_CODE.search(line)]
-        self._learned["ignore"] = [*self._learned.get("ignore", ()), *common]
+    def examine_fallback(self, section: Mapping[str, Any]) -> None:
+        if self._learned.get("chooses_server") or "default_port" in self._learned:
+            return
+        # If the program always falls back to the same replica, one of the two is another.
+        replicas = [self.replicas[0], self.replicas[-1]]
+        section = {**section, "chooses_server": True}  # the command then starts although its port is closed
 
-    def _ignore_progress(self, acknowledgment: ObservedResponse) -> None:
-        """Ignore all lines of an acknowledgment but the last. Without a prompt, the first one would end the response."""
-        ignored = self._learned["ignore"]
-        lines = [line for line in self._forms_of_lines(acknowledgment) if line not in ignored]
-        ignored += [line for line in lines[:-1] if not _STATUS_CODE.search(line)]
+        def unreachable(replica: str) -> AbstractContextManager[None]:
+            return self._in_condition([Link(CLIENT, replica)], Condition(Mode.REFUSE))
 
-    def _forms_of_lines(self, response: ObservedResponse) -> list[str]:
-        texts = [text for text in self.forms.of(response).like.values() if isinstance(text, str)]
-        lines = (without_numbers(line.strip()) for text in texts for line in text.split("\n"))
-        # A line that has only wildcards could also be a value.
-        return list(dict.fromkeys(line for line in lines if any(map(str.isalpha, WILDCARD.sub("", line)))))
+        def isolated(_: str) -> AbstractContextManager[None]:
+            return self.cut_off(self.replicas, Mode.REFUSE)
+
+        for fault, replica in product((unreachable, isolated), replicas):
+            if self._contacted_by(partial(self._send_during, fault(replica), replica, section)) - {replica}:
+                self._learned["chooses_server"] = True
+                return
+
+    def _send_during(self, fault: AbstractContextManager[None], replica: str, section: Mapping[str, Any]) -> None:
+        """Send a write and a read during a fault. A session that began before the fault may behave differently."""
+        with closing(self._client({**section, **self.settings})) as earlier:
+
+            def send_through_earlier() -> None:
+                with suppress(OSError):
+                    self._invoke(earlier, replica, "write", self.new_key(), self.new_value())
+
+            jobs: list[Callable[[], object]] = [
+                partial(self.send, replica, section, "write", self.new_key(), self.new_value()),
+                partial(self.send, replica, section, "read", self.new_key()),
+            ]
+            if "session" in section["operations"]["write"]:
+                with suppress(OSError):
+                    earlier.open(replica, self.timeout_seconds)
+                    send_through_earlier()
+                    jobs.append(send_through_earlier)
+            with fault:
+                in_parallel(lambda send: send(), jobs)
+
+    def ignored_outcomes(self, operations: Mapping[str, LearnedOperation]) -> list[str]:
+        return self._lines.with_outcome(operations)

@@ -17,6 +17,8 @@ from rashomon.harness.examples.responses import FaultResponses
 from rashomon.harness.examples.sender import Attempt
 from rashomon.harness.examples.survey import Survey, responses_of, take_survey
 from rashomon.harness.history.new_responses import PresumedOutcome
+from rashomon.harness.history.response_patterns import is_of_command
+from rashomon.harness.systems.http.observed import ObservedResponse
 
 _FAILOVER_SECONDS = 5.0
 _RESTART_SECONDS = 5.0
@@ -33,6 +35,8 @@ class FaultTrials:
         """The survey whose keys are known to exist."""
         self._may_lack_data: Collection[str] = ()
         self._writers: set[str] = set()
+        self._without_effect: list[ObservedResponse] = []
+        """The outputs of a new form for writes whose value no read has shown."""
         self.responses = FaultResponses()
 
     def crash(self, victim: str, while_down: Callable[[Sequence[str]], None]) -> None:
@@ -132,11 +136,16 @@ class FaultTrials:
             self._writers.add(replica)
         elif write.outcome.type == "ok" and not is_new:
             self._writers.add(replica)
+        elif is_new and write.response and is_of_command(write.response.status):
+            self._without_effect.append(write.response)
         return write
 
     def _learn_varying(self, later: Survey, only_counts: bool) -> None:
         forms = self._sender.forms
         usual = [forms.of(response).fields.keys() for response in self._healthy.acknowledgments]
         acknowledgments = [response for response in later.acknowledgments if forms.of(response).fields.keys() in usual]
+        # A write may take effect despite an error, whose code must not pass for a counter.
+        errors = list(map(forms.of, self._without_effect))
+        acknowledgments = [response for response in acknowledgments if forms.of(response) not in errors]
         forms.learn_varying(self._healthy.acknowledgments, acknowledgments, only_counts)
         forms.learn_varying(self._healthy.values, later.values, only_counts)

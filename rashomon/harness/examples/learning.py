@@ -44,6 +44,8 @@ class Lesson:
     """The service of each replica in a Compose project."""
     deletions: list[Example] = field(default_factory=list, kw_only=True)
     credentials: Credentials = field(default_factory=Credentials, kw_only=True)
+    outcome_lines: list[str] = field(default_factory=list, kw_only=True)
+    """The lines of a command's output that looked like a log, until an experiment showed that they report a success."""
 
 
 @dataclass
@@ -59,29 +61,37 @@ class LearnedDescription:
     """A sentence that lists the requests of the experiments."""
 
 
+class _OutcomeIgnored(Exception):
+    """The experiments must be repeated, because the lines in the arguments were ignored although they carry the outcome."""
+
+
 def learn(lesson: Lesson) -> LearnedDescription:
     """Start the cluster, and learn its API. Raises `BadInput` if no example works, or `ClusterError`."""
     learn_secrets(credential.value for credential in lesson.credentials.known)
     if isinstance(lesson.examples[0], CommandExample):
         sender: ExampleSender = CommandExampleSender(
-            lesson.draft, lesson.likely_ports, lesson.may_use_any_port, lesson.examples
+            lesson.draft, lesson.likely_ports, lesson.may_use_any_port, lesson.examples, lesson.outcome_lines
         )
     else:
         sender = ExampleSender(lesson.draft, lesson.likely_ports, lesson.may_use_any_port)
     sender.forms.names.update(lesson.host_names)
-    complete = replace(lesson, examples=with_all_servers(lesson.examples), deletions=with_all_servers(lesson.deletions))
-    has_lists = complete.examples != lesson.examples
+    repetition = replace(
+        lesson, examples=with_all_servers(lesson.examples), deletions=with_all_servers(lesson.deletions)
+    )
+    has_lists = repetition.examples != lesson.examples
     learned = unreplicated = None
     with sender.started():
         try:
             requests = _find_requests(sender, lesson.examples)
             if not (has_lists and sender.waits_for_leader):
                 learned, unreplicated = _experiment(sender, lesson, requests)
+        except _OutcomeIgnored as ignored:
+            repetition = replace(lesson, outcome_lines=[*lesson.outcome_lines, *ignored.args])
         except BadInput as error:
             raise BadInput(redact(f"{error}. {_describe_sent(sender)}" if sender.sent else str(error))) from None
     if learned is None or (learned.problems and has_lists):
-        # The program may itself look for the leader, or replicate or distribute the keys.
-        return learn(complete)
+        # With its list of servers, the program may itself look for the leader, or replicate or distribute the keys.
+        return learn(repetition)
     if unreplicated and write_candidates(others := without_route(lesson.examples, unreplicated)):
         # The examples may also show the requests that a coordinator sends to a single replica.
         with suppress(BadInput):
@@ -118,6 +128,7 @@ def _experiment(
         trials.crash(roles.leader or survey.writers[0], roles.examine_failover)
         if len(sender.replicas) > 1:
             roles.examine_isolation(trials.isolate())
+            sender.examine_fallback(probe.section)
 
     meanings = ResponseMeanings(forms, requests.section, survey, trials.responses)
     for change in changes.by_function.values():
@@ -127,6 +138,8 @@ def _experiment(
         "read": meanings.read,
         **changes.operations(forms, meanings, trials.responses),
     }
+    if outcome_lines := sender.ignored_outcomes(operations):
+        raise _OutcomeIgnored(*outcome_lines)
     acknowledged = meanings.write.lists["acknowledged"]
     meanings.write.lists["acknowledged"] = [without_zeros(entry, survey.acknowledgments) for entry in acknowledged]
     role = roles.role

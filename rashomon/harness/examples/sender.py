@@ -5,14 +5,14 @@ from __future__ import annotations
 import secrets
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager, suppress
+from contextlib import AbstractContextManager, closing, contextmanager, suppress
 from itertools import count, product
 from typing import Any, NamedTuple
 
-from rashomon.faults.cluster import CLEAR, CLIENT, ClusterError, Condition, Mode, all_links
+from rashomon.faults.cluster import CLEAR, CLIENT, ClusterError, Condition, Link, Mode, all_links
 from rashomon.faults.parallel import in_parallel
 from rashomon.harness.clusters.kinds import make_cluster
-from rashomon.harness.examples.forms import StoreForms
+from rashomon.harness.examples.forms import LearnedOperation, StoreForms
 from rashomon.harness.systems.client import RequestId
 from rashomon.harness.systems.executables.http_operations import LAST_RESPONSE, base64_of
 from rashomon.harness.systems.external import ExternalSystem
@@ -92,11 +92,14 @@ class ExampleSender:
     def can_inject_faults(self) -> bool:
         return not self._system.is_attached
 
-    @contextmanager
-    def cut_off(self, replicas: Sequence[str], mode: Mode) -> Iterator[None]:
+    def cut_off(self, replicas: Sequence[str], mode: Mode) -> AbstractContextManager[None]:
         """Cut each of the replicas off from all others, but not from the clients."""
         links = [link for link in all_links(self.replicas) if link.source != CLIENT and set(link) & set(replicas)]
-        self._cluster.network.apply(dict.fromkeys(links, Condition(mode)))
+        return self._in_condition(links, Condition(mode))
+
+    @contextmanager
+    def _in_condition(self, links: Sequence[Link], condition: Condition) -> Iterator[None]:
+        self._cluster.network.apply(dict.fromkeys(links, condition))
         yield
         self._cluster.network.apply(dict.fromkeys(links, CLEAR))
 
@@ -136,6 +139,13 @@ class ExampleSender:
         """
         return False
 
+    def examine_fallback(self, section: Mapping[str, Any]) -> None:
+        """Find out whether the client turns to another replica if its own fails. The store may not recover from this."""
+
+    def ignored_outcomes(self, operations: Mapping[str, LearnedOperation]) -> list[str]:
+        """Return the ignored lines without which some response has passed for a result that it may not be."""
+        return []
+
     def summary(self) -> Iterator[tuple[str, str]]:
         """Yield the title and the text of a line for each thing that was learned about the client."""
         yield from ()
@@ -166,14 +176,18 @@ class ExampleSender:
     def send(self, replica: str, section: Mapping[str, Any], f: str, key: str = "", value: Any = None) -> Attempt:
         """Send the operation `f` of a section, whose `settings` are filled in."""
         self._sent.append(section["operations"][f]["request"])
-        request = RequestId("examples", next(self._numbers))
         with closing(self._client({**section, **self.settings})) as client:
             try:
                 client.open(replica, self.timeout_seconds)
-                outcome = client.invoke({"f": f, "key": key, "value": value}, request)
-                response = client.invoke({"f": LAST_RESPONSE, "key": key, "value": None}, request).result
+                return self._invoke(client, replica, f, key, value)
             except OSError as error:
                 return Attempt(replica, Outcome.info(str(error)), None)
+
+    def _invoke(self, client: ExternalClient, replica: str, f: str, key: str, value: Any) -> Attempt:
+        """Send an operation through an open client. Raises `OSError`."""
+        request = RequestId("examples", next(self._numbers))
+        outcome = client.invoke({"f": f, "key": key, "value": value}, request)
+        response = client.invoke({"f": LAST_RESPONSE, "key": key, "value": None}, request).result
         return Attempt(replica, outcome, ObservedResponse(replica, **response) if response else None)
 
     def _find_port(self, replica: str) -> bool:

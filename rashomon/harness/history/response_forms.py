@@ -7,12 +7,24 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 import yaml
 
-from rashomon.harness.history.response_patterns import ANY, ID, ITEMS, KEY, NUMBER, TOKEN, VALUE, WORD, is_count
+from rashomon.harness.history.response_patterns import (
+    ANY,
+    ID,
+    ITEMS,
+    KEY,
+    NUMBER,
+    TOKEN,
+    VALUE,
+    WORD,
+    is_count,
+    is_of_command,
+)
 
 FieldPath = tuple[str | int, ...]
 ResponsePattern = dict[str, Any]
@@ -25,11 +37,22 @@ _MAX_CODE = 999_999
 _MIN_RANDOM_SAMPLES = 4
 _CODE = re.compile(r"(?<![\w-])(\d{1,6}|[A-Z_]+\d{3,5})(?!\w)")
 """Matches a word that may be a status code. Unlike other words with digits, it is constant until it is seen to vary."""
-_LABELED_CODE = re.compile(r"[A-Za-z_]+[=:]-?\d{1,3}")
+_CODE_OR_ID = re.compile(f"{ID}|{_CODE.pattern}")
+_LABELED_CODE = re.compile(r"[A-Za-z_]+[=:]-?\d{1,6}")
 """Matches a field such as `code=0`, with which the output of a command may report a failure."""
 _DATE = re.compile(r"(?:[A-Z][a-z]{2},? +|\d{1,4} +){2,4}\d\d:\d\d:\d\d(?: [A-Z]{3,4}\b)?")
 _DAY_IN_LOG = re.compile(r"\b(?:\d+/\d+/\d+|[IWEF]\d{4})(?= \d\d:\d\d)")
 """Matches a date that looks like codes, and that would therefore count as constant until the next day."""
+
+
+class _NumberPlace(NamedTuple):
+    """Identifies a number in the output of a command. A status may stand next to a duration, so each number varies alone."""
+
+    line: str
+    """The line without its numbers."""
+    later_lines: int
+    """How many such lines follow."""
+    position: int
 
 
 class ResponseForm(NamedTuple):
@@ -53,16 +76,31 @@ class ResponseForm(NamedTuple):
 
     @property
     def numbers(self) -> dict[FieldPath, list[int]]:
-        """The constant numbers of each field that has any."""
+        """The constant numbers of each field that has any. Each number in the text of a command has its own path."""
+        fields = self.fields
+        for path, text in self._texts_of_command.items():
+            del fields[path]
+            fields |= {(*path, *place): number[0] for place, number in _numbers_in(text).items()}
         return {
             path: [int(digits) for digits in re.findall(r"\d+", str(value))]
-            for path, value in self.fields.items()
+            for path, value in fields.items()
             if without_numbers(value) != value
         }
 
+    @property
+    def _texts_of_command(self) -> dict[FieldPath, str]:
+        fields = self.fields if is_of_command(self.status) else {}
+        return {path: value for path, value in fields.items() if isinstance(value, str)}
+
     def varying_at(self, paths: Collection[FieldPath]) -> ResponseForm:
-        """Return the form with wildcards for the numbers in some fields."""
-        return self.replacing({path: without_numbers(value) for path, value in self.fields.items() if path in paths})
+        """Return the form with wildcards for the numbers at some paths, which are those of `fields` or of `numbers`."""
+
+        def masked(path: FieldPath, text: str) -> str:
+            return _mask_numbers(text, lambda place: (*path, *place) in paths)
+
+        texts = {path: masked(path, text) for path, text in self._texts_of_command.items()}
+        fields = {path: without_numbers(value) for path, value in self.fields.items() if path in paths}
+        return self.replacing(texts | fields)
 
     def replacing(self, value_by_path: Mapping[FieldPath, Any]) -> ResponseForm:
         def replaced(like: Any, path: FieldPath) -> Any:
@@ -139,28 +177,50 @@ def without_numbers(value: Any) -> Any:
     return NUMBER if is_count(value) else value
 
 
+def _numbers_in(output: str) -> dict[_NumberPlace, re.Match[str]]:
+    """Return the numbers in an output, and the wildcards for numbers, with the last one first."""
+    numbers: dict[_NumberPlace, re.Match[str]] = {}
+    later_lines = Counter[str]()
+    for line in reversed(list(re.finditer(r".+", output))):
+        shape = without_numbers(line[0].strip())
+        matches = list(enumerate(_CODE_OR_ID.finditer(output, *line.span())))
+        numbers |= {_NumberPlace(shape, later_lines[shape], position): match for position, match in reversed(matches)}
+        later_lines[shape] += 1
+    return numbers
+
+
+def _mask_numbers(output: str, varies: Callable[[_NumberPlace], bool]) -> str:
+    for place, number in _numbers_in(output).items():
+        if varies(place):
+            output = output[: number.start()] + ID + output[number.end() :]
+    return output
+
+
 def merge_forms(forms: Sequence[ResponseForm], min_distinct: int = 2) -> list[ResponseForm]:
     """Return the distinct forms of responses with one meaning. A number varies if it has `min_distinct` values among them."""
     merged: dict[str, ResponseForm] = {}
     for status in dict.fromkeys(form.status for form in forms):
-        for like in _mark_varying([form.like for form in forms if form.status == status], min_distinct):
+        samples = [form.like for form in forms if form.status == status]
+        for like in _mark_varying(samples, min_distinct, is_of_command(status)):
             merged.setdefault(json.dumps([status, like], sort_keys=True), ResponseForm(status, like))
     return list(merged.values())
 
 
-def _mark_varying(samples: list[Any], min_distinct: int) -> list[Any]:
+def _mark_varying(samples: list[Any], min_distinct: int, is_output: bool) -> list[Any]:
     """Return the values that one field has in several responses, with wildcards for the parts that vary."""
     samples = [sample.copy() if isinstance(sample, dict | list) else sample for sample in samples]
     if len({len(sample) for sample in samples if isinstance(sample, list)}) > 2:
         return [ITEMS if isinstance(sample, list) and sample else sample for sample in samples]
     for name in dict.fromkeys(name for sample in samples for name in _children(sample)):
         parents = [sample for sample in samples if name in _children(sample)]
-        children = _mark_varying([parent[name] for parent in parents], min_distinct)
+        children = _mark_varying([parent[name] for parent in parents], min_distinct, is_output)
         for parent, child in zip(parents, children, strict=True):
             parent[name] = child
     texts = {without_numbers(sample) for sample in samples if isinstance(sample, str)}
     if len(texts - {ID}) >= _MIN_RANDOM_SAMPLES and not any(" " in text for text in texts):
         return [WORD if isinstance(sample, str) else sample for sample in samples]
+    if is_output and all(isinstance(sample, str) for sample in samples):
+        return _mark_varying_in_outputs(samples, min_distinct)
     masked = [without_numbers(sample) for sample in samples]
 
     def varies(mask: Any) -> bool:
@@ -168,6 +228,15 @@ def _mark_varying(samples: list[Any], min_distinct: int) -> list[Any]:
         return len(values) >= min_distinct or repr(mask) in values
 
     return [mask if varies(mask) else sample for sample, mask in zip(samples, masked, strict=True)]
+
+
+def _mark_varying_in_outputs(outputs: list[str], min_distinct: int) -> list[str]:
+    values_by_place = defaultdict(set)
+    for output in outputs:
+        for place, number in _numbers_in(output).items():
+            values_by_place[place].add(number[0])
+    varying = {place for place, values in values_by_place.items() if len(values) >= min_distinct or ID in values}
+    return [_mask_numbers(output, varying.__contains__) for output in outputs]
 
 
 def _children(like: Any) -> dict[Any, Any]:

@@ -134,8 +134,9 @@ class CommandOperation(BaseModel):
 class CommandDescription(BaseModel):
     """Describes the operations of a system as commands of its own client program, so that no client class is needed.
 
-    Commands run in the directory of the description, and in the network of the clients. Their placeholders are the arguments
-    of the operation, the options, `{request_id}`, and the replica's `{host}` and `{port}`. `$NAME` is an environment variable,
+    Commands run in the directory of the description, and in the network of the clients. Their changes to files are private, and
+    the Unix sockets of the machine are out of their reach. Their placeholders are the arguments of the operation,
+    the options, `{request_id}`, and the replica's `{host}` and `{port}`. `$NAME` is an environment variable,
     and `$$NAME` is that text. After `clients.timeout_seconds`, a command is killed, and its outcome is unknown.
     """
 
@@ -158,8 +159,8 @@ class CommandDescription(BaseModel):
     )
     chooses_server: bool = Field(
         default=False,
-        description="Whether the program may contact other replicas than the client's, for example to follow a redirect. "
-        "The history then does not say which replica has responded.",
+        description="Whether the program may contact other replicas than the client's, for example to follow a redirect, or "
+        "when that replica fails. The history then does not say which replica has responded.",
     )
     image_of: str = Field(
         default="",

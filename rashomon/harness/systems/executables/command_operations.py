@@ -13,7 +13,7 @@ import runpy
 import shlex
 import socket
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
 from http.client import HTTPMessage
 from itertools import takewhile
@@ -42,6 +42,8 @@ GREETING = "command greeting"
 """The function of an operation that starts the session in its value, and returns what the program prints at first."""
 CPU_SECONDS = "command cpu seconds"
 """The function of an operation that returns the CPU time of all programs that have ended."""
+IGNORED = "command ignored lines"
+"""The function of an operation that returns the patterns in `ignore` which have matched a line of the last response."""
 _ASSIGNMENT = re.compile(r"[A-Za-z_]\w*=")
 _IN_QUOTES = re.compile(r'"\{(key|value|old|new)\}"')
 _PLAIN_WORD = re.compile(r"""[^\s'"\\;]+""")
@@ -64,6 +66,7 @@ class CommandOperations(http_operations.DescribedOperations):
         port = ports[int(host[1:]) - 1] if isinstance(ports, list) else ports
         self._server = host, port
         self._relay = None
+        self._last_output = ""
         if default_port := self.options["default_port"]:
             self._relay = command_launcher.Relay(tuple({default_port, port}), self._server)
         if not self.options["chooses_server"]:
@@ -94,6 +97,9 @@ class CommandOperations(http_operations.DescribedOperations):
 
             usage = resource.getrusage(resource.RUSAGE_CHILDREN)
             return usage.ru_utime + usage.ru_stime
+        if function == IGNORED:
+            lines = list(map(str.strip, self._last_output.split("\n")))
+            return [like for like in self.options["ignore"] if any(map(self._matcher_of(like), lines))]
         if function == GREETING:
             start = self._starter(arguments["value"], self._with_settings({}), is_session=True)
             with closing(command_processes.TerminalSession(start)) as session:
@@ -172,11 +178,15 @@ class CommandOperations(http_operations.DescribedOperations):
 
     def _content(self, text: str) -> str:
         """Return an output without its empty lines and those that the description ignores."""
-        ignored = [response_patterns.regex_of(like, self._key, True) for like in self.options["ignore"]]
+        ignored = list(map(self._matcher_of, self.options["ignore"]))
         lines = filter(None, map(str.strip, text.split("\n")))
-        return "\n".join(line for line in lines if not any(re.fullmatch(regex, line) for regex in ignored))
+        return "\n".join(line for line in lines if not any(matches(line) for matches in ignored))
+
+    def _matcher_of(self, like: str) -> Callable[[str], object]:
+        return re.compile(response_patterns.regex_of(like, self._key, True)).fullmatch
 
     def _response(self, ending: str, **text_by_stream: str) -> ServiceResponse:
+        self._last_output = "\n".join(text_by_stream.values())
         body = {stream: _parsed(self._content(text)) for stream, text in text_by_stream.items()}
         role = self.options["operations"]["role"] if self._function == "role" else None
         if role and (not role["acknowledged"] or str(role["result"]).startswith("words.")):
