@@ -122,7 +122,7 @@ def test_replicas_that_were_down_one_after_the_other_could_restore_each_other():
 def test_without_writes_a_recovery_counts_only_if_the_system_needs_all_replicas(fault, kind, injection, steps, unmet):
     run = finished(outage(with_data(), fault, writes=False, steps=steps, **injection))
     assert run.unmet(RECOVERY, kind) == unmet
-    assert run.unmet(READS, kind) == ("cut-off read" if unmet and fault != "kill" else "")
+    assert run.unmet(READS, kind) == ("write during fault" if unmet and fault != "kill" else "")
 
 
 @pytest.mark.parametrize(("targets", "unmet"), [(ALL, ""), (ALL[1:], "missed writes")])
@@ -272,7 +272,7 @@ def test_untracked_files_are_named():
         "The power loss could not roll back the files with the data (n2/data, n3/data). Keep the data in the replica's directory, and turn off writable memory mappings."
     )
     assert explain_shortfall(run.guarantees(), WRITES, "power loss") == snapshot(
-        "Some replica always stayed up, and could have restored the data. Add a `kill` with `target: all`."
+        "Some replica always stayed up, and could have restored the data. Let a search run longer, or add a `kill` with `target: all`."
     )
     assert explain_shortfall(run.guarantees(), WRITES, "no fault") == ""
 
@@ -301,7 +301,7 @@ def test_reads_count_only_after_a_write_and_after_the_fault_began():
     run.heal()
     run.finish({"a": 1})
     assert run.unmet(READS, "no fault") == run.unmet(READS, "crash") == "later read"
-    assert run.unmet(READS, "pause") == "cut-off read"
+    assert run.unmet(READS, "pause") == "write during fault"
 
 
 @pytest.mark.parametrize(
@@ -446,6 +446,12 @@ def test_a_repeat_need_not_meet_the_rules_about_the_schedule():
     assert guarantees.passed_kinds(WRITES) == guarantees.passed_kinds(RECOVERY) == {"no fault", "network", "crash"}
     assert run.guarantees(is_sound=False).passed_kinds(WRITES) == set()
     assert replace(guarantees, passed={}).passed_kinds(WRITES) == {"no fault", "network"}
+
+
+def test_a_stale_read_is_fixed_if_the_writes_now_wait_but_not_if_no_read_looks_for_it():
+    run = finished(outage(with_data(), "partition", writes=False, **LEADER))
+    assert "network" in run.guarantees().passed_kinds(READS)
+    assert "network" not in run.guarantees(missed_stale_reads=True).passed_kinds(READS)
 
 
 def test_held_says_what_it_rests_on():

@@ -15,6 +15,7 @@ from rashomon.harness.run_result import RunGuarantees
 LONG_OUTAGE_SECONDS = 4
 """How long a system must refuse writes without one replica, before it is assumed to need all of them."""
 _KEPT = (WRITES_KEPT, DELETES_KEPT)
+_HIT_A_FOLLOWER = f"Let a search run longer, or hit a single follower for more than {LONG_OUTAGE_SECONDS} s"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -88,12 +89,20 @@ LATER_READ = HeldRule(
     problem="No read succeeded at a time when it could have been stale",
     advice="Raise `duration_seconds`, or the weight of reads",
 )
+WRITE_DURING_FAULT = HeldRule(
+    name="write during fault",
+    guarantees=(READS_CURRENT,),
+    kinds=(NETWORK, PAUSE),
+    scope="schedule",
+    requirement="A write succeeded during the fault, unless the system needs all replicas.",
+    problem="No replica could have become stale, because no write succeeded during such a fault",
+    advice=_HIT_A_FOLLOWER,
+)
 CUT_OFF_READ = HeldRule(
     name="cut-off read",
     guarantees=(READS_CURRENT,),
     kinds=(NETWORK, PAUSE),
-    requirement="A write succeeded during the fault, unless the system needs all replicas. A read of that key went to "
-    "the other side.",
+    requirement="If a write succeeded on one side, a read of its key went to the other side.",
     problem="No read of a newly written key went to a cut-off replica",
     advice="Let the faults last longer, and set `clients.dedicated_readers`",
 )
@@ -104,7 +113,7 @@ ALL_DOWN = HeldRule(
     scope="schedule",
     requirement="All replicas, or all containers of another service, were down at the same time.",
     problem="Some replica always stayed up, and could have restored the data",
-    advice="Add a `kill` with `target: all`",
+    advice="Let a search run longer, or add a `kill` with `target: all`",
 )
 LASTING_OVERWRITE = HeldRule(
     name="lasting overwrite",
@@ -131,7 +140,7 @@ MISSED_WRITES = HeldRule(
     scope="schedule",
     requirement="The other replicas took a lasting write during the fault, unless the system needs all replicas.",
     problem="No replica had to catch up, because no lasting write succeeded during such a fault",
-    advice=f"Let it hit a single follower for more than {LONG_OUTAGE_SECONDS} s, or each replica in turn",
+    advice=_HIT_A_FOLLOWER,
 )
 TRACKED_FILES = HeldRule(
     name="tracked files",
@@ -156,7 +165,7 @@ NO_LATER_RESTART = HeldRule(
     scope="schedule",
     requirement="No other fault restarted or replaced a replica afterwards.",
     problem="A later restart may have caused the recovery",
-    advice="Add a run without that restart",
+    advice="Let a search run longer, or add a run without that restart",
 )
 HEALED = HeldRule(
     name="healed",
@@ -221,6 +230,7 @@ RULES = (
     LASTING_WRITE,
     LASTING_DELETE,
     LATER_READ,
+    WRITE_DURING_FAULT,
     CUT_OFF_READ,
     ALL_DOWN,
     LASTING_OVERWRITE,

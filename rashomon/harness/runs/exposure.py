@@ -84,7 +84,8 @@ class Exposure:
         is_met |= {
             rules.EFFECTIVE_FAULT: fault.proof == "verified",
             rules.LATER_READ: fault.began < activity.last_read,
-            rules.CUT_OFF_READ: not self._missed_stale_reads and (needs_all or self._writes.during(fault) > 0),
+            rules.WRITE_DURING_FAULT: needs_all or self._writes.during(fault) > 0,
+            rules.CUT_OFF_READ: not self._missed_stale_reads,
             rules.ALL_DOWN: self._stops_all(fault),
             rules.RESTART_FROM_DISK: self._is_followed_by_own_restart(fault),
             rules.MISSED_WRITES: needs_all or self._lasting_writes.during(fault) > 0,
