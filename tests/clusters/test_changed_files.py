@@ -6,6 +6,7 @@ import ctypes
 import mmap
 import os
 import struct
+import subprocess
 import sys
 from contextlib import ExitStack
 from pathlib import Path
@@ -175,6 +176,12 @@ def test_as_many_symbolic_links_are_followed_as_by_the_kernel(process):
     assert process.change("UNLINK", "40/old") is None
 
 
+def test_proc_self_is_the_calling_process(process):
+    with subprocess.Popen(["cat"], cwd="data", stdin=subprocess.PIPE) as child:
+        resolved = files._resolve(child.pid, Path(), Path("/proc/self/cwd/old"), follows_link=False)
+        assert resolved.samefile("data/old")
+
+
 def test_a_directory_named_self_is_ordinary(process):
     Path("self").mkdir()
     assert process.change("MKDIR", "self/new") == "create self/new"
@@ -199,6 +206,7 @@ def test_only_files_and_directories_of_the_replica_have_names(process):
         ("", {"{home}/data": False, "/": True}, None),
         ("", {"{home}/dat": True}, None),
         ("{home}", {"/": True}, "write data/old"),
+        ("{home}/data", {"/": True}, "write old"),
         ("{home}/evidence", {"/": True}, "write {home}/data/old"),
     ],
 )
