@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import hashlib
 import json
-import os
 from dataclasses import replace
 from pathlib import Path
 
@@ -17,6 +16,7 @@ from rashomon.harness.cli.main import main
 from rashomon.harness.explore.real.reduce import smaller_versions
 from rashomon.harness.explore.real.stored_entries import rebuild_entry
 from rashomon.harness.explore.real.subject import load_entry, subjects_of, why_impossible
+from rashomon.harness.explore.saved_searches import digest_file, digest_settings
 from rashomon.harness.files import locked
 from tests.explore.test_real_search import LOST, VALID, describe, has_strace, search_of  # noqa: F401
 
@@ -150,36 +150,26 @@ def test_a_finding_that_survives_a_change_is_a_finding_of_the_new_search(explore
 
 
 @pytest.mark.parametrize(
-    ("script", "changed", "name"),
+    ("name", "files", "changed", "is_noticed"),
     [
-        ("exec python3 $HERE/store/main.py", "store/log.py", "store"),
-        ('cd "$HERE"; exec python3 -m store', "store/log.py", "store"),
-        ("PYTHONPATH=${HERE} exec python3 -m store", "store/log.py", "store"),
-        ("exec my-server --name $ME", "bin/my-server", "my-server"),
-        ("mkdir data && LEVEL=debug my-server", "bin/my-server", "my-server"),
-        ("exec DIRECTORY/bin/my-server", "bin/my-server", "my-server"),
-        ("exec env LEVEL=debug nice my-server", "bin/my-server", "my-server"),
-        ("exec ~/bin/my-server", "bin/my-server", "my-server"),
-        ("cd DIRECTORY/bin && exec ./my-server", "bin/my-server", "bin"),
-        ("exec python3 DIRECTORY/store/main.py", "store/log.py", "log.py"),
-        ("cd $HERE; exec python3 -m store", "search.log", None),
-        ("cd $HERE; exec python3 -m store", "results/plan/copy.py", None),
-        ("exec $HERE/bin/my-server", "store/log.py", None),
+        ("main.py", ["main.py"], "main.py", True),
+        ("store", ["store/log.py", "store/main.py"], "store/log.py", True),
+        ("store", ["store/log.py", "store/main.py"], "store/tool.sh", False),
+        ("store", ["store/log.py", "store/main.py", "store/tool.sh"], "store/tool.sh", True),
+        ("elsewhere.py", ["main.py"], "main.py", False),
     ],
 )
-def test_a_changed_program_is_noticed_and_another_file_is_not(explore, monkeypatch, script, changed, name):
-    for path in map(Path, ("store/main.py", "store/log.py", "bin/my-server", "search.log", "results/plan/copy.py")):
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text("first")
-    Path("bin/my-server").chmod(0o755)
-    monkeypatch.setenv("PATH", str(Path("bin").resolve()), prepend=os.pathsep)
-    monkeypatch.setenv("HOME", str(Path.cwd()))
-    run = json.dumps(script.replace("DIRECTORY", str(Path.cwd())))
-    Path("mine.yaml").write_text(Path("mine.yaml").read_text().replace("exec sh $HERE/serve.sh", run))
-    explore(VALID)
+def test_a_search_with_guessed_programs_keeps_its_findings(explore, name, files, changed, is_noticed):
+    Path("store").mkdir()
+    for path in ("main.py", "store/log.py", "store/main.py", "store/tool.sh"):
+        Path(path).write_text(path)
+    explore(LOST)
+    digest = digest_settings([digest_file(Path(file)) for file in files])
+    edit_state(lambda state: (state.pop("loaded_files"), state.update(programs={name: digest})))
     Path(changed).write_text("second")
-    (note, *_) = explore(VALID)[1]["resume_notes"]
-    assert note.endswith(f": {name} has changed") if name else note.startswith("resuming after 1 run")
+    _, document, output = explore(VALID)
+    assert (f"{name} has changed" if is_noticed else "resuming after 1 run") in " ".join(output.split())
+    assert len(document["earlier_findings" if is_noticed else "findings"]) == 1
 
 
 @pytest.mark.smoke

@@ -30,11 +30,18 @@ from rashomon.harness.cli.output.real_progress import (
     print_outcome,
 )
 from rashomon.harness.cli.output.terminal import LiveDisplay, print_indented
+from rashomon.harness.clusters.power import why_no_tracing
 from rashomon.harness.engine.phases import Phases
 from rashomon.harness.errors import RashomonError
 from rashomon.harness.explore.exploration import ExplorationBudget
 from rashomon.harness.explore.real.estimate import measured_overhead
 from rashomon.harness.explore.real.findings import known_damage
+from rashomon.harness.explore.real.loaded_files import (
+    OBSERVED_SECONDS,
+    directory_to_observe,
+    observe_files,
+    select_loaded_files,
+)
 from rashomon.harness.explore.real.outcomes import discount_own_load, outcome_of
 from rashomon.harness.explore.real.resume import (
     save_state,
@@ -93,6 +100,7 @@ class SearchRunner:
         self._failures = 0
         self._has_printed_finding = False
         self._interrupted: list[Trial] = []
+        self._observed = set(self.search.state.loaded_files)
         self._output_lock = threading.Lock()
         self._cancel_checks = threading.Event()
 
@@ -203,6 +211,7 @@ class SearchRunner:
         print_indented(self.out, f"[bold]run {number}[/]  {escape(describe_trial(trial))}", "  ")
 
     def _execute(self, trial: Trial, is_alone: bool) -> RunOutcome:
+        self._observe_files(trial, is_alone)
         (case,) = load_entry({**trial.entry, "absent_without_faults": list(trial.absent_without_faults)})
         if trial.purpose == "values":  # not among the runs with a verdict
             directory = make_results_directory(self.directory, "values", trial.words)
@@ -253,6 +262,26 @@ class SearchRunner:
             outcome = replace(outcome, verdict="unknown", reason=f"{_TOO_MANY_CLIENTS}: {outcome.reason}", anomalies=())
         return replace(outcome, moments=trigger_events.counts, was_announced=is_alone and announced.is_set())
 
+    def _observe_files(self, trial: Trial, is_alone: bool) -> None:
+        """Find out which files a system loads, before its first run. If that fails, the next invocation tries again."""
+        plan = self.search.plans[trial.subject]
+        with self._output_lock:
+            if trial.subject in self._observed or (here := directory_to_observe(plan.subject)) is None:
+                return
+            self._observed.add(trial.subject)
+            if problem := why_no_tracing():
+                print_indented(
+                    self.out, f"  [dim]A change of the programs may go unnoticed: {escape(problem)}[/]", "  "
+                )
+                return
+        with RunProgress(self._progress_console(is_alone), OBSERVED_SECONDS, self.interrupt) as progress:
+            used = observe_files(plan, trial.entry, progress, self.interrupt)
+        if used is not None:
+            self.search.state.loaded_files[trial.subject] = select_loaded_files(used, here, self.results)
+
+    def _progress_console(self, is_alone: bool) -> Console:
+        return self.out if is_alone else Console(quiet=True, force_terminal=False)
+
     def _progress(self, trial: Trial, seconds: float, is_alone: bool, announced: threading.Event) -> RunProgress:
         if trial.purpose == "flow" or trial.examines_finding:
             return RunProgress(
@@ -267,9 +296,7 @@ class SearchRunner:
                 known = {name for finding in self.search.state.findings for name in finding.anomalies}
                 print_early_violation(self.out, result, known)
 
-        return _WatchedProgress(
-            self.out if is_alone else Console(quiet=True, force_terminal=False), seconds, self.interrupt, show
-        )
+        return _WatchedProgress(self._progress_console(is_alone), seconds, self.interrupt, show)
 
     def _record(self, trial: Trial, outcome: RunOutcome) -> None:
         if self.interrupt.is_set() and outcome.verdict != "violation":

@@ -17,7 +17,7 @@ from rashomon.harness.errors import RunFailed
 from rashomon.harness.files import exists_or_raise, write_atomically
 from rashomon.harness.sources import source_of
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.text import join_names
+from rashomon.harness.text import list_names
 
 Digests = dict[str, str]
 """The SHA-256 of everything that a search depends on, by file name. The campaign's settings are under `SETTINGS`."""
@@ -100,4 +100,4 @@ def describe_retried_seeds(seeds: Iterable[int]) -> str:
 def describe_changes(saved: Mapping[str, str], current: Mapping[str, str]) -> str:
     """Say what differs between two sets of digests, such as `store.py has changed`."""
     names = [name for name in {**current, **saved} if saved.get(name) != current.get(name)] or [SETTINGS]
-    return f"{join_names(names)} {'has' if len(names) == 1 else 'have'} changed"
+    return f"{list_names(names)} {'has' if len(names) == 1 else 'have'} changed"

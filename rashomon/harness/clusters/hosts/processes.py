@@ -42,6 +42,8 @@ class Processes(Host):
     def __init__(self, children: Children, enter: Enter | None = None) -> None:
         self._children = children
         self._enter = enter
+        self.wrap_command: Callable[[Sequence[str]], list[str]] = list
+        """Changes the command of each replica and script, for example to trace it."""
         self._clocks: ShiftedClocks | None = None
         self._server: CallConnection | None = None
         self._disks = LocalDisks()
@@ -117,6 +119,7 @@ class Processes(Host):
             command, files = self._server.wrap(replica, command), [self._server.descriptor]
             if self._disks.server:
                 environment[WRITES_INTERCEPTED] = "1"
+        command = self.wrap_command(command)
         return self._children.spawn(name, command, environment, files=files, is_supervised=self._enter is not None)
 
     def kill(self, replica: str) -> None:

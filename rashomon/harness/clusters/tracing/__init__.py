@@ -8,4 +8,5 @@ files.py        models the synced and unsynced changes of each file
 mounts.py       finds the file system of a path, for `syncfs`
 activity.py     counts the writes and syncs of each file, also outside the replica's directory
 disk.py         compares and changes the real files
+used_files.py   a separate trace, of the files that programs execute, read and write
 """

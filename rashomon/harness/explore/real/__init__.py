@@ -24,6 +24,9 @@ The modules:
     state            the runs and findings so far, as they are stored
     estimate         how many fault patterns fit into the budget
     resume           saves a search, and decides which one is resumed and which earlier findings are tried first
+    loaded_files     observes which files the replicas execute and load
+    programs         the digests of declared programs and images
+    rechecks         repeats earlier findings after a change
     stored_entries   rebuilds the runs of a saved search for the current checkout
 
 Design decisions:

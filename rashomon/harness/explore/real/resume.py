@@ -11,12 +11,14 @@ import json
 import os
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 import yaml
 
 from rashomon.harness.checkers.text.finding_text import first_line
-from rashomon.harness.explore.real.programs import digest_programs
+from rashomon.harness.explore.real.loaded_files import changed_files, directory_to_observe
+from rashomon.harness.explore.real.programs import digest_programs, has_guessed_program_changed
 from rashomon.harness.explore.real.relative_paths import relative_system
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import EarlierFinding, RealFinding, SearchState
@@ -161,19 +163,17 @@ def find_resumption(subjects: Sequence[Subject], results: Path, *, is_selection:
     first = subjects[0].cases[0]
     searches, notes = read_searches(campaign_directory(results, first.campaign), STATE, SearchState)
     fresh = start_search(subjects, first.seed, results).state
-    built_in = {name: digest for name, digest in fresh.digests.items() if digest == _BUILT_IN}
     for _, earlier in searches:
-        if built_in and earlier.digests:  # earlier versions stored the real digests
-            earlier.digests |= built_in
-            earlier.fingerprint = digest_settings(earlier.digests)
+        _disregard_other_files(earlier, fresh)
     resumption = Resumption(fresh, notes=notes)
     fingerprints = (fresh.fingerprint, fingerprint_by_path(subjects))
-    matching = [search for search in searches if search[1].fingerprint in fingerprints]
-    matching = [search for search in matching if not _changed_programs(search[1], fresh)]
+    changed_programs = partial(_changed_programs, current=fresh, subjects=subjects, results=results)
+    same_files = (search for search in searches if search[1].fingerprint in fingerprints)
+    matching = next((search for search in same_files if not changed_programs(search[1])), None)
     if searches:
-        directory, saved = (matching or searches)[0]
+        directory, saved = matching or searches[0]
         if not matching:
-            reason = _describe_mismatch(saved, fresh)
+            reason = _describe_mismatch(saved, fresh, changed_programs(saved))
             same_cases = [search for search in searches if search[1].digests.get(SETTINGS) == fresh.digests[SETTINGS]]
             for place, previous in (same_cases or ([] if is_selection else searches))[:1]:
                 fresh.earlier_findings = _carry_over(previous, fresh, subjects, place)
@@ -193,9 +193,30 @@ def find_resumption(subjects: Sequence[Subject], results: Path, *, is_selection:
     return resumption
 
 
-def _changed_programs(saved: SearchState, current: SearchState) -> Digests:
-    """Return the current digests of the programs that differ. An image that had not been pulled yet has not changed."""
-    return {name: digest for name, digest in current.programs.items() if saved.programs.get(name, digest) != digest}
+def _disregard_other_files(saved: SearchState, current: SearchState) -> None:
+    """Give the files of built-in systems, and logs such as `$HERE/server.log`, their current digests in a saved search."""
+    names = {name for name, digest in current.digests.items() if digest == _BUILT_IN}
+    names.update(name for loaded in saved.loaded_files.values() for name in loaded.written)
+    if names and saved.digests:
+        saved.digests = {name: digest for name, digest in saved.digests.items() if name not in names}
+        saved.digests |= {name: digest for name, digest in current.digests.items() if name in names}
+        saved.fingerprint = digest_settings(saved.digests)
+
+
+def _changed_programs(
+    saved: SearchState, current: SearchState, subjects: Sequence[Subject], results: Path
+) -> list[str]:
+    """Return the names of the programs that differ. An image that had not been pulled yet has not changed."""
+    changed = [name for name, digest in current.programs.items() if saved.programs.get(name, digest) != digest]
+    guessed = {name: digest for name, digest in saved.programs.items() if name not in current.programs}
+    for number, subject in enumerate(subjects):
+        if (here := directory_to_observe(subject)) is None:
+            continue
+        if loaded := saved.loaded_files.get(number):
+            changed += changed_files(loaded, here)
+        else:
+            changed += [name for name in guessed if has_guessed_program_changed(name, guessed[name], here, results)]
+    return changed
 
 
 def _carry_over(
@@ -223,9 +244,9 @@ def _carry_over(
     return carried
 
 
-def _describe_mismatch(saved: SearchState, current: SearchState) -> str:
+def _describe_mismatch(saved: SearchState, current: SearchState, changed_programs: Sequence[str]) -> str:
     if saved.digests:
-        return describe_changes(saved.digests, current.digests | _changed_programs(saved, current))
+        return describe_changes(saved.digests, current.digests | dict.fromkeys(changed_programs, ""))
     return "an earlier version of Rashomon saved it, and a file's content, path or modification time has changed since"
 
 

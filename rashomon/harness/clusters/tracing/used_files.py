@@ -1,0 +1,96 @@
+"""Finds the files that the processes of a cluster execute, read and write, through all wrappers and imports.
+
+A process can have only one tracer, so such a cluster cannot have a power loss.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from itertools import count
+from pathlib import Path
+
+from rashomon.harness.clusters.tracing.calls import FORKS, LoggedCall, parse_descriptor, parse_path, read_calls
+
+_OPENS = ("open", "openat", "openat2")
+_INSPECTIONS = ("stat", "newfstatat", "statx")
+_CHANGES = ("creat", "truncate", "rename", "renameat", "renameat2", "unlink", "unlinkat")
+_TRACED = ",".join(f"?{name}" for name in (*sorted(FORKS), "chdir", "execve", *_OPENS, *_INSPECTIONS, *_CHANGES))
+_WRITE_FLAGS = {b"O_WRONLY", b"O_RDWR", b"O_CREAT", b"O_TRUNC"}
+_STRACE = ["strace", "-D", "-f", "--seccomp-bpf", "-qq", "-y", "-ttt", "-e", "signal=none", "-e", f"trace={_TRACED}"]
+"""With `-D`, the command keeps its process ID and its parent, and strace stays outside the command's namespaces."""
+
+
+@dataclass
+class UsedFiles:
+    """Absolute paths as the programs have named them, so a symbolic link is not resolved."""
+
+    executed: set[Path] = field(default_factory=set)
+    read: set[Path] = field(default_factory=set)
+    inspected: set[Path] = field(default_factory=set)
+    """The files whose status was read. Python or `make` does no more with a source file that it has compiled before."""
+    written: set[Path] = field(default_factory=set)
+
+
+class FileUseTracer:
+    """Traces the commands of `executables/inside.py`, and keeps the traces in a directory."""
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        self._numbers = count()
+
+    def wrap(self, command: Sequence[str]) -> list[str]:
+        return [*_STRACE, "-o", str(self._directory / f"{next(self._numbers)}.uses"), *command]
+
+    def used_files(self) -> UsedFiles:
+        """Return what the programs have used so far. Raises `ClusterError` if a trace is damaged."""
+        used = UsedFiles()
+        for trace in self._directory.glob("*.uses"):
+            _add_trace(trace, used)
+        return used
+
+
+def _add_trace(trace: Path, used: UsedFiles) -> None:
+    directory_by_thread: dict[int, str] = {}
+    executions = 0
+    for call, has_ended in read_calls([trace]):
+        directory = directory_by_thread.get(call.thread, "/")
+        if call.name in FORKS:
+            directory_by_thread.setdefault(call.result, directory)
+        if call.name in FORKS or not has_ended:
+            continue
+        if call.text.startswith(b"AT_FDCWD<"):
+            directory_by_thread[call.thread] = parse_descriptor(call.text).path
+        if not (call.succeeded and (paths := _paths_of(call, directory))):
+            continue
+        if call.name == "execve":
+            executions += 1
+        if call.name == "chdir":
+            directory_by_thread[call.thread] = str(paths[0])
+        elif executions > 1:  # the first program is our own
+            _add_call(call, paths, used)
+
+
+def _paths_of(call: LoggedCall, working_directory: str) -> list[Path]:
+    paths = []
+    directory = working_directory
+    for argument in call.arguments():
+        if argument.startswith(b'"'):
+            name = parse_path(argument[1:].rpartition(b'"')[0])
+            paths += [Path(os.path.normpath(Path(directory, name)))] if name else []
+        elif b"<" in argument:
+            directory = parse_descriptor(argument).path
+    return paths
+
+
+def _add_call(call: LoggedCall, paths: Sequence[Path], used: UsedFiles) -> None:
+    words = {word for argument in call.arguments() for word in argument.split(b"|")}
+    if call.name == "execve":
+        used.executed.add(paths[0])
+    elif call.name in _INSPECTIONS:
+        used.inspected.add(paths[0])
+    elif call.name in _OPENS and words.isdisjoint(_WRITE_FLAGS):
+        used.read.add(paths[0])
+    else:
+        used.written.update(paths)

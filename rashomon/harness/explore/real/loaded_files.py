@@ -1,0 +1,140 @@
+"""Observes which files the replicas of a system execute and load, so that a resumed search notices a new version.
+
+A short run without a verdict has the workload, the maintenance tasks and a restart. Of the files that it uses, these count:
+
+- all code, wherever it is: executables, libraries, scripts, modules, and the sources of a build;
+- the other files of the project that are only read, such as a configuration.
+
+A file that any replica writes is data or a log, and so are its neighbors in a subdirectory, unless they are code.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import threading
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from rashomon.faults.cluster import ClusterError
+from rashomon.harness.clusters.cluster import RealCluster
+from rashomon.harness.clusters.executables.private_files import KERNEL_DIRECTORIES
+from rashomon.harness.clusters.hosts.processes import Processes
+from rashomon.harness.clusters.tracing.used_files import FileUseTracer, UsedFiles
+from rashomon.harness.engine.phases import ProgressDisplay
+from rashomon.harness.errors import RashomonError
+from rashomon.harness.explore.real.entries import WITHOUT_MODEL, with_faults
+from rashomon.harness.explore.real.plan import Plan
+from rashomon.harness.explore.real.programs import is_code, is_skipped
+from rashomon.harness.explore.real.state import LoadedFiles
+from rashomon.harness.explore.real.subject import Entry, Subject, load_entry, why_impossible
+from rashomon.harness.explore.saved_searches import digest_file
+from rashomon.harness.runs.real import create_cluster
+from rashomon.harness.runs.run import run
+from rashomon.harness.sources import source_of
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
+from rashomon.harness.systems.system import System
+
+OBSERVED_SECONDS = 2
+_SHORT_RUN = {"duration_seconds": OBSERVED_SECONDS, "recovery_seconds": 2}
+_RESTART = {"kill": {"target": "all", "at_seconds": [1.5], "for_seconds": 0.1}}
+_MAX_FILES = 5000
+_DIGEST_LENGTH = 16  # the saved search stays small
+_PROGRAM_HEADERS = (b"\x7fELF", b"#!")
+_ALIAS_OF_HERE = "/tmp/rashomon-here"
+"""The value that `executables/inside.py` gives `$HERE` if the programs cannot use the real path."""
+_COMPILED_MODULES = "__pycache__"
+
+
+def directory_to_observe(subject: Subject) -> Path | None:
+    """Return the directory of the user's description, or None if its replicas are not local processes of the run."""
+    description = source_of(subject.cases[0].system.name).copied_file
+    if description is None or subject.system.is_attached or subject.system.needs_docker:
+        return None
+    return None if description.parent == BUILTIN_SYSTEMS_DIRECTORY.resolve() else description.parent
+
+
+def observe_files(plan: Plan, entry: Entry, progress: ProgressDisplay, interrupt: threading.Event) -> UsedFiles | None:
+    """Execute the short run, and return None if it fails. `entry` is the model for a system that has only flows."""
+    subject = plan.subject
+    if subject.workloads:
+        entry = {**plan.without_faults(next(iter(subject.workloads))), **subject.maintenance_keys}
+        entry["checks"] = WITHOUT_MODEL
+    entry = {**entry, **_SHORT_RUN}
+    restarting = with_faults(entry, "restart", [_RESTART])
+    may_restart = subject.allowed("kill", {}) is not None and not why_impossible(restarting)
+    with TemporaryDirectory(prefix="rashomon-files-") as directory, suppress(RashomonError, ClusterError):
+        tracer = FileUseTracer(Path(directory))
+        (case,) = load_entry(restarting if may_restart else entry)
+        run(case, Path(directory, "run"), progress, interrupt, create=partial(_create_traced_cluster, tracer))
+        return None if interrupt.is_set() else tracer.used_files()
+    return None
+
+
+def _create_traced_cluster(tracer: FileUseTracer, kind: str, replicas: int, system: System) -> RealCluster:
+    cluster = create_cluster(kind, replicas, system)
+    if isinstance(cluster.host, Processes):
+        cluster.host.wrap_command = tracer.wrap
+    return cluster
+
+
+def select_loaded_files(used: UsedFiles, here: Path, results: Path) -> LoadedFiles:
+    """Return the digests of the files that count. `here` is the directory of the description."""
+    project = next((parent for parent in (here, *here.parents) if os.access(parent / ".git", os.F_OK)), here)
+    executed, read, inspected, written = (
+        set(_real_files(paths, here)) for paths in (used.executed, used.read, used.inspected, used.written)
+    )
+    data_directories = {path.parent for path in used.written} - {here, project}
+    results = results.resolve()
+
+    def is_input(path: Path) -> bool:
+        parents = [
+            parent for parent in path.parents if parent.is_relative_to(project) and not here.is_relative_to(parent)
+        ]
+        is_own = path.is_relative_to(project) and not any(is_skipped(parent, results) for parent in parents)
+        return is_own and path.parent not in data_directories
+
+    def name_of(path: Path) -> str:
+        if path.is_relative_to(project):
+            return os.path.join(os.curdir, os.path.relpath(path, here))  # noqa: PTH118 (a path would drop the dot)
+        return path.name if shutil.which(path.name) == str(path) else str(path)
+
+    loaded = {*executed, *(path for path in read if _has_program_header(path) or is_input(path))}
+    loaded |= {path for path in read | inspected if path.suffix and is_code(path)}
+    paths = sorted(loaded - written, key=lambda path: (not path.is_relative_to(project), path not in executed, path))
+    return LoadedFiles(
+        digests={name_of(path): _short_digest(path) for path in paths[:_MAX_FILES]},
+        written=sorted(os.path.relpath(path, here) for path in written if path.is_relative_to(project)),
+    )
+
+
+def _real_files(paths: set[Path], here: Path) -> Iterator[Path]:
+    """Yield the files that exist outside the cluster, which has been removed, under the names that they have there."""
+    for seen in paths:
+        path = here / seen.relative_to(_ALIAS_OF_HERE) if seen.is_relative_to(_ALIAS_OF_HERE) else seen
+        is_volatile = any(map(path.is_relative_to, KERNEL_DIRECTORIES)) or path.parent.name == _COMPILED_MODULES
+        if not is_volatile and os.path.isfile(path):  # noqa: PTH113 (it never raises)
+            yield path
+
+
+def _has_program_header(path: Path) -> bool:
+    with suppress(OSError), path.open("rb") as file:
+        return file.read(4).startswith(_PROGRAM_HEADERS)
+    return False
+
+
+def changed_files(loaded: LoadedFiles, here: Path) -> list[str]:
+    """Return the names of the files with another content. A missing file may only be missing on this machine."""
+    changed = []
+    for name, digest in loaded.digests.items():
+        path = here / name if "/" in name else shutil.which(name)
+        if path and os.path.isfile(path) and _short_digest(Path(path)) != digest:  # noqa: PTH113
+            changed.append(os.path.normpath(name))
+    return changed
+
+
+def _short_digest(path: Path) -> str:
+    return digest_file(path)[:_DIGEST_LENGTH]
