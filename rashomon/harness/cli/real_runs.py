@@ -274,10 +274,13 @@ class SearchRunner:
                     self.out, f"  [dim]A change of the programs may go unnoticed: {escape(problem)}[/]", "  "
                 )
                 return
+        began = time.monotonic()
         with RunProgress(self._progress_console(is_alone), OBSERVED_SECONDS, self.interrupt) as progress:
             used = observe_files(plan, trial.entry, progress, self.interrupt)
         if used is not None:
             self.search.state.loaded_files[trial.subject] = select_loaded_files(used, here, self.results)
+        if is_alone:  # like the check of the client, it does not count toward the budget
+            self._began += time.monotonic() - began
 
     def _progress_console(self, is_alone: bool) -> Console:
         return self.out if is_alone else Console(quiet=True, force_terminal=False)
