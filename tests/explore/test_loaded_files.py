@@ -15,6 +15,7 @@ import yaml
 
 from rashomon.harness.clusters.tracing.used_files import FileUseTracer
 from rashomon.harness.explore.real.loaded_files import changed_files, select_loaded_files
+from rashomon.harness.explore.real.programs import digest_programs
 from rashomon.harness.explore.real.resume import find_resumption
 from rashomon.harness.explore.real.subject import subjects_of
 from tests.support.ordinary_user import as_ordinary_user
@@ -139,3 +140,14 @@ def test_a_search_notices_a_module_that_only_a_request_or_a_restart_loads(tmp_pa
     assert notes_after_changing("unused.py", "store.log", "started") == []
     (note,) = notes_after_changing("recovery.py", "storage.py")
     assert note.endswith(": recovery.py and storage.py have changed")
+
+
+def test_a_change_of_the_variables_of_start_lines_is_noticed(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    start = {"start": [{"run": "./serve", "ports": [8000]}], "env_file": ".env"}
+    Path("store.yaml").write_text(yaml.safe_dump({**start, "http": {"port": 8000, "operations": OPERATIONS}}))
+    Path(".env").write_text("SYNC=never")
+    subjects = subjects_of(Path("store.yaml"))
+    before = digest_programs(subjects, Path("results"))
+    Path(".env").write_text("SYNC=always")
+    assert digest_programs(subjects, Path("results"))[".env"] != before[".env"]

@@ -42,6 +42,8 @@ def digest_programs(subjects: Sequence[Subject], results: Path) -> Digests:
         system = system_class(system_class.Options.model_validate(spec.options))
         digests |= _of_project(system, results) if isinstance(system, ComposeSystem) else _of_software(system)
         digests |= _of_client_programs(system)
+        if env_file := system.description.env_file:  # the harness reads it for the replicas
+            digests[env_file] = digest_file(system.path.parent / env_file)
     return digests
 
 
