@@ -28,6 +28,7 @@ from rashomon.harness.engine.phases import ProgressDisplay
 from rashomon.harness.errors import RashomonError
 from rashomon.harness.explore.real.entries import WITHOUT_MODEL, with_faults
 from rashomon.harness.explore.real.plan import Plan
+from rashomon.harness.explore.real.playbook import SHAPES
 from rashomon.harness.explore.real.programs import is_code, is_skipped
 from rashomon.harness.explore.real.state import LoadedFiles
 from rashomon.harness.explore.real.subject import Entry, Subject, load_entry, why_impossible
@@ -40,7 +41,8 @@ from rashomon.harness.systems.system import System
 
 OBSERVED_SECONDS = 2
 _SHORT_RUN = {"duration_seconds": OBSERVED_SECONDS, "recovery_seconds": 2}
-_RESTART = {"kill": {"target": "all", "at_seconds": [1.5], "for_seconds": 0.1}}
+_RESTART = "all are restarted"
+_RESTART_SECONDS = 1.25
 _MAX_FILES = 5000
 _DIGEST_LENGTH = 16  # the saved search stays small
 _PROGRAM_HEADERS = (b"\x7fELF", b"#!")
@@ -52,7 +54,7 @@ _COMPILED_MODULES = "__pycache__"
 def directory_to_observe(subject: Subject) -> Path | None:
     """Return the directory of the user's description, or None if its replicas are not local processes of the run."""
     description = source_of(subject.cases[0].system.name).copied_file
-    if description is None or subject.system.is_attached or subject.system.needs_docker:
+    if description is None or subject.system.is_attached or not subject.system.has_local_files:
         return None
     return None if description.parent == BUILTIN_SYSTEMS_DIRECTORY.resolve() else description.parent
 
@@ -64,8 +66,9 @@ def observe_files(plan: Plan, entry: Entry, progress: ProgressDisplay, interrupt
         entry = {**plan.without_faults(next(iter(subject.workloads))), **subject.maintenance_keys}
         entry["checks"] = WITHOUT_MODEL
     entry = {**entry, **_SHORT_RUN}
-    restarting = with_faults(entry, "restart", [_RESTART])
-    may_restart = subject.allowed("kill", {}) is not None and not why_impossible(restarting)
+    ((fault, options),) = SHAPES[_RESTART].faults.items()
+    restarting = with_faults(entry, _RESTART, [{fault: {**options, "at_seconds": [_RESTART_SECONDS]}}])
+    may_restart = subject.allowed(fault, {}) is not None and not why_impossible(restarting)
     with TemporaryDirectory(prefix="rashomon-files-") as directory, suppress(RashomonError, ClusterError):
         tracer = FileUseTracer(Path(directory))
         (case,) = load_entry(restarting if may_restart else entry)
