@@ -89,7 +89,7 @@ def start_lines(replicas: int, system: System, detached: bool = False) -> RealCl
     description = system.description
     children = Children(system, replicas, detached)
     network = SharedLocalhost(ports_by_replica(description.start), children, system.project, description.data_paths)
-    give_clients_private_files(network, children, system)
+    give_clients_private_files(network, children, system, description.data_paths)
     in_order = partial(OrderedReplicas, network=network)
     return RealCluster(LineProcesses(children, network), network, system, replicas, replica_set=in_order)
 

@@ -43,7 +43,6 @@ class _SystemOfDraft(ExternalSystem):
     """The change to a draft's system: its port is not known yet."""
 
     has_port: Callable[[str], bool]
-    has_guessed_commands = True
 
     def is_ready(self, place: Place) -> bool:
         return self.has_port(place.replica)
@@ -68,6 +67,7 @@ class ExampleSender:
         """`likely_ports` has the candidates for each replica, or for all, with the most likely port first."""
         self._system = type("Draft", (_SystemOfDraft, load_external_system(draft)), {})()
         self._system.has_port = self._find_port
+        self._system.client_kind.is_guessed = True
         self._cluster = make_cluster("local", self._system.detached_cluster(None, None)[1], self._system)
         self.replicas = self._cluster.replicas
         self._likely_ports = {

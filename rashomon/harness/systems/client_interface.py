@@ -41,8 +41,10 @@ class ClientInterface(ABC):
     runs_in_virtual_time = True
     image_of = ""
     """The Compose service whose files the client needs, or ""."""
-    needs_private_files = False
-    """Whether the client runs a program of this machine, which must not change the user's files or reach the user's sockets."""
+    private_directory: Path | None = None
+    """The directory in which the client runs a program of this machine. Such a program gets a private view of all files."""
+    is_guessed = False
+    """Whether the client tries the examples of a manual, which the user has not reviewed as a description."""
     advice: ClientAdvice = CLASS_ADVICE
     """The questions that help to rule out the client as the cause of a finding."""
 

@@ -94,8 +94,6 @@ class ExternalSystem(System):
     """The Unix socket of a second client process, which the harness uses for status requests. Faults never affect its
     links.
     """
-    has_guessed_commands = False
-    """Whether the client tries the examples of a manual, which the user has not reviewed as a description."""
     _is_traced = False
     _run = ""
     quoted_lines = 3

@@ -15,23 +15,33 @@ from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.networks.namespaces import Namespaces
 from rashomon.harness.clusters.start_lines.views import PrivateViews
 from rashomon.harness.errors import announce
+from rashomon.harness.systems.client_interface import ClientInterface
 from rashomon.harness.systems.executables.command_launcher import SHARED_DIRECTORY
-from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.place import ProgramEnded
 from rashomon.harness.systems.system import System
 
 
-def give_clients_private_files(network: Namespaces, children: Children, system: System) -> None:
-    """Make a network start its clients in private views, if the system's kind of client needs that."""
-    if isinstance(system, ExternalSystem) and system.client_kind.needs_private_files:
-        network.run_private_clients = _PrivateClients(network, children, system).run
+def give_clients_private_files(
+    network: Namespaces, children: Children, system: System, data_paths: Sequence[str] | None = None
+) -> None:
+    """Make a network start its clients in private views, if their kind needs that. Only start lines have `data_paths`."""
+    client = system.client_interface
+    if client and client.private_directory:
+        clients = _PrivateClients(network, children, client, client.private_directory, data_paths)
+        network.run_private_clients = clients.run
 
 
 @dataclass(frozen=True)
 class _PrivateClients:
     network: Namespaces
     children: Children
-    system: ExternalSystem
+    client: ClientInterface
+    project: Path
+    data_paths: Sequence[str] | None
+
+    @property
+    def _has_start_lines(self) -> bool:
+        return self.data_paths is not None
 
     def run(self, member: str, command: Sequence[str], variables: Mapping[str, str]) -> Path:
         """Like `ClusterNetwork.run_clients`. On a machine without overlays, a description still runs, after a warning."""
@@ -39,21 +49,19 @@ class _PrivateClients:
             return self._run_in_view(member, command, variables)
         except ProgramEnded as error:
             is_only_slow = self.children.state(member) != "down"
-            if is_only_slow or self.system.description.start:
+            if is_only_slow or self._has_start_lines:
                 raise
             reason = str(error)
         socket_path = self.network.spawn_clients(member, command, variables)  # raises unless the view was at fault
         problem = f"the client program cannot get private files here ({reason})"
-        if self.system.has_guessed_commands:
+        if self.client.is_guessed:
             raise ClusterError(f"{problem}, so no example was tried")
-        announce(f"{self.system.path.name}: {problem}, so it can change your files and reach your Unix sockets")
+        announce(f"{problem}, so it can change your files and reach your Unix sockets")
         return socket_path
 
     def _run_in_view(self, member: str, command: Sequence[str], variables: Mapping[str, str]) -> Path:
-        description = self.system.description
-        project = self.system.path.parent
-        views = PrivateViews(self.children.directory, project, description.data_paths, bool(description.start))
-        view = {**views.new_view(f"{member}.files"), "hides_sockets": True, "in_memory": not description.start}
-        if description.run or description.kinds:
-            variables = {**variables, SHARED_DIRECTORY: str(project)}
+        views = PrivateViews(self.children.directory, self.project, self.data_paths or (), self._has_start_lines)
+        view = {**views.new_view(f"{member}.files"), "hides_sockets": True, "in_memory": not self._has_start_lines}
+        if not self._has_start_lines:
+            variables = {**variables, SHARED_DIRECTORY: str(self.project)}
         return self.network.spawn_clients(member, command, variables, view)

@@ -57,7 +57,7 @@ class CommandClient(ClientInterface):
         self.chooses_server = command.chooses_server
         self.notices_pause = "role" in command.operations and not command.chooses_server
         self.image_of = command.image_of
-        self.needs_private_files = not command.image_of
+        self.private_directory = None if command.image_of else path.parent
         ids = {"request_id", "request_number"}
         with_id = {name for name, operation in command.operations.items() if operation.placeholders & ids}
         self.uses_request_ids = bool(with_id)
