@@ -13,7 +13,7 @@ from typing import Any, Protocol
 from rashomon.faults.real_disks import DamagedFile, FileDamage
 from rashomon.harness.clusters import power
 from rashomon.harness.clusters.disks.damage import damage_file
-from rashomon.harness.clusters.disks.survey import FileSurvey, Survey, ValueSearch, split_by_time
+from rashomon.harness.clusters.disks.survey import FileSurvey, ReplicaSurvey, ValueSearch, split_by_time
 from rashomon.harness.clusters.executables.private_files import KERNEL_DIRECTORIES
 from rashomon.harness.clusters.tracing.activity import FileActivity, FileUse
 from rashomon.harness.clusters.tracing.calls import end_of_trace
@@ -30,7 +30,7 @@ class ReplicaFiles(Protocol):
     def drop_failed_writes(self) -> power.Loss:
         """Discard the writes of the stopped replica whose sync has failed; see `power.lose_unsynced`."""
 
-    def crash(self, search: ValueSearch, loses_power: bool) -> tuple[power.Loss, Survey]:
+    def crash(self, search: ValueSearch, loses_power: bool) -> tuple[power.Loss, ReplicaSurvey]:
         """Survey the files of the killed replica, and discard its unsynced writes if it `loses_power`."""
 
     def damage(self, damage: FileDamage) -> DamagedFile:
@@ -70,7 +70,7 @@ class LocalFiles:
             return power.Loss(lose_unsynced(self.directory), {})
         return power.lose_unsynced(self.directory, self.record, only_failed, activity=activity)
 
-    def crash(self, search: ValueSearch, loses_power: bool) -> tuple[power.Loss, Survey]:
+    def crash(self, search: ValueSearch, loses_power: bool) -> tuple[power.Loss, ReplicaSurvey]:
         paths_by_name = self._paths_by_name()
         changed, earlier = split_by_time(paths_by_name, search.since)
         survey = FileSurvey(paths_by_name, changed, earlier)

@@ -20,7 +20,7 @@ from rashomon.harness.clusters.disks.async_io import AsyncIoLimits
 from rashomon.harness.clusters.disks.files import LocalFiles, ReplicaFiles
 from rashomon.harness.clusters.disks.points import WatchedPoints, begin_watch
 from rashomon.harness.clusters.disks.reach import power_reach, replica_values
-from rashomon.harness.clusters.disks.survey import Survey, ValueSearch
+from rashomon.harness.clusters.disks.survey import ReplicaSurvey, ValueSearch
 from rashomon.harness.history.crash_files import CrashFiles
 from rashomon.harness.systems.death import Death
 from rashomon.harness.systems.redact import redact
@@ -45,7 +45,7 @@ class _ReplicaDisk:
     """The files that the last power loss rolled back."""
     tracers: Sequence[str] = ()
     """The values that the latest crash is searched for."""
-    survey: Survey | None = None
+    survey: ReplicaSurvey | None = None
     """The files at the latest crash."""
     damaged_file: str = ""
     is_left_out: bool = False

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from rashomon.harness.clusters.disks.survey import Survey, SurveyedFile
+from rashomon.harness.clusters.disks.survey import ReplicaSurvey, SurveyedFile
 from rashomon.harness.history.crash_files import FileValues, ReplicaValues
 from rashomon.harness.history.faults import PowerReach
 from rashomon.harness.systems.redact import redact
@@ -18,7 +18,7 @@ _MIN_QUOTED_SHARE = 0.8
 _MAX_LISTED = 8
 
 
-def power_reach(survey_by_replica: Mapping[str, Survey], has_tracers: bool) -> PowerReach:
+def power_reach(survey_by_replica: Mapping[str, ReplicaSurvey], has_tracers: bool) -> PowerReach:
     """`has_tracers` says whether the workload has written values that can be recognized."""
     data = {replica: _data_files(survey.files, has_tracers) for replica, survey in survey_by_replica.items()}
     records = (file for files in data.values() for file in files if file.kind in ("text", "binary"))
@@ -74,7 +74,7 @@ def _names(files_by_replica: Mapping[str, Sequence[SurveyedFile]]) -> tuple[str,
     )
 
 
-def replica_values(survey: Survey, index_by_tracer: Mapping[str, int]) -> ReplicaValues:
+def replica_values(survey: ReplicaSurvey, index_by_tracer: Mapping[str, int]) -> ReplicaValues:
     """Return the part of a survey that the history records."""
 
     def indexes(tracers: Iterable[str]) -> frozenset[int]:

@@ -69,7 +69,7 @@ class SurveyedFile(NamedTuple):
     """The tracers that the power loss removed."""
 
 
-class Survey(NamedTuple):
+class ReplicaSurvey(NamedTuple):
     """See `ReplicaValues` for the two flags."""
 
     files: Sequence[SurveyedFile] = ()
@@ -113,7 +113,9 @@ class FileSurvey:
         self._remaining_searched_bytes = searched_bytes
         self._remaining_read_bytes = _MAX_READ_BYTES
 
-    def finish(self, tracers: Sequence[str], uses: Mapping[str, FileUse], loss: Loss, has_all_places: bool) -> Survey:
+    def finish(
+        self, tracers: Sequence[str], uses: Mapping[str, FileUse], loss: Loss, has_all_places: bool
+    ) -> ReplicaSurvey:
         """Search the files for the tracers. After a kill without a power loss, `loss` is empty."""
         self._reset_limits()
         after = {file.name: self._read_again(file.name) for file in loss.files if self._before.get(file.name)}
@@ -145,7 +147,7 @@ class FileSurvey:
             )
             if found or name not in unchanged:
                 files.append(file)
-        return Survey(sorted(files), self._is_complete and scan.is_complete, has_all_places)
+        return ReplicaSurvey(sorted(files), self._is_complete and scan.is_complete, has_all_places)
 
     def _read_again(self, name: str) -> _Content | None:
         return self._read(name) if self._paths_by_name[name].exists() else _Content(b"", b"")

@@ -17,7 +17,7 @@ from rashomon.faults.parallel import in_parallel
 from rashomon.faults.real_disks import DamagedFile, FileDamage
 from rashomon.harness.clusters import power
 from rashomon.harness.clusters.disks.local import LocalDisks
-from rashomon.harness.clusters.disks.survey import Survey, SurveyedFile, ValueSearch
+from rashomon.harness.clusters.disks.survey import ReplicaSurvey, SurveyedFile, ValueSearch
 from rashomon.harness.clusters.interception import launcher, project
 from rashomon.harness.clusters.interception.interceptor import SOCKET
 from rashomon.harness.clusters.interception.project import Definition
@@ -197,12 +197,12 @@ class _VolumeFiles:
     def drop_failed_writes(self) -> power.Loss:
         return _loss_in(self._request("roll_back", only_failed=True))
 
-    def crash(self, search: ValueSearch, loses_power: bool) -> tuple[power.Loss, Survey]:
+    def crash(self, search: ValueSearch, loses_power: bool) -> tuple[power.Loss, ReplicaSurvey]:
         if not self.has_own_volume:
-            return power.Loss(0, {}), Survey()
+            return power.Loss(0, {}), ReplicaSurvey()
         response = self._request("crash", **search._asdict(), loses_power=loses_power)
         files, *flags = response["survey"]
-        return _loss_in(response), Survey([SurveyedFile(*file) for file in files], *flags)
+        return _loss_in(response), ReplicaSurvey([SurveyedFile(*file) for file in files], *flags)
 
     def damage(self, damage: FileDamage) -> DamagedFile:
         if not self.has_own_volume:

@@ -20,7 +20,7 @@ from rashomon.faults.real_disks import DamagedFile, DiskCalls, FileDamage
 from rashomon.harness.clusters import power
 from rashomon.harness.clusters.disks.damage import damage_file
 from rashomon.harness.clusters.disks.local import LocalDisks
-from rashomon.harness.clusters.disks.survey import FileSurvey, Survey, ValueSearch
+from rashomon.harness.clusters.disks.survey import FileSurvey, ReplicaSurvey, ValueSearch
 from rashomon.harness.clusters.tracing.activity import FileUse
 from rashomon.harness.clusters.tracing.disk import copy_content, have_same_content, regular_files
 from rashomon.harness.clusters.tracing.files import UNSEEN, File, FileChange
@@ -167,7 +167,7 @@ class ServerDisk:
     def drop_failed_writes(self) -> power.Loss:
         return self.roll_back(only_failed=True)
 
-    def crash(self, search: ValueSearch, loses_power: bool) -> tuple[power.Loss, Survey]:
+    def crash(self, search: ValueSearch, loses_power: bool) -> tuple[power.Loss, ReplicaSurvey]:
         paths_by_name = self._paths_by_name()
         number_by_name = {name: number for name, path in paths_by_name.items() if (number := self._number_of(path))}
         uses = {name: self._uses[number] for name, number in number_by_name.items() if number in self._uses}
