@@ -103,7 +103,7 @@ def test_a_value_that_crashes_a_healthy_replica_becomes_a_finding(tmp_path):
 
 
 def test_the_long_outage_and_the_values_come_early_whichever_faults_are_allowed(tmp_path):
-    outage, _, restarts, *_ = first_pass(search_of(describe(tmp_path), faults="kill"))
+    _, outage, restarts, *_ = first_pass(search_of(describe(tmp_path), faults="kill"))
     assert faults_of(outage)[0][1].for_seconds >= 20
     assert "64-kib" in restarts.workload.options["value_kinds"]
 

@@ -34,8 +34,9 @@ pytestmark = pytest.mark.slow
 ARGUMENTS = {"write": ", value", "append": ", value", "add": ", value", "enqueue": ", value", "remove": ", value"}
 DUMP = (("file", "dump"), ("is", "replaced"))
 JOURNAL = (("file", "journal"), ("is", "written"))
-SHORT_OPENING = 5  # runs: two with an isolated leader, and one for each other kind of fault
-OPENING = SHORT_OPENING + 3  # a long outage, and two crashes of the leader
+OPENING = (
+    8  # runs: two with an isolated leader, one for each other kind of fault, two crashes of the leader, a long outage
+)
 NEEDS_OTHER_SYSTEM = {"replace", "message-loss", "reorder", "duplicate"}
 POSSIBLE_SHAPES = {name for name, pattern in SHAPES.items() if NEEDS_OTHER_SYSTEM.isdisjoint(pattern.faults)}
 VALID = RunOutcome("valid", "fine", "folder", faults_took_effect=True)
@@ -238,7 +239,7 @@ def test_each_method_gets_one_meaning(tmp_path, methods, workloads):
 def test_a_workload_that_fails_without_faults_is_a_finding_and_gets_no_further_runs(tmp_path):
     search = search_of(describe(tmp_path, "read write append enqueue dequeue role"))
     done = play(search, lambda case: LOST if case.workload.name == "log" else VALID, OPENING + 5)
-    assert [trial.purpose for trial, _ in done] == ["shape"] * SHORT_OPENING + ["first try"] * 2 + ["shape"] * 6
+    assert [trial.purpose for trial, _ in done] == ["shape"] * (OPENING - 1) + ["first try"] * 2 + ["shape"] * 4
     assert {case.workload.name for _, case in done[OPENING + 2 :]} == {"register", "queue"}
     assert (len(search.state.findings), search.outcome().exit_code) == (1, 1)
 
@@ -246,11 +247,11 @@ def test_a_workload_that_fails_without_faults_is_a_finding_and_gets_no_further_r
 def test_a_workload_that_proves_nothing_makes_the_search_unknown_also_when_it_is_resumed(tmp_path):
     search = search_of(describe(tmp_path, "read write enqueue dequeue role"))
     idle = RunOutcome("unknown", "no enqueue succeeded", "folder", set_aside="operations")
-    play(search, lambda case: idle if case.workload.name == "queue" else VALID, SHORT_OPENING + 2)
+    play(search, lambda case: idle if case.workload.name == "queue" else VALID, OPENING + 1)
     search.state.set_aside_earlier_doubts()
     assert search.outcome().exit_code == 2
     assert search.outcome().tallies[0].reason == snapshot(
-        "the only run with the workload queue proved nothing; run 6: no enqueue succeeded"
+        "the only run with the workload queue proved nothing; run 8: no enqueue succeeded"
     )
 
 

@@ -171,7 +171,7 @@ class Plan:
     def first_pass(self, workloads: Sequence[str]) -> list[GeneratedRun]:
         """Return runs that try every fault pattern as soon as possible.
 
-        The opening has a short run for each kind of fault, one long outage, and the crashes of a single replica. It fills the
+        The opening has a short run for each kind of fault, the crashes of a single replica, and one long outage. It fills the
         consistency report, together with `catch_up.py`. Then the workloads take turns, but a pattern that varies the values
         is run with each workload that can write them. If the campaign has limits, every third run has them, as in
         `generate`. After the opening, crashes overlap with maintenance. The other patterns first run without it, because a
@@ -182,7 +182,7 @@ class Plan:
         first_long = next((shape for shape in self.shapes if shape in SHAPES and SHAPES[shape].is_heavy), None)
         early = [*self.shapes[:1], *self._shapes_for_other_kinds()]
         if self.subject.cases[0].replicas > 1:
-            early += [shape for shape in (first_long, *SINGLE_CRASHES) if shape in self.shapes]
+            early += [shape for shape in SINGLE_CRASHES if shape in self.shapes]
         for number, shape in sorted(enumerate(self.shapes), key=lambda item: [*early, item[1]].index(item[1])):
             rng = rng_for(self._seed, self.subject.name, "first pass", number)
             pattern = self._patterns.get(shape, FaultPattern({}))

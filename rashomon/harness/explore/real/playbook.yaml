@@ -99,7 +99,7 @@ shapes:
 
 # After the first pattern, a search tries one pattern for each other kind of fault. It prefers these, in this order.
 first_of_their_kind: [all are restarted, all lose power, the leader is paused]
-# These patterns end the opening. No replica misses a write while all are down.
+# These patterns follow, because no replica misses a write while all are down.
 single_crashes: [the leader is killed, the leader loses power]
 
 # The runs of `catch_up.py`, by kind of fault. The keys are the fields of `CatchUpRun`.

@@ -294,8 +294,9 @@ class Search:
                 remaining.append(replace(trial, entry={**trial.entry, "seeds": trial.entry["seeds"] + 1}))
             elif key in self.state.undecided_shapes and "require" not in trial.entry:
                 remaining.append(replace(trial, entry=self.plans[trial.subject].second_try(trial.words, trial.entry)))
+        waiting = {trial.subject for trial in remaining if trial.is_opening and not _is_long_outage(trial)}
         for number, plan in enumerate(self.plans):
-            if not any(trial.is_opening and trial.subject == number for trial in remaining):
+            if number not in waiting:
                 remaining[:0] = catch_up_trials(plan, self.state, number)
         return remaining
 
