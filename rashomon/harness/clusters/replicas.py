@@ -433,10 +433,8 @@ class ReplicaSet:
         death = describe_death(replica, code, log, system.harmless_exit_codes, system.quoted_lines)
         if self._options_at_start.get(replica, {}) not in self._working_options:
             death = death._replace(doubt=death.doubt or _UNTESTED_OPTIONS)
-        doubt = death.doubt or self.host.doubt_about_exit(replica)
-        if replica in self._restart_doubts:
-            doubt = doubt or self._restart_doubts.get(replica) or self.host.doubt_about_restart(replica)
-        death = death._replace(doubt=doubt)
+        if replica in self._restart_doubts and not death.doubt:
+            death = death._replace(doubt=self._restart_doubts.get(replica) or self.host.doubt_about_restart(replica))
         hint = system.hint_for_death(self.places[replica], code, death.reason)
         if code and self.host.real_disks is not None:
             hint += self.host.real_disks.hint_for_exit(replica)

@@ -41,7 +41,7 @@ class Activity:
     harness_events: list[Event] = field(default_factory=list)
 
 
-class _Overwrite(NamedTuple):
+class _UnreadOverwrite(NamedTuple):
     change: Change
     value: Any
 
@@ -53,7 +53,7 @@ class ActivityReader:
         self._activity = Activity()
         self._writes_by_key: dict[str, list[Change]] = {}
         self._deletes_by_key: dict[str, list[Change]] = {}
-        self._unread_overwrite_by_key: dict[str, _Overwrite] = {}
+        self._unread_overwrite_by_key: dict[str, _UnreadOverwrite] = {}
         self._served_overwrites_by_key: dict[str, list[Change]] = {}
         self._served: set[tuple[str, str | None]] = set()
         """The keys for which a replica has returned a value, each with that replica."""
@@ -124,7 +124,7 @@ class ActivityReader:
         if self._may_be_stale and operation["f"] in OVERWRITES:
             self._activity.has_overwrites = True
             if place in self._served or place in self._written:
-                self._unread_overwrite_by_key[operation["key"]] = _Overwrite(change, operation["value"])
+                self._unread_overwrite_by_key[operation["key"]] = _UnreadOverwrite(change, operation["value"])
             self._written.add(place)
 
     def _lasting(self, changes_by_key: Mapping[str, Sequence[Change]]) -> list[Change]:

@@ -14,7 +14,7 @@ from rashomon.harness.checkers.guarantees import DELETES_KEPT, REPLICAS_RECOVER,
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report import held_rules as rules
-from rashomon.harness.report.fault_kinds import CRASH, POWER_LOSS, kind_of_injection
+from rashomon.harness.report.fault_kinds import CRASH, MEMBERSHIP, POWER_LOSS, RESTART, kind_of_injection
 from rashomon.harness.report.held_rules import LONG_OUTAGE_SECONDS, HeldRule
 from rashomon.harness.runs.activity import Activity, Change
 from rashomon.harness.spec.run import RunSpec
@@ -24,7 +24,7 @@ from rashomon.harness.text import counted, list_first, list_names
 _MAX_LISTED = 3
 
 
-class _Timeline:
+class _ChangeTimes:
     """Counts changes by their time."""
 
     def __init__(self, changes: Sequence[Change]) -> None:
@@ -60,10 +60,10 @@ class Exposure:
         self._verified = [fault for fault in injections if fault.proof == "verified"]
         self._restarts = list(filter(_restarts_replicas, self._possible))
         self._first_fault = min((fault.begun_at for fault in injections), default=math.inf)
-        self._writes = _Timeline(activity.writes)
-        self._lasting_writes = _Timeline(activity.lasting_writes)
-        self._lasting_deletes = _Timeline(activity.lasting_deletes)
-        self._lasting_overwrites = _Timeline(activity.lasting_overwrites)
+        self._writes = _ChangeTimes(activity.writes)
+        self._lasting_writes = _ChangeTimes(activity.lasting_writes)
+        self._lasting_deletes = _ChangeTimes(activity.lasting_deletes)
+        self._lasting_overwrites = _ChangeTimes(activity.lasting_overwrites)
 
     def unmet_rules(self, fault: RecordedInjection | None) -> dict[HeldRule, str]:
         """Return the rules that a fault does not meet, each with its facts. The caller selects those that apply to a cell."""
@@ -162,7 +162,7 @@ class Exposure:
     @cached_property
     def _unmet_power_rules(self) -> dict[HeldRule, str]:
         """The rules about the power losses of the whole run, because a replica that only forwards has no data."""
-        if self._spec.cluster_kind.simulates_protocol:  # the simulator provides the disks
+        if not self._spec.cluster_kind.has_local_processes:  # the replicas have simulated disks instead of files
             return {}
         outcomes = {fault.power_reach.outcome for fault in self._verified if fault.power_reach}
         if "untracked" in outcomes:
@@ -183,8 +183,8 @@ def _overlap(first: RecordedInjection, second: RecordedInjection) -> bool:
 
 
 def _restarts_replicas(fault: RecordedInjection) -> bool:
-    traits = recorded_fault_traits(fault.fault)
-    return traits.target_state == "down" or traits.category in ("restart", "membership")
+    is_down = recorded_fault_traits(fault.fault).target_state == "down"
+    return is_down or kind_of_injection(fault) in (RESTART, MEMBERSHIP)
 
 
 def _may_repair(restart: RecordedInjection, fault: RecordedInjection) -> bool:

@@ -55,7 +55,8 @@ from rashomon.harness.runs.sent_messages import write_sent_messages
 from rashomon.harness.runs.violation_watch import ViolationDisplay, ViolationWatch
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.interception import describe_interrupted_call, interceptions_of
+from rashomon.harness.systems.interception import interceptions_of
+from rashomon.harness.systems.own_errors import INTERRUPTED_CALL, describe_own_error
 from rashomon.harness.systems.system import System
 from rashomon.harness.workloads.client_process import Task
 from rashomon.harness.workloads.workload import Workload
@@ -146,8 +147,7 @@ class RealRun:
                 until_ns = time.monotonic_ns()
                 self._record_outside_uses(cluster, history)
                 self._save_logs(cluster, history)
-                if system.expects_disk_faults and (interrupted := describe_interrupted_call(self.directory / "logs")):
-                    history.append(condition_event(CALLS_WORKED, interrupted))
+                self._record_own_errors(cluster, history)
                 self._explain_stall(cluster, history)
                 if checks_invariants:
                     self._check_recorded_actions(history, until_ns)
@@ -262,6 +262,13 @@ class RealRun:
                 display.violation(result)
 
         return show
+
+    def _record_own_errors(self, cluster: RealCluster, history: HistoryWriter) -> None:
+        errors = list(cluster.host.own_errors)
+        if cluster.system.expects_disk_faults:
+            errors.append(INTERRUPTED_CALL)
+        if problem := describe_own_error(self.directory / "logs", errors):
+            history.append(condition_event(CALLS_WORKED, problem))
 
     def _record_outside_uses(self, cluster: RealCluster, history: HistoryWriter) -> None:
         if blocked := cluster.network.blocked_connections():

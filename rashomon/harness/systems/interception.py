@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from enum import Flag, auto
-from pathlib import Path
 from typing import Any
 
 from rashomon.faults.services import ServiceMap
@@ -31,7 +28,6 @@ class Interception(Flag):
 BY_HAND = Interception.CLOCKS | Interception.OPTIONAL
 """The interception for faults that are not known in advance."""
 _FOR_POINTS = Interception.POINTS | Interception.DISK_CALLS
-_EINTR = re.compile(rb"[Ii]nterrupted system call|\bEINTR\b|\bInterruptedError\b")
 
 
 def interceptions_of(spec: RunSpec, services: ServiceMap) -> dict[str, Interception]:
@@ -84,19 +80,3 @@ def interception_for(fault: str, options: Mapping[str, Any]) -> Interception:
         if is_needed:
             need |= flag
     return need
-
-
-def describe_interrupted_call(logs: Path) -> str | None:
-    """Return why a run with intercepted calls on files can have no findings, if one of its logs reports EINTR.
-
-    A signal can fail such a call until the call server has received it, which cannot happen without the interception.
-    """
-    for log in sorted(logs.glob("*.log")):
-        with suppress(OSError), log.open("rb") as lines:
-            if error := next(filter(None, map(_EINTR.search, lines)), None):
-                return (
-                    f'{log.stem} logged "{error[0].decode()}", which may have caused what went wrong: with crash points or '
-                    "disk faults, a signal can fail a call on a file. Turn off the program's timer signals, or install "
-                    "their handlers with SA_RESTART"
-                )
-    return None

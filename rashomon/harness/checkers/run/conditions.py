@@ -10,6 +10,7 @@ evidence. Every entry point gets its verdict through this module.
     WAITED_FOR_DATA      the run did not stop waiting for missing data                      `unconfirmed_losses.py`
     FIX_EXERCISED        in a replay, the operations that proved the finding succeeded      `engine/required_operations.py`
     STAYED_INSIDE        no connection to an outside server was blocked; findings need it too    `runs/real.py`
+    CALLS_WORKED         no log has an error that Rashomon may have caused; only findings need it    `systems/own_errors.py`
     RESPONSES_UNDERSTOOD the verdict does not depend on a response of a new form            `readings.py`
     TEST_SOUND           the run was complete, a fault took effect, and the client passed its check
 
@@ -46,7 +47,7 @@ CAUGHT_UP: Final = "the replicas caught up"
 WAITED_FOR_DATA: Final = "missing data was awaited"
 FIX_EXERCISED: Final = "the replay exercised the fix"
 STAYED_INSIDE: Final = "the project needed no outside server"
-CALLS_WORKED: Final = "no signal failed a call on a file"
+CALLS_WORKED: Final = "Rashomon failed no call on a file"
 RESPONSES_UNDERSTOOD: Final = "the responses were understood"
 TEST_SOUND: Final = "the test itself was sound"
 

@@ -25,6 +25,7 @@ from rashomon.faults.cluster import ClusterError, ReplicaState, WipeResult
 from rashomon.faults.program_clocks import ProgramClocks
 from rashomon.faults.services import NO_SERVICES, ServiceMap
 from rashomon.harness.clusters.hosts.script_process import ScriptProcess
+from rashomon.harness.systems.own_errors import OwnError
 from rashomon.harness.systems.place import Programs
 from rashomon.harness.systems.system import Place, System
 
@@ -48,6 +49,9 @@ class Host(ABC):
 
     services: ServiceMap = NO_SERVICES
     """The services of a Compose project. Valid after `open`."""
+
+    own_errors: Sequence[OwnError] = ()
+    """The errors that replicas can get only because they run on this host."""
 
     # Life cycle
 
@@ -175,10 +179,6 @@ class Host(ABC):
 
     def doubt_about_restart(self, replica: str) -> str | None:
         """Return why the host may have made the latest restart of a replica fail, or None."""
-        return None
-
-    def doubt_about_exit(self, replica: str) -> str | None:
-        """Return why the host, and not the system, may have caused the exit of a replica, or None."""
         return None
 
     def end_of_log(self, replica: str) -> str:

@@ -13,19 +13,20 @@ from rashomon.harness.clusters.start_lines.data_paths import ChangedPaths
 from rashomon.harness.clusters.start_lines.network import SharedLocalhost
 from rashomon.harness.clusters.start_lines.restart_lines import RestartLines
 from rashomon.harness.clusters.start_lines.views import STEPS
+from rashomon.harness.systems.own_errors import PRIVATE_FILE_ERRORS
 from rashomon.harness.systems.place import Place, Programs
 from rashomon.harness.systems.redact import redact
-from rashomon.harness.systems.start_lines.system import StartLinesSystem, limit_of_private_files
+from rashomon.harness.systems.start_lines.system import StartLinesSystem
 from rashomon.harness.systems.system import System
 from rashomon.harness.text import list_first
 
 _MAX_LISTED = 5
-_RECENT_CHARACTERS = 4096
-"""The end of a log in which an error may explain an exit."""
 
 
 class LineProcesses(Processes):
     """Runs start lines in the namespaces of `network`."""
+
+    own_errors = PRIVATE_FILE_ERRORS
 
     def __init__(self, children: Children, network: SharedLocalhost) -> None:
         super().__init__(children, network.enter)
@@ -53,9 +54,6 @@ class LineProcesses(Processes):
             return "its line may depend on the clean-up that restarts skip; if it does not, make that a line of its own"
         return super().doubt_about_restart(replica)
 
-    def doubt_about_exit(self, replica: str) -> str | None:
-        return limit_of_private_files(self.end_of_log(replica)[-_RECENT_CHARACTERS:])
-
     def notes(self) -> list[str]:
         views = self._network.views
         paths = ChangedPaths()
@@ -63,9 +61,6 @@ class LineProcesses(Processes):
             with suppress(OSError):  # a running replica has removed a directory
                 paths.add(views.cluster / replica, views.cluster / STEPS, views.hidden_paths())
         notes = [*super().notes(), *self._restart_lines.notes()]
-        for replica in self._network.replicas:
-            if limit := limit_of_private_files(self.end_of_log(replica)):
-                notes.append(f"the log of {replica} has an error that it may not get outside Rashomon: {limit}")
         if reused := sorted(name_in_project(path, views.project) for path in paths.modified):
             notes.append(
                 f"the replicas changed their copies of files that existed before the run: "

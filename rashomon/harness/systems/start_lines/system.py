@@ -12,6 +12,7 @@ from pathlib import Path
 from rashomon.harness.errors import BadInput
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.external import ExternalSystem
+from rashomon.harness.systems.own_errors import PRIVATE_FILE_ERRORS
 from rashomon.harness.systems.place import Place, Programs
 from rashomon.harness.systems.replica_kinds import ReplicaKind
 from rashomon.harness.systems.start_lines.env_file import read_env_file
@@ -19,12 +20,6 @@ from rashomon.harness.systems.start_lines.lines import StartLine, programs_of_li
 
 _NOT_FOUND = 127
 _USER_ERROR = re.compile(r"\b(run|running) (\w+ )?as root\b|\broot\W? (user|privileges|execution)\b|\bchown: ")
-_LIMITS_BY_ERROR = {
-    errno.EROFS: "that path cannot be made private to the run, so it is read-only: use a path in a subdirectory of the "
-    "project, of your home directory or of /tmp",
-    errno.EXDEV: "the private files allow no rename between top-level directories such as /tmp and /home, and without root "
-    "none of an existing directory with files: set TMPDIR in the line, or add the directory to `data_paths`",
-}
 
 
 class StartLinesSystem(ExternalSystem):
@@ -95,19 +90,11 @@ def hint_for_failed_line(project: Path, exit_code: int | None, output: str) -> s
     """Return advice to append to the error message for a line that has failed, or an empty string."""
     if exit_code == _NOT_FOUND:
         return f"; build or install the program first. The lines run in {project}"
-    if limit := limit_of_private_files(output):
-        return f"; {limit}"
+    for pattern, explanation in PRIVATE_FILE_ERRORS:
+        if pattern.search(output):
+            return f"; {explanation}"
     if re.search(os.strerror(errno.EADDRINUSE), output, re.IGNORECASE):
         return "; the lines share `localhost`, so give each replica its own ports"
     if os.geteuid() != 0 and _USER_ERROR.search(output):
         return "; the lines run as root of a user namespace, which has no other users: use `run` with `user` instead"
     return ""
-
-
-def limit_of_private_files(output: str) -> str | None:
-    """Return the limit of the private files that may have caused an error in a program's output, or None."""
-    for code, limit in _LIMITS_BY_ERROR.items():
-        text = os.strerror(code).removeprefix("Invalid ")  # Node.js and musl omit that word
-        if re.search(rf"{text}|\b{errno.errorcode[code]}\b", output, re.IGNORECASE):
-            return limit
-    return None

@@ -1,4 +1,4 @@
-"""A signal can fail an intercepted call on a file. The system is not blamed for the consequences."""
+"""Rashomon itself can fail a call on a file. The system is not blamed for the consequences."""
 
 from __future__ import annotations
 
@@ -9,17 +9,28 @@ from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.models.register import Register
 from rashomon.harness.checkers.run.conditions import CALLS_WORKED, condition_event
-from rashomon.harness.systems.interception import describe_interrupted_call
+from rashomon.harness.systems.own_errors import INTERRUPTED_CALL, PRIVATE_FILE_ERRORS, describe_own_error
 
 
 @pytest.mark.parametrize(
-    "line", ["InterruptedError: [Errno 4]", "rename: Interrupted system call", "interrupted system call", "code: EINTR"]
+    "line",
+    [
+        "InterruptedError: [Errno 4]",
+        "rename: Interrupted system call",
+        "interrupted system call",
+        "code: EINTR",
+        "rename: invalid cross-device link",
+        "Cross-device link",
+        "code: EXDEV",
+        "open: Read-only file system",
+    ],
 )
 def test_the_error_is_found_anywhere_in_a_log(tmp_path, line):
+    errors = [INTERRUPTED_CALL, *PRIVATE_FILE_ERRORS]
     (tmp_path / "n1.log").write_text("java.lang.InterruptedException\n")
-    assert describe_interrupted_call(tmp_path) is None
+    assert describe_own_error(tmp_path, errors) is None
     (tmp_path / "n2.log").write_text(f"started\n{line}\nserving\n")
-    assert describe_interrupted_call(tmp_path).startswith("n2 logged")
+    assert describe_own_error(tmp_path, errors).startswith("n2 logged")
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,46 @@
+"""The errors that a replica can get from Rashomon, but not on its owner's machine. A run whose logs have one has no findings."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+
+class OwnError(NamedTuple):
+    pattern: re.Pattern[str]
+    """Matches the ways in which runtimes print the error."""
+    explanation: str
+
+
+INTERRUPTED_CALL = OwnError(
+    re.compile(r"[Ii]nterrupted system call|\bEINTR\b|\bInterruptedError\b"),
+    "with crash points or disk faults, a signal can fail a call on a file. Turn off the program's timer signals, or install "
+    "their handlers with SA_RESTART",
+)
+"""A signal can fail an intercepted call until the call server has received it."""
+PRIVATE_FILE_ERRORS = (
+    OwnError(
+        re.compile(r"[Rr]ead-only file system|\bEROFS\b"),
+        "that path cannot be made private to the run, so it is read-only: use a path in a subdirectory of the project, of "
+        "your home directory or of /tmp",
+    ),
+    OwnError(
+        re.compile(r"[Cc]ross-device link|\bEXDEV\b"),
+        "the private files allow no rename between top-level directories such as /tmp and /home, and without root none of an "
+        "existing directory with files: set TMPDIR in the line, or add the directory to `data_paths`",
+    ),
+)
+"""The limits of the overlays that start lines use."""
+
+
+def describe_own_error(logs: Path, errors: Sequence[OwnError]) -> str | None:
+    """Return why a run can have no findings, if a log in the directory `logs` has one of the errors."""
+    for log in sorted(logs.glob("*.log")):
+        for pattern, explanation in errors:
+            with suppress(OSError), log.open(encoding="latin-1") as lines:
+                if match := next(filter(None, map(pattern.search, lines)), None):
+                    return f'{log.stem} logged "{match[0]}", which may have caused what went wrong: {explanation}'
+    return None
