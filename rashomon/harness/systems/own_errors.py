@@ -1,4 +1,4 @@
-"""The errors that a replica can get from Rashomon, but not on its owner's machine. A run whose logs have one has no findings."""
+"""The errors that a replica can get from Rashomon, but not on its owner's machine. A run that logs one has no findings."""
 
 from __future__ import annotations
 
