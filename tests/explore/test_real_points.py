@@ -146,14 +146,14 @@ def test_a_finding_whose_point_is_gone_is_repeated_with_the_new_points_of_its_fi
     search = search_of(describe(tmp_path))
     play(search, store(search, lambda case, points: POINTS[0] in points), 12)
     fixed = search_of(tmp_path / "mine.yaml")
-    earlier = EarlierFinding(finding=search.state.findings[0], number=0, known_points=POINTS)
+    earlier = EarlierFinding(finding=search.state.findings[0], number=0, known_points=search.state.reached_points)
     fixed.state.earlier_findings = [earlier]
     points = [*new_points, *POINTS[1:]]
     system = store(fixed, points=points)
 
     def seeing_all_points(case):
         outcome = system(case)
-        return replace(outcome, points=outcome.points + PointCoverage(seen=points))
+        return replace(outcome, points=outcome.points + PointCoverage(unselected=points))
 
     play(fixed, seeing_all_points, 1 + earlier.needed)
     assert earlier.is_pending == is_pending

@@ -200,7 +200,7 @@ def at_points(patterns, suspects, confirmed=()):
 
 
 def crashing_at(tried, seen=()):
-    return replace(VALID, points=PointCoverage.of(seen, crashes(*tried)))
+    return replace(VALID, points=PointCoverage.of([], crashes(*tried), unselected=seen))
 
 
 @pytest.mark.parametrize(

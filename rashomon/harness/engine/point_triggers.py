@@ -80,8 +80,9 @@ class PointStream(TriggeredStream):
                 points.release(points.replicas)
         except ClusterError as error:
             problem = str(error)
-        if self._order.seen:
-            self._history.append(PointCoverage.of(map(redact, self._order.seen), self._used).as_event())
+        if self._order.seen or self._other_points:
+            coverage = PointCoverage.of(map(redact, self._order.seen), self._used, map(redact, self._other_points))
+            self._history.append(coverage.as_event())
         if not self._injected:
             # Other faults often serve only to reach the point, so they do not make the run valid.
             self._history.append({**never_triggered(self._why_never(problem)), "is_essential": True})

@@ -18,12 +18,14 @@ class PointCoverage:
     seen: list[str] = field(default_factory=list)
     tried: list[str] = field(default_factory=list)
     tried_in_recovery: list[str] = field(default_factory=list)
+    unselected: list[str] = field(default_factory=list, kw_only=True)
+    """The points that replicas have passed, but that no trigger has selected. They are not among `seen`."""
 
     @classmethod
-    def of(cls, seen: Iterable[str], used: Sequence[HeldCall]) -> PointCoverage:
+    def of(cls, seen: Iterable[str], used: Sequence[HeldCall], unselected: Iterable[str] = ()) -> PointCoverage:
         tried = {held.point for held in used}
         in_recovery = {held.point for held in used if held.is_recovering}
-        return cls(sorted(tried.union(seen)), sorted(tried), sorted(in_recovery))
+        return cls(sorted(tried.union(seen)), sorted(tried), sorted(in_recovery), unselected=sorted(unselected))
 
     @classmethod
     def in_history(cls, history: Iterable[Event]) -> PointCoverage:
@@ -34,7 +36,13 @@ class PointCoverage:
             sorted({*self.seen, *other.seen}),
             sorted({*self.tried, *other.tried}),
             sorted({*self.tried_in_recovery, *other.tried_in_recovery}),
+            unselected=sorted({*self.unselected, *other.unselected}),
         )
+
+    @property
+    def reached(self) -> list[str]:
+        """All points that replicas have reached, whether they were selected or not."""
+        return sorted({*self.seen, *self.unselected})
 
     def __str__(self) -> str:
         share = f"{len(self.tried)} of the {len(self.seen)} points that were seen"
@@ -43,5 +51,5 @@ class PointCoverage:
         return f"{share}, {len(self.tried_in_recovery)} of them during a recovery" if self.tried_in_recovery else share
 
     def as_event(self) -> Event:
-        text = f"faults were injected at {self}"
+        text = f"faults were injected at {self}" if self.seen else "no replica reached a selected crash point"
         return {"type": "info", "process": HARNESS, "f": "note", "value": text, _FIELD: asdict(self)}

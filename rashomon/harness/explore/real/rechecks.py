@@ -56,7 +56,7 @@ class Rechecks:
             earlier.inconclusive_by_reason[reason] = earlier.inconclusive_by_reason.get(reason, 0) + 1
         else:
             earlier.valid += 1
-        seen = outcome.points.seen
+        seen = outcome.points.reached
         earlier.new_points = sorted(
             {new for point in _suspected_points(earlier.finding) for new in _replacements(earlier, point, seen)}
         )
@@ -92,7 +92,7 @@ def _why_points_were_missed(earlier: EarlierFinding, coverage: PointCoverage) ->
     finding = earlier.finding
     suspected = _suspected_points(finding)
     for point in suspected:
-        replacements = _replacements(earlier, point, coverage.seen).intersection(coverage.tried)
+        replacements = _replacements(earlier, point, coverage.reached).intersection(coverage.tried)
         if point not in coverage.tried and not files_of_point(point) <= _files_of(replacements):
             return f"no replica crashed at `{point}`, or at new points on the same files"
     if suspected and finding.points and not finding.confirmed_crashes:  # any crash of its run may be the cause

@@ -223,7 +223,7 @@ def _carry_over(
     saved: SearchState, current: SearchState, subjects: Sequence[Subject], directory: Path
 ) -> list[EarlierFinding]:
     """Return the findings of the previous search that still count, and that the campaign can repeat, the worst first."""
-    seen_points = sorted({point for progress in saved.point_runs.values() for point in progress.coverage.seen})
+    seen_points = sorted({*saved.reached_points}.union(*(run.coverage.seen for run in saved.point_runs.values())))
     counting = [
         EarlierFinding(finding=saved.findings[number], number=number, known_points=seen_points)
         for number in saved.worst_first()

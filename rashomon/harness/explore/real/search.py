@@ -178,6 +178,7 @@ class Search:
             return
         if trial.is_opening and learned.failover_seconds is None:
             learned.failover_seconds = outcome.failover_seconds
+        state.reached_points = sorted({*state.reached_points, *outcome.points.reached})
         names = ("verdict", "reason", "folder", "overhead_seconds", "coverage", "guarantees")
         outcome_fields = {name: getattr(outcome, name) for name in names}
         outcome_fields["anomalies"] = outcome.confirmed_anomalies

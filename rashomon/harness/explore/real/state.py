@@ -354,6 +354,8 @@ class SearchState(BaseModel):
     """The finished runs of `steps.py`, with keys as in `shapes_with_findings`."""
     point_runs: dict[str, PointProgress] = {}
     """The runs of `point_runs.py`, with keys as in `shapes_with_findings`."""
+    reached_points: list[str] = []
+    """The crash points that the replicas of any run have reached. Earlier versions did not store them."""
     flow_runs: list[str] = []
     """The runs of `races.py` that had a verdict, oldest first, with keys as in `shapes_with_findings`."""
     unfinished_recordings: dict[str, dict[str, PairProgress]] = {}
