@@ -164,6 +164,9 @@ class RunGuarantees:
     passed: dict[str, list[str]] = field(default_factory=dict)
     """For each guarantee, the kinds of fault that met all rules except those about the schedule and the client."""
 
+    obstacles: dict[str, dict[str, str]] = field(default_factory=dict)
+    """For each guarantee and other kind of fault, the name of the rule that keeps it out of `passed`."""
+
     def passed_kinds(self, guarantee: str) -> set[str]:
         """Return the kinds of fault under which the run is a conclusive repeat of a finding that it did not show."""
         tests = (test for test in self.tests if test.guarantee == guarantee)

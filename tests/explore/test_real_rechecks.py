@@ -287,8 +287,8 @@ def test_the_output_says_why_repeats_were_not_conclusive_and_what_to_do():
 def test_the_output_quotes_the_unmet_rule_and_only_the_most_frequent_reasons():
     earlier = earlier_loss(lost_under("network", "pause"))
     earlier.inconclusive_by_reason = {"rare": 1, "second": 3, "first": 4}
-    test = GuaranteeTest(guarantee=WRITES_KEPT, faults="network", reason=DECIDED.name)
-    repeat(earlier, *[replace(VALID, guarantees=RunGuarantees(names=[WRITES_KEPT], tests=[test]))] * 2)
+    guarantees = RunGuarantees(names=[WRITES_KEPT], obstacles={WRITES_KEPT: {"network": DECIDED.name}})
+    repeat(earlier, *[replace(VALID, guarantees=guarantees)] * 2)
     assert (
         'In 4 repeats, first. In 3 repeats, second. In 2 repeats, "writes are kept" was not shown to hold under network '
         f"and pause. {DECIDED.explain()} Run the same command"

@@ -18,6 +18,7 @@ from rashomon.harness.checkers.run.client_observations import (
 )
 from rashomon.harness.checkers.run.final_reads import STOPPED_WAITING
 from rashomon.harness.checkers.run.liveness import SILENT, observation
+from rashomon.harness.history.faults import EXITED
 from rashomon.harness.report.held_rules import RULES, explain_shortfall
 from rashomon.harness.runs import guarantees as guarantees_module
 from tests.support.staged_runs import ALL, DELETES, READS, RECOVERY, WRITES, Run, with_data
@@ -233,6 +234,15 @@ def test_data_on_a_failing_disk_is_tested_by_a_restart(faults, unmet):
     assert finished(run).unmet(WRITES, "disk") == unmet
 
 
+def test_a_replica_that_exits_at_a_disk_error_has_restarted():
+    run = outage(with_data(), "partition", **FOLLOWER)
+    run.inject("disk-full", **FOLLOWER)
+    run.add({**observation("note", "n2 exited"), EXITED: "n2"})
+    run.heal()
+    assert finished(run).unmet(WRITES, "disk") == ""
+    assert run.unmet(RECOVERY, "network") == "no later restart"
+
+
 # ---- what a power loss has reached
 
 
@@ -271,9 +281,8 @@ def test_untracked_files_are_named():
     assert explain_shortfall(run.guarantees(), READS, "power loss") == snapshot(
         "The power loss could not roll back the files with the data (n2/data, n3/data). Keep the data in the replica's directory, and turn off writable memory mappings."
     )
-    assert explain_shortfall(run.guarantees(), WRITES, "power loss") == snapshot(
-        "Some replica always stayed up, and could have restored the data. Let a search run longer, or add a `kill` with `target: all`."
-    )
+    assert run.unmet(WRITES, "power loss") == "all replicas down"  # which a repeat need not meet
+    assert "n2/data" in explain_shortfall(run.guarantees(), WRITES, "power loss")
     assert explain_shortfall(run.guarantees(), WRITES, "no fault") == ""
 
 

@@ -252,8 +252,8 @@ RULE_BY_NAME = {rule.name: rule for rule in RULES}
 
 
 def explain_shortfall(guarantees: RunGuarantees, guarantee: str, kind: str) -> str:
-    """Return why a run has not earned `held` for a cell, and what to change. Empty if it has stored no reason."""
-    cell = (guarantee, kind)
-    reasons = [(test.reason, test.detail) for test in guarantees.tests if (test.guarantee, test.faults) == cell]
-    reasons += [(test.reason, "") for test in guarantees.missed if (test.guarantee, test.faults) == cell]
-    return next((RULE_BY_NAME[name].explain(detail) for name, detail in reasons if name in RULE_BY_NAME), "")
+    """Return why a run is no conclusive repeat for a cell, and what to change. Empty if it has stored no reason."""
+    if (name := guarantees.obstacles.get(guarantee, {}).get(kind)) is None:
+        return ""
+    details = (test.detail for test in guarantees.tests if test.reason == name)
+    return RULE_BY_NAME[name].explain(next(details, ""))

@@ -58,7 +58,7 @@ class Exposure:
         self._missed_stale_reads = missed_stale_reads
         self._possible = [fault for fault in injections if fault.proof != "ineffective"]
         self._verified = [fault for fault in injections if fault.proof == "verified"]
-        self._restarts = list(filter(_restarts_replicas, self._possible))
+        self._restarts = list(filter(_restarted_by, self._possible))
         self._first_fault = min((fault.begun_at for fault in injections), default=math.inf)
         self._writes = _ChangeTimes(activity.writes)
         self._lasting_writes = _ChangeTimes(activity.lasting_writes)
@@ -135,7 +135,7 @@ class Exposure:
 
     def _is_followed_by_own_restart(self, fault: RecordedInjection) -> bool:
         later = (restart for restart in self._restarts if _end_of(restart) > fault.began)
-        return {target for restart in later for target in restart.targets}.issuperset(fault.targets)
+        return {target for restart in later for target in _restarted_by(restart)}.issuperset(fault.targets)
 
     @cached_property
     def _kinds_that_stop_writes(self) -> set[str]:
@@ -182,9 +182,9 @@ def _overlap(first: RecordedInjection, second: RecordedInjection) -> bool:
     return first.began < _end_of(second) and second.began < _end_of(first)
 
 
-def _restarts_replicas(fault: RecordedInjection) -> bool:
+def _restarted_by(fault: RecordedInjection) -> list[str]:
     is_down = recorded_fault_traits(fault.fault).target_state == "down"
-    return is_down or kind_of_injection(fault) in (RESTART, MEMBERSHIP)
+    return fault.targets if is_down or kind_of_injection(fault) in (RESTART, MEMBERSHIP) else fault.exited
 
 
 def _may_repair(restart: RecordedInjection, fault: RecordedInjection) -> bool:

@@ -105,8 +105,9 @@ class _Attempt(NamedTuple):
         return RULES.index(next(iter(self.unmet))) if self.unmet else len(RULES)
 
     @property
-    def is_conclusive_repeat(self) -> bool:
-        return all(rule.scope != "run" for rule in self.unmet)
+    def obstacle(self) -> str:
+        """The name of the first unmet rule that even the repeat of a finding has to meet, or an empty string."""
+        return next((rule.name for rule in self.unmet if rule.scope == "run"), "")
 
 
 class GuaranteeEvidence:
@@ -167,7 +168,10 @@ class GuaranteeEvidence:
         for fault, unmet_by_fault in self._faults_by_kind[kind]:
             unmet = {**unmet_by_run, **unmet_by_fault}
             attempts.append(_Attempt(fault, {rule: unmet[rule] for rule in applicable if rule in unmet}))
-        if any(attempt.is_conclusive_repeat for attempt in attempts):
+        obstacles = [attempt.obstacle for attempt in attempts]
+        if all(obstacles):
+            summary.obstacles.setdefault(guarantee, {})[kind] = obstacles[-1]
+        else:
             summary.passed.setdefault(guarantee, []).append(kind)
         fault, unmet = max(attempts, key=lambda attempt: attempt.progress)
         if observed is not None:
