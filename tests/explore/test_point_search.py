@@ -222,6 +222,7 @@ def test_the_summary_says_what_was_tried_or_why_nothing_was():
     search, _ = search_of(systems=2)
     assert search.describe_coverage(0) == ""
     record(search, ALONE, tried=[A], seen=[B.point])
+    record(search, ALONE, tried=[A])
     record(search, ALL, tried=[C])
     record(search, ALL, FAILED, system=1)
     assert search.describe_coverage(0) == snapshot("Crashed in store at 2 of the 3 points that were seen.")
@@ -305,6 +306,11 @@ def test_after_the_timer_each_set_of_suspects_gets_a_short_run_and_a_long_one():
     assert list(map(points_in, entries)) == finding.points.harmless == 2 * [[A.point], [B.point, C.point]]
     assert [entry["duration_seconds"] for entry in entries] == [9, 10, RUN_SECONDS, RUN_SECONDS]
     assert list(search.trials()) == []
+
+
+def test_the_short_run_is_longer_if_it_has_another_fault():
+    search, _ = isolating(entry=entry_of(kill_at(), KILL_ALL), has_survived_timer=True)
+    assert advance(search, VALID)["duration_seconds"] == 17
 
 
 def test_an_isolation_gives_up_after_ten_misses():

@@ -29,6 +29,7 @@ from tests.support.search_runs import (
     KILL_ONE,
     LOST_RESPONSE,
     PARTITION,
+    POWER_LOSS,
     capable_machine,  # noqa: F401
     damage,
     entry_of,
@@ -128,23 +129,25 @@ def test_a_violation_says_what_limits_its_meaning(outcome_after, fields, reason)
 
 
 @pytest.mark.parametrize(
-    ("entry", "injections", "took_effect"),
+    ("entry", "injections", "ineffective"),
     [
-        (entry_of(), [], True),
-        (entry_of(KILL_ONE), [injection("kill", "ineffective"), injection("kill")], True),
-        (entry_of(KILL_ONE), [], False),
-        (entry_of(KILL_ONE), [injection("kill", "ineffective")], False),
-        (entry_of(KILL_ONE), [injection("kill", "unverified")], False),
-        (entry_of(KILL_ONE, PARTITION), [injection("kill"), injection("kill")], False),
-        (entry_of(KILL_ONE, PARTITION), [injection("kill"), injection("partition")], True),
-        (entry_of(MIX), [injection("pause")], True),
-        (entry_of(MIX, PARTITION), [injection("partition")], False),
-        (WITH_STEPS, [injection("kill")], True),  # a request need not reach every step
-        (WITH_STEPS, [injection("kill", "ineffective")], False),
+        (entry_of(), [], []),
+        (entry_of(KILL_ONE), [injection("kill", "ineffective"), injection("kill")], []),
+        (entry_of(KILL_ONE), [], ["crash"]),
+        (entry_of(KILL_ONE), [injection("kill", "ineffective")], ["crash"]),
+        (entry_of(POWER_LOSS), [injection("kill", "unverified")], ["power loss"]),
+        (entry_of(KILL_ONE, PARTITION), [injection("kill"), injection("kill")], ["network"]),
+        (entry_of(KILL_ONE, PARTITION), [injection("kill"), injection("partition")], []),
+        (entry_of(MIX), [injection("pause")], []),
+        (entry_of(MIX, PARTITION), [injection("partition")], ["pause", "crash"]),
+        (entry_of(MIX, PARTITION), [], ["network", "pause", "crash"]),
+        (WITH_STEPS, [injection("kill")], []),  # a request need not reach every step
+        (WITH_STEPS, [injection("kill", "ineffective")], ["network", "crash"]),
     ],
 )
-def test_each_fault_needs_a_measured_effect(outcome_after, entry, injections, took_effect):
-    assert outcome_after(entry=entry, injections=injections).faults_took_effect is took_effect
+def test_each_fault_needs_a_measured_effect(outcome_after, entry, injections, ineffective):
+    outcome = outcome_after(entry=entry, injections=injections)
+    assert (outcome.ineffective_kinds, outcome.faults_took_effect) == (ineffective, not ineffective)
 
 
 @pytest.mark.parametrize("tried", [[], ["write log"]])
@@ -182,6 +185,10 @@ def test_slow_writes_before_the_first_fault_mean_overload(outcome_after, f, faul
     injections = [injection("kill", second=fault_second), injection("kill", second=20)]
     outcome = outcome_after(KILL_ONE, events=operation(f, 1, seconds=5), injections=injections)
     assert outcome.is_overloaded is is_overloaded
+
+
+def test_without_a_fault_slow_writes_are_no_overload(outcome_after):
+    assert not outcome_after(events=operation("write", 1, seconds=5)).is_overloaded
 
 
 @pytest.mark.parametrize(("anomalies", "acceptance"), [([], "accepted"), (["replica crashed"], "harmful")])
@@ -265,5 +272,6 @@ def test_what_load_can_cause_is_set_aside(outcome):
 def test_under_load_only_the_wrong_order_counts_and_no_guarantee_has_held():
     outcome = violation(damage("stale read"), damage("no progress"), order_anomalies=["stale read"])
     held = GuaranteeTest(guarantee="writes are kept", faults="crash", outcome="held")
-    discounted = discount_own_load(replace(outcome, guarantees=replace(outcome.guarantees, tests=[held])))
+    guarantees = replace(outcome.guarantees, tests=[held], passed={"writes are kept": ["crash"]})
+    discounted = discount_own_load(replace(outcome, guarantees=guarantees))
     assert discounted == replace(outcome, anomalies=["stale read"], set_aside="load")
