@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import ast
+import copy
 import json
 import os
 import re
@@ -15,20 +16,32 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from pathlib import Path
 from typing import NamedTuple
 
 ROOT = Path(__file__).resolve().parent.parent
 MIN_KILL_RATE = 0.9
 
+_CELL_TESTS = ["runs/test_guarantees.py", "runs/test_held_rules.py"]
 TESTS_BY_MODULE = {
     "checkers/run/conditions.py": ["checkers/test_conditions.py", "checkers/test_run_verdict.py"],
     "checkers/run/readings.py": ["checkers/test_readings.py"],
+    "checkers/run/reversals.py": ["checkers/test_reversals.py"],
     "outcome.py": ["test_tally.py"],
+    "runs/activity.py": _CELL_TESTS,
+    "runs/damage.py": _CELL_TESTS,
+    "runs/exposure.py": _CELL_TESTS,
+    "runs/guarantees.py": _CELL_TESTS,
+    "report/held_rules.py": [*_CELL_TESTS, "report/test_consistency_table.py"],
+    "report/consistency.py": ["report/test_consistency_table.py"],
     "explore/real/findings.py": ["explore/test_finding_rules.py"],
     "explore/real/outcomes.py": ["explore/test_run_outcomes.py"],
     "explore/real/point_search.py": ["explore/test_point_search.py"],
+    "explore/real/rechecks.py": ["explore/test_real_rechecks.py"],
+    "explore/real/state.py": ["explore/test_real_state.py"],
+    "call_server/files.py": ["clusters/test_changed_files.py"],
+    "call_server/points.py": ["clusters/test_point_watch.py"],
 }
 """Modules are below `rashomon/harness/`, and test files below `tests/`."""
 
@@ -39,7 +52,11 @@ _PYTEST_OPTIONS += ["-p", "no:cacheprovider", "-p", "no:unraisableexception"]
 _TIMEOUT_CONSTANT = 6  # mutmut waits 15 times as many seconds, so that a busy machine does not kill a mutant
 _KILLED = ("killed", "timeout")
 _NOT_COPIED = (".*", "results", "build", "dist", "site", "htmlcov", "*.egg-info")
-_ELEMENTS = "def _elements(*elements): return elements"
+_CONSTANT_AS_FUNCTION = """
+_elements = lambda *elements: elements
+def value_of_{name}(): return {value}
+current_{name} = lambda original={name}: value_of_{name}() if {name} is original else {name}  # a test may replace it
+"""
 
 
 class Score(NamedTuple):
@@ -57,45 +74,58 @@ class Score(NamedTuple):
 def expose_to_mutmut(source: str) -> str:
     """Return an equivalent module in which mutmut also mutates decorated functions, constants and tables."""
     module = ast.parse(source)
-    functions = [node for node in ast.walk(module) if isinstance(node, ast.FunctionDef)]
-    values_by_name = dict(_constants(module))
-    calls = _CallConstants(values_by_name)
-    for function in functions:
-        function.body = [calls.visit(statement) for statement in function.body]
-    definitions = ast.parse(_ELEMENTS).body
-    for name, value in reversed(values_by_name.items()):  # a constant can use only earlier constants
-        if name in calls.used:
-            expression = calls.visit(_CallElements().visit(ast.parse(ast.unparse(value))))
-            definitions += ast.parse(f"def value_of_{name}(): return {ast.unparse(expression)}").body
+    constants = list(filter(None, map(_as_constant, module.body)))
+    calls = _CallConstants({constant.name for constant in constants})
+    for function in [node for node in ast.walk(module) if isinstance(node, ast.FunctionDef)]:
+        function.body[1:] = [statement for statement in function.body[1:] if not _is_docstring(statement)]
+        function.body = list(map(calls.visit, function.body))
+    for constant in reversed(constants):  # a constant can use only earlier constants
+        if constant.name in calls.used:
+            value = calls.visit(_CallElements().visit(copy.deepcopy(constant.value)))
+            definitions = ast.parse(_CONSTANT_AS_FUNCTION.format(name=constant.name, value=ast.unparse(value)))
+            position = module.body.index(constant.statement) + 1
+            module.body[position:position] = definitions.body
     for scope in (module, *(node for node in module.body if isinstance(node, ast.ClassDef))):
         scope.body = [part for statement in scope.body for part in _without_decorators(statement)]
-    position = 1 + max(index for index, node in enumerate(module.body) if isinstance(node, ast.Import | ast.ImportFrom))
-    module.body[position:position] = definitions
     return ast.unparse(module)
 
 
-def _constants(module: ast.Module) -> Iterator[tuple[str, ast.expr]]:
-    """Yield the constants, except public strings. Tests import these, and would kill their mutants without effort."""
-    for statement in module.body:
-        match statement:
-            case ast.Assign([ast.Name(name)], value) | ast.AnnAssign(ast.Name(name), _, ast.expr() as value):
-                is_string = isinstance(value, ast.Constant) and isinstance(value.value, str)
-                if name.isupper() and (name.startswith("_") or not is_string):
-                    yield name, value
+def _is_docstring(statement: ast.stmt) -> bool:
+    """mutmut recognizes a docstring by its triple quotes, which `ast.unparse` does not give to that of an attribute."""
+    return isinstance(statement, ast.Expr) and isinstance(statement.value, ast.Constant)
+
+
+class _Constant(NamedTuple):
+    name: str
+    value: ast.expr
+    statement: ast.stmt
+
+
+def _as_constant(statement: ast.stmt) -> _Constant | None:
+    """Return the constant that a statement defines, unless it is a public string.
+
+    Tests import such strings, and would kill their mutants merely by comparing them with the unchanged constant.
+    """
+    match statement:
+        case ast.Assign([ast.Name(name)], value) | ast.AnnAssign(ast.Name(name), _, ast.expr() as value):
+            is_string = isinstance(value, ast.Constant) and isinstance(value.value, str)
+            if name.isupper() and (name.startswith("_") or not is_string):
+                return _Constant(name, value, statement)
+    return None
 
 
 class _CallConstants(ast.NodeTransformer):
-    """Replaces `LIMIT` with `value_of_LIMIT()`."""
+    """Replaces `LIMIT` with `current_LIMIT()`."""
 
-    def __init__(self, values_by_name: dict[str, ast.expr]) -> None:
-        self._values_by_name = values_by_name
+    def __init__(self, names: set[str]) -> None:
+        self._names = names
         self.used: set[str] = set()
 
     def visit_Name(self, node: ast.Name) -> ast.expr:
-        if node.id not in self._values_by_name:
+        if node.id not in self._names:
             return node
         self.used.add(node.id)
-        return ast.Call(ast.Name(f"value_of_{node.id}"), [], [])
+        return ast.Call(ast.Name(f"current_{node.id}"), [], [])
 
 
 class _CallElements(ast.NodeTransformer):
