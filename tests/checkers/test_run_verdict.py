@@ -9,6 +9,7 @@ from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.models.register import Register
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.run.conditions import (
+    CALLS_WORKED,
     CAUGHT_UP,
     DATA_SEEN_AGAIN,
     FIX_EXERCISED,
@@ -17,6 +18,7 @@ from rashomon.harness.checkers.run.conditions import (
     STAYED_INSIDE,
     TEST_SOUND,
     UNDECLARED_MODEL,
+    WAITED_FOR_DATA,
     WORKS_AGAIN,
     Circumstances,
     Conditions,
@@ -108,6 +110,25 @@ def test_the_stored_form_of_a_condition():
     assert condition_event(CAUGHT_UP, None) == {**stored, "value": CAUGHT_UP, "is_met": True}
     behind = {"value": "n2 stayed behind.", "anomaly": "replica behind", "of_key": "y", "operations": [{"f": "read"}]}
     assert condition_event(CAUGHT_UP, None, LOSS, BEHIND)["others"] == [{**stored, **behind, "is_met": False}]
+
+
+def test_the_conditions_keep_the_names_under_which_runs_have_stored_them():
+    recorded = [*RECOVERY, FIX_EXERCISED, STAYED_INSIDE, CALLS_WORKED]
+    derived = [OPERATIONS_WORKED, WAITED_FOR_DATA, RESPONSES_UNDERSTOOD, TEST_SOUND]
+    assert recorded == [
+        "the system works again",
+        "the data was seen again",
+        "the replicas caught up",
+        "the replay exercised the fix",
+        "the project needed no outside server",
+        "Rashomon failed no call on a file",
+    ]
+    assert derived == [
+        "the deciding operations worked",
+        "missing data was awaited",
+        "the responses were understood",
+        "the test itself was sound",
+    ]
 
 
 def test_only_the_harness_records_conditions():
