@@ -2,13 +2,13 @@
 
 Each module is mutated in a temporary copy of the project. mutmut skips decorated functions and everything outside of
 functions, so `expose_to_mutmut` first rewrites these parts into an equivalent form that mutmut does not skip.
+`mutation_plugin.py` applies the mutants of constants.
 """
 
 from __future__ import annotations
 
 import argparse
 import ast
-import copy
 import json
 import os
 import re
@@ -29,11 +29,11 @@ TESTS_BY_MODULE = {
     "checkers/run/readings.py": ["checkers/test_readings.py"],
     "checkers/run/reversals.py": ["checkers/test_reversals.py"],
     "outcome.py": ["test_tally.py"],
-    "runs/activity.py": _CELL_TESTS,
-    "runs/damage.py": _CELL_TESTS,
+    "runs/activity.py": [*_CELL_TESTS, "runs/test_activity.py"],
+    "runs/damage.py": ["runs/test_damage.py"],
     "runs/exposure.py": _CELL_TESTS,
-    "runs/guarantees.py": _CELL_TESTS,
-    "report/held_rules.py": [*_CELL_TESTS, "report/test_consistency_table.py"],
+    "runs/guarantees.py": [*_CELL_TESTS, "runs/test_hidden_violations.py"],
+    "report/held_rules.py": [*_CELL_TESTS, "report/test_rule_table.py"],
     "report/consistency.py": ["report/test_consistency_table.py"],
     "explore/real/findings.py": ["explore/test_finding_rules.py"],
     "explore/real/outcomes.py": ["explore/test_run_outcomes.py"],
@@ -47,15 +47,15 @@ TESTS_BY_MODULE = {
 
 _UNIT_TESTS = "not (slow or long or docker or lint)"
 # pytest starts once for each mutant, so it loads only the plugins that the project's configuration needs.
-_PYTEST_OPTIONS = ["-m", _UNIT_TESTS, "--tb=no", "-p", "timeout", "-p", "xdist"]
+_PYTEST_OPTIONS = ["-m", _UNIT_TESTS, "--tb=no", "-p", "timeout", "-p", "xdist", "-p", "scripts.mutation_plugin"]
 _PYTEST_OPTIONS += ["-p", "no:cacheprovider", "-p", "no:unraisableexception"]
 _TIMEOUT_CONSTANT = 6  # mutmut waits 15 times as many seconds, so that a busy machine does not kill a mutant
 _KILLED = ("killed", "timeout")
 _NOT_COPIED = (".*", "results", "build", "dist", "site", "htmlcov", "*.egg-info")
 _CONSTANT_AS_FUNCTION = """
 _elements = lambda *elements: elements
-def value_of_{name}(): return {value}
-current_{name} = lambda original={name}: value_of_{name}() if {name} is original else {name}  # a test may replace it
+def value_of_{name}(): return {expression}
+{name} = value_of_{name}()
 """
 
 
@@ -74,19 +74,11 @@ class Score(NamedTuple):
 def expose_to_mutmut(source: str) -> str:
     """Return an equivalent module in which mutmut also mutates decorated functions, constants and tables."""
     module = ast.parse(source)
-    constants = list(filter(None, map(_as_constant, module.body)))
-    calls = _CallConstants({constant.name for constant in constants})
-    for function in [node for node in ast.walk(module) if isinstance(node, ast.FunctionDef)]:
-        function.body[1:] = [statement for statement in function.body[1:] if not _is_docstring(statement)]
-        function.body = list(map(calls.visit, function.body))
-    for constant in reversed(constants):  # a constant can use only earlier constants
-        if constant.name in calls.used:
-            value = calls.visit(_CallElements().visit(copy.deepcopy(constant.value)))
-            definitions = ast.parse(_CONSTANT_AS_FUNCTION.format(name=constant.name, value=ast.unparse(value)))
-            position = module.body.index(constant.statement) + 1
-            module.body[position:position] = definitions.body
+    module.body = [part for statement in module.body for part in _with_constant_as_function(statement)]
     for scope in (module, *(node for node in module.body if isinstance(node, ast.ClassDef))):
         scope.body = [part for statement in scope.body for part in _without_decorators(statement)]
+    for function in [node for node in ast.walk(module) if isinstance(node, ast.FunctionDef)]:
+        function.body[1:] = [statement for statement in function.body[1:] if not _is_docstring(statement)]
     return ast.unparse(module)
 
 
@@ -95,37 +87,13 @@ def _is_docstring(statement: ast.stmt) -> bool:
     return isinstance(statement, ast.Expr) and isinstance(statement.value, ast.Constant)
 
 
-class _Constant(NamedTuple):
-    name: str
-    value: ast.expr
-    statement: ast.stmt
-
-
-def _as_constant(statement: ast.stmt) -> _Constant | None:
-    """Return the constant that a statement defines, unless it is a public string.
-
-    Tests import such strings, and would kill their mutants merely by comparing them with the unchanged constant.
-    """
+def _with_constant_as_function(statement: ast.stmt) -> list[ast.stmt]:
+    """Turn `LIMIT = 3` into a function `value_of_LIMIT`, followed by `LIMIT = value_of_LIMIT()`."""
     match statement:
-        case ast.Assign([ast.Name(name)], value) | ast.AnnAssign(ast.Name(name), _, ast.expr() as value):
-            is_string = isinstance(value, ast.Constant) and isinstance(value.value, str)
-            if name.isupper() and (name.startswith("_") or not is_string):
-                return _Constant(name, value, statement)
-    return None
-
-
-class _CallConstants(ast.NodeTransformer):
-    """Replaces `LIMIT` with `current_LIMIT()`."""
-
-    def __init__(self, names: set[str]) -> None:
-        self._names = names
-        self.used: set[str] = set()
-
-    def visit_Name(self, node: ast.Name) -> ast.expr:
-        if node.id not in self._names:
-            return node
-        self.used.add(node.id)
-        return ast.Call(ast.Name(f"current_{node.id}"), [], [])
+        case ast.Assign([ast.Name(name)], value) | ast.AnnAssign(ast.Name(name), _, value) if value and name.isupper():
+            expression = ast.unparse(_CallElements().visit(value))
+            return ast.parse(_CONSTANT_AS_FUNCTION.format(name=name, expression=expression)).body
+    return [statement]
 
 
 class _CallElements(ast.NodeTransformer):
@@ -179,7 +147,7 @@ def prepare(directory: Path, module: str) -> None:
     (directory / path).write_text(expose_to_mutmut((ROOT / path).read_text("utf-8")), "utf-8")
     settings = {
         "source_paths": ["rashomon"],
-        "pytest_add_cli_args": _PYTEST_OPTIONS,
+        "pytest_add_cli_args": [*_PYTEST_OPTIONS, f"--mutated-module={'.'.join(path.with_suffix('').parts)}"],
         "pytest_add_cli_args_test_selection": [f"tests/{file}" for file in TESTS_BY_MODULE[module]],
         "timeout_constant": _TIMEOUT_CONSTANT,
         "use_git_change_detection": False,
