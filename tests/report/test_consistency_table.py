@@ -138,6 +138,11 @@ def test_each_system_with_results_gets_a_table():
     assert TableBuilder("store", {"crash"}).build() is None
 
 
+def test_systems_share_no_results():
+    tables = tables_of_runs([("a", held(), "1"), ("b", damaged(), "2")])
+    assert [(table.system, table.rows[0].cells[0].text) for table in tables] == [("a", "held"), ("b", "lost write")]
+
+
 def explained_table():
     runs = [held(name, kind) for name in (WRITES, RECOVERY) for kind in ("no fault", "network")]
     runs += [missed("lasting delete", DELETES, kind) for kind in ("no fault", "network")]
