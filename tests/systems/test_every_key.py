@@ -52,7 +52,11 @@ STARTS: dict[str, dict[str, Any]] = {
     },
     "compose": {"compose": "services.yml", "replicas": ["api"], "outside_hosts": ["db.example.com"]},
     "addresses": {"addresses": ["db1"]},
-    "start": {"start": [{"run": "server", "ports": [80]}], "data_paths": ["data"]},
+    "start": {
+        "start": [{"run": "server", "ports": [80]}, {"run": "join", "files_of": "n1"}],
+        "data_paths": ["data"],
+        "env_file": "variables",
+    },
 }
 OPERATIONS = {"role": {"request": "GET /role", "result": ""}, "read": {"request": "GET /{key}", "result": ""}}
 CLIENTS: dict[str, dict[str, Any]] = {
@@ -194,6 +198,7 @@ class Descriptions:
             (directory / name).write_text(json.dumps({"services": services}))
         for name in ("cat.png", "cat.pngx"):
             (directory / name).touch()
+        (directory / "variables").write_text("SIZE=1\n")
 
     def load(self, data: dict[str, Any]) -> ExternalSystem | None:
         """Return the system, or None if the description is rejected. `warnings` then has its warnings."""
@@ -257,6 +262,10 @@ def observe(system: ExternalSystem) -> list[object]:
     if description.start:
         network = make_cluster("local", 1, system).network
         seen += [network._ports_by_replica, network._data_paths]
+        places = {"n1": Place("n1", "", 0, 0, Path("n"))}
+        seen += [
+            system.programs_of_step(index, places) for index, line in enumerate(description.start) if not line.ports
+        ]
     if description.starts_replicas:
         for replica in system.parts or ["n1"]:
             seen += [system.programs_at(Place(replica, "", 0, 0, Path("n"))), system.serves_clients(replica)]

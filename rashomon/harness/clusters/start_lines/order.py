@@ -154,8 +154,7 @@ class OrderedReplicas(ReplicaSet):
     def _run_step(self, index: int, may_repeat: bool) -> None:
         system = self._lines_system
         place = self.places[self.names[0]]
-        owner = system.description.start[index].files_of
-        programs = system.programs_of_line(index, self.places[owner].folder if owner else place.shared)
+        programs = system.programs_of_step(index, self.places)
         deadline = timing.monotonic() + self.ready_seconds
         while True:
             with closing(self.host.start_script("steps", place, programs)) as process:

@@ -67,6 +67,11 @@ class StartLinesSystem(ExternalSystem):
         """Return how to run a line. It gets no variable such as `$REPLICAS`, which its program might read."""
         return programs_of_line(self.description.start, index, self.project, changes, self._line_variables())
 
+    def programs_of_step(self, index: int, places: Mapping[str, Place]) -> Programs:
+        """Return how to run a step: with the files of the replica that it names, or else with those of all steps."""
+        owner = self.description.start[index].files_of
+        return self.programs_of_line(index, places[owner].folder if owner else places["n1"].shared)
+
     def programs_in_place_of(self, replica: str, script: str, changes: Path) -> Programs:
         """Return how to run a script with the settings of a replica's line."""
         index = replica_lines(self.description.start)[replica]
