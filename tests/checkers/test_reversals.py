@@ -52,6 +52,10 @@ def test_only_a_write_that_knew_the_old_value_and_was_served_is_lost(steps, lost
     assert [gap.write.value for gap in proved_gaps(run_of(steps))] == ([lost] if lost else [])
 
 
+def test_a_value_that_nobody_wrote_is_no_return_to_an_older_one():
+    assert [gap for gap in proved_gaps(run_of("n1 write 1, n1 write 2, n1 read 2", final=7)) if gap.served] == []
+
+
 def test_concurrent_operations_prove_no_knowledge():
     run = Run("staleness")
     run.send("write", "a", 1)

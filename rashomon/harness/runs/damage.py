@@ -45,9 +45,7 @@ class _ClassifiedFinding(NamedTuple):
 
 def violated_guarantees(spec: RunSpec, checks: Sequence[CheckResult]) -> set[str]:
     """Return the guarantees that any finding contradicts, even if it is only the effect of a loss."""
-    violated = set()
-    for item in _classify(spec, checks):
-        violated |= {item.guarantee, WRITES_KEPT} if item.is_on_lost_key else {item.guarantee}
+    violated = {item.guarantee for item in _classify(spec, checks)}
     if any(check.gone for check in checks):
         violated.add(WRITES_KEPT)
     if any(check.verdict == "violation" and not check.findings for check in checks):
