@@ -6,7 +6,7 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.checkers.run.missing_updates import find_missing_updates
+from rashomon.harness.checkers.run.missing_updates import find_missing_updates, without_conflicts
 from rashomon.harness.checkers.run.recovery_findings import missing_update_findings
 from tests.support.staged_runs import Run
 
@@ -96,3 +96,47 @@ n3 returned 1 at 21.000 s.
 No conflict explains that, because n2 had seen an earlier value before the write.
 After 5 s without faults, n3 still lacked writes to key a.\
 """)
+
+
+@pytest.mark.parametrize(
+    ("steps", "is_lost"),
+    [
+        ("write 1, write 2, read 2, kill", True),
+        ("kill, wait, write 1, write 2, read 2, kill", True),
+        ("write 1, write 2, read 2", False),  # such a store resolves its conflicts like that
+        ("write 1, write 2, read 2, no-effect", False),
+        ("write 1, write 2, read 2, kill, wait, other-key", False),
+        ("write 1, kill, write 2, read 2, kill", False),  # a replica that forwards may have turned to another node
+        ("write 1, write 2, kill, read 2, kill", False),
+        ("other 5, other 6, other 5, write 1, write 2, read 2, kill", False),  # it balances between several nodes
+        ("other 5, other 5, other 6, other 6, write 1, write 2, read 2, kill", True),
+        ("other 0, other 5, other 0, write 1, write 2, read 2, kill", True),  # the key may have been deleted
+        ("write 1, write 2, read 2, other 5, other 6, kill, other 5", True),
+    ],
+)
+def test_a_reversal_is_a_loss_only_if_forwarding_cannot_explain_it(steps, is_lost):
+    run = Run("staleness")
+    final = {"a": 1}
+    for action, *numbers in map(str.split, steps.split(", ")):
+        number = int(numbers[0]) if numbers else 0
+        if action == "write":
+            run.send("write", "a", number)
+        elif action == "read":
+            run.read("a", number)
+        elif action == "other":
+            event = {"process": 999, "f": "read", "key": "b", "value": None, "replica": "n2"}
+            run.add({**event, "type": "invoke"})
+            run.add({**event, "type": "ok", "result": number or None})
+        elif action == "other-key":
+            run.send("write", "c", 1)
+            run.send("write", "c", 2)
+            run.read("c", 2)
+            final["c"] = 1
+        elif action == "wait":
+            run.wait()
+        else:
+            run.inject("kill", effective=action == "kill")
+            run.heal()
+    run.finish(final)
+    gaps = without_conflicts(find_missing_updates(run.events, MODELS["register"]()), lambda: run.events)
+    assert [gap.write.value for gap in gaps] == ([2] if is_lost else [])

@@ -75,6 +75,7 @@ def lose_power(directory: Path, write: str) -> RecordedInjection:
         ("sql('wal', value)", "db-wal"),
         ("sql('wal', secret)", "db-wal"),
         ("sql('delete', str(value))", "db"),
+        ("append('journal', record, sync=True); [append(elsewhere + '/a', b'[200]\\n') for _ in 'rw']", "journal"),
         ("append('journal', record, sync=True); append(elsewhere + '/log', b'INFO stored ' + record)", "journal"),
         (
             "append('journal', record, sync=True); append(elsewhere + '/a', record); os.unlink(elsewhere + '/a')",

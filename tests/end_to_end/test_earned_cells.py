@@ -21,7 +21,7 @@ from tests.support.wired import require_networks, require_strace
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 
-STORES = int(os.environ.get("RASHOMON_FLAWED_STORES", "6"))
+STORES = int(os.environ.get("RASHOMON_FLAWED_STORES", "4"))
 BUDGET = {"duration_seconds": 8, "clients": {"concurrency": 6, "rate_per_second": 100}}
 
 
@@ -45,6 +45,7 @@ def assert_all_held(cells, reads="held"):
 
 
 @pytest.mark.parametrize("seed", range(STORES))
+@pytest.mark.every_commit
 def test_a_broken_guarantee_is_never_held(tmp_path, seed):
     design, flaw = generate(seed)
     print(f"seed {seed}: {design}")

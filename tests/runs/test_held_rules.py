@@ -98,6 +98,16 @@ def test_only_verified_kills_count_as_down(second):
     assert finished(run).unmet(WRITES, "crash") == "all replicas down"
 
 
+def test_writes_after_the_total_outage_are_not_tested_by_it():
+    run = Run()
+    run.inject("kill", ["n1", "n2"])
+    run.inject("kill", ["n3"])
+    run.heal()
+    run.send("write", "a", 1)
+    run.heal()
+    assert finished(run).unmet(WRITES, "crash") == "lasting write"
+
+
 def test_replicas_that_were_down_one_after_the_other_could_restore_each_other():
     run = with_data()
     run.inject("kill", ["n1"])
@@ -144,6 +154,20 @@ def test_another_fault_may_be_what_stops_the_writes():
     run.heal()
     run.heal()
     assert finished(run).unmet(RECOVERY, "pause") == "missed writes"
+
+
+@pytest.mark.parametrize("writes", [True, False])
+@pytest.mark.parametrize(
+    ("fault", "links", "unmet"),
+    [
+        ("partition", ["n1->n2", "client->n2"], ""),
+        ("partition", ["client->n2", "n2->client"], "missed writes"),
+        ("latency", ["n1->n2"], "missed writes"),
+    ],
+)
+def test_only_a_cut_between_servers_leaves_writes_to_catch_up_on(fault, links, unmet, writes):
+    run = outage(with_data(), fault, writes, steps=2, links=links, **FOLLOWER)
+    assert finished(run).unmet(RECOVERY, "network") == unmet
 
 
 def test_a_single_replica_has_nothing_to_catch_up_on():
@@ -198,14 +222,24 @@ def test_only_the_last_of_two_kills_can_earn_the_recovery():
     assert finished(outage(run, **FOLLOWER)).unmet(RECOVERY, "crash") == ""
 
 
-@pytest.mark.parametrize(("fault", "kind", "unmet"), [("kill", "crash", ""), ("pause", "pause", "no later restart")])
-def test_overlapping_kills_are_one_outage(fault, kind, unmet):
+@pytest.mark.parametrize(
+    ("fault", "kind", "together", "unmet"),
+    [
+        ("kill", "crash", True, ""),
+        ("kill", "crash", False, "no later restart"),
+        ("pause", "pause", True, "no later restart"),
+    ],
+)
+def test_kills_that_are_healed_together_are_one_outage(fault, kind, together, unmet):
     run = with_data()
     run.inject(fault, **FOLLOWER)
     run.send("write", "b", 2)
     run.inject("kill", **LEADER)
-    run.heal()
-    run.heal()
+    if together:
+        run.heal(count=2)
+    else:
+        run.heal()
+        run.heal()
     assert finished(run).unmet(RECOVERY, kind) == unmet
 
 
@@ -367,6 +401,14 @@ def test_with_eventual_consistency_the_loss_of_an_overwrite_must_be_provable(tmp
             run.send(f, "b", value, replica=replica)
     finished(outage(run, writes=False))
     assert run.unmet(WRITES, "crash") == unmet
+
+
+def test_a_return_to_an_older_value_that_is_no_finding_still_earns_nothing(tmp_path):
+    run = with_data("staleness", **described(tmp_path, consistency="eventual"))
+    run.send("write", "a", 2)
+    run.read("a", 2)
+    outage(run, writes=False).finish({"a": 1})
+    assert run.unmet(WRITES, "crash") == "no doubtful return"
 
 
 def test_other_systems_with_stale_reads_need_no_overwrite():

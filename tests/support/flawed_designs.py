@@ -33,7 +33,9 @@ FLAWS = [
     Flaw("never syncs", WRITES, "power loss", ("leader",), ("nothing",), ("leader",)),
     Flaw("reads its copy", READS, "network", ("follower",), ("peers",), ("leader",)),
     Flaw("forgets writes", WRITES, "crash", ("all",), ("peers", "restart")),
-    Flaw("drops writes", WRITES, "pause", ("leader",), ("nothing",)),
+    Flaw("drops writes", WRITES, "network", ("follower",), ("nothing",)),
+    Flaw("forgets after a pause", WRITES, "pause", ("leader",), ("restart",), ("leader",)),
+    Flaw("reads its copy", READS, "network", ("all",), ("nothing",), ("leader",)),
 ]
 
 

@@ -96,7 +96,8 @@ class Replica:
         self.lock = threading.RLock()
         self.entries = {}
         self.backlog_by_follower = {follower: set() for follower in followers if self.is_leader}
-        self.was_paused = False
+        self.is_stalled = False
+        self.forgotten = set()
         directory = Path(f"/tmp/flawed-store-{name}" if design.storage == "elsewhere" else "data")
         directory.mkdir(exist_ok=True)
         self.storage = {"mapped": MappedFile, "sqlite": Database}.get(design.storage, PlainFile)(directory)
@@ -127,6 +128,7 @@ class Replica:
                 if version > self.entries.get(key, (0, None))[0]:
                     self.storage.append((key, version, value), syncs)
                     self.entries[key] = version, value
+                    self.forgotten.discard(key)
                     for backlog in self.backlog_by_follower.values():
                         backlog.add(key)
 
@@ -138,7 +140,7 @@ class Replica:
             with self.lock:
                 records = [(key, *self.entries[key]) for key in backlog]
                 backlog.clear()
-            status = request(follower, "POST", "/records", records)[0] if records and not self.was_paused else None
+            status = request(follower, "POST", "/records", records)[0] if records and not self.is_stalled else None
             if was_reached and status == UNREACHABLE and self.has("gives up"):
                 return
             is_skipped = was_reached and status == DOWN and self.has("skips dead followers")
@@ -148,10 +150,13 @@ class Replica:
                     backlog.update(key for key, _, _ in records)
 
     def watch_for_pauses(self):
-        while self.has("stalls after a pause") and self.is_victim and not self.was_paused:
+        while self.is_victim:
             before = time.monotonic()
             time.sleep(0.05)
-            self.was_paused = time.monotonic() - before > 1.5
+            if time.monotonic() - before > 1.5:
+                self.is_stalled = self.has("stalls after a pause")
+                with self.lock:
+                    self.forgotten = set(self.entries) if self.has("forgets after a pause") else set()
 
     def handle(self, method, path, body):
         if path == "/role":
@@ -160,7 +165,7 @@ class Replica:
             with self.lock:
                 return 200, [(key, *entry) for key, entry in self.entries.items()]
         if path == "/records":
-            self.apply([] if self.was_paused else body)
+            self.apply([] if self.is_stalled else body)
             return 200, None
         key = path.removeprefix("/kv/")
         if not self.is_leader and (method != "GET" or self.design.reads == "leader"):
@@ -169,7 +174,7 @@ class Replica:
                 return status, response
         with self.lock:
             if method == "GET":
-                value = self.entries.get(key, (0, None))[1]
+                value = None if key in self.forgotten else self.entries.get(key, (0, None))[1]
                 return (404 if value is None else 200), value
             if self.is_leader:
                 self.apply([(key, time.time_ns(), body if method == "PUT" else None)])

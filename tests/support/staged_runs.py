@@ -55,11 +55,13 @@ class Run:
         evidence = {"evidence": {"effective": effective}, "targets": list(targets), **fields}
         self.add({**event, **evidence, "type": "ok" if effective else "info", "f": "inject"})
 
-    def heal(self, effective=True):
-        """Heal the oldest active fault."""
-        event = self._active.pop(0)
-        self.add({**event, "type": "invoke", "f": "heal"})
-        self.add({**event, "type": "ok", "f": "heal", "evidence": {"effective": effective}})
+    def heal(self, effective=True, count=1):
+        """Heal the oldest active faults together."""
+        events = [self._active.pop(0) for _ in range(count)]
+        for event in events:
+            self.add({**event, "type": "invoke", "f": "heal"})
+        for event in events:
+            self.add({**event, "type": "ok", "f": "heal", "evidence": {"effective": effective}})
         self.wait()
 
     def finish(self, values, *events, caught_up=None):

@@ -111,7 +111,7 @@ ALL_DOWN = HeldRule(
     guarantees=_KEPT,
     kinds=(CRASH, POWER_LOSS),
     scope="schedule",
-    requirement="All replicas, or all containers of another service, were down at the same time.",
+    requirement="All replicas, or all containers of another service, were down at the same time, after these changes.",
     problem="Some replica always stayed up, and could have restored the data",
     advice="Let a search run longer, or add a `kill` with `target: all`",
 )
@@ -138,8 +138,9 @@ MISSED_WRITES = HeldRule(
     guarantees=(REPLICAS_RECOVER,),
     kinds=(NETWORK, PAUSE, CRASH, POWER_LOSS),
     scope="schedule",
-    requirement="The other replicas took a lasting write during the fault, unless the system needs all replicas.",
-    problem="No replica had to catch up, because no lasting write succeeded during such a fault",
+    requirement="A replica was cut off, paused or down while the others took a lasting write, unless the system needs "
+    "all replicas.",
+    problem="No replica had to catch up, because none was cut off, paused or down while the others took writes",
     advice=_HIT_A_FOLLOWER,
 )
 TRACKED_FILES = HeldRule(
@@ -222,6 +223,14 @@ NOT_HIDDEN = HeldRule(
     problem="A finding of the same run could have hidden a violation",
     advice="Fix the findings first",
 )
+NO_DOUBTFUL_RETURN = HeldRule(
+    name="no doubtful return",
+    guarantees=(WRITES_KEPT,),
+    state="unknown",
+    requirement="With `consistency: eventual`, no key has returned to a value that its writer had replaced.",
+    problem="A key returned to an older value, which is a conflict if replicas forward requests, and otherwise a lost write",
+    advice="Send the requests to replicas that use their own copy",
+)
 
 RULES = (
     EFFECTIVE_FAULT,
@@ -246,6 +255,7 @@ RULES = (
     DECLARED_MODEL,
     DECIDED,
     NOT_HIDDEN,
+    NO_DOUBTFUL_RETURN,
 )
 """All rules in the order of their evaluation. Of several runs, a cell describes the one that has come furthest."""
 RULE_BY_NAME = {rule.name: rule for rule in RULES}

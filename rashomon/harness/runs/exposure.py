@@ -10,6 +10,7 @@ from bisect import bisect_left
 from collections.abc import Sequence
 from functools import cached_property
 
+from rashomon.faults.cluster import CLIENT
 from rashomon.harness.checkers.guarantees import DELETES_KEPT, REPLICAS_RECOVER, WRITES_KEPT
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection
@@ -69,12 +70,14 @@ class Exposure:
         """Return the rules that a fault does not meet, each with its facts. The caller selects those that apply to a cell."""
         activity = self._activity
         end = self._end(fault)
+        outage_end = None if fault is None else self._end_of_total_outage(fault)
+        exposed_until = end if outage_end is None else outage_end
         allows_conflicts = self._system.consistency == EVENTUAL and activity.has_overwrites
         is_met = {
             rules.EARLIER_WRITE: self._writes.before(end) > 0,
-            rules.LASTING_WRITE: self._lasting_writes.before(end) > 0,
-            rules.LASTING_DELETE: self._lasting_deletes.before(end) > 0,
-            rules.LASTING_OVERWRITE: self._lasting_overwrites.before(end) > 0 or not allows_conflicts,
+            rules.LASTING_WRITE: self._lasting_writes.before(exposed_until) > 0,
+            rules.LASTING_DELETE: self._lasting_deletes.before(exposed_until) > 0,
+            rules.LASTING_OVERWRITE: self._lasting_overwrites.before(exposed_until) > 0 or not allows_conflicts,
         }
         if fault is None:
             is_met[rules.LATER_READ] = activity.first_read < end
@@ -86,9 +89,9 @@ class Exposure:
             rules.LATER_READ: fault.began < activity.last_read,
             rules.WRITE_DURING_FAULT: needs_all or self._writes.during(fault) > 0,
             rules.CUT_OFF_READ: not self._missed_stale_reads,
-            rules.ALL_DOWN: self._stops_all(fault),
+            rules.ALL_DOWN: outage_end is not None,
             rules.RESTART_FROM_DISK: self._is_followed_by_own_restart(fault),
-            rules.MISSED_WRITES: needs_all or self._lasting_writes.during(fault) > 0,
+            rules.MISSED_WRITES: needs_all or (_separates_servers(fault) and self._lasting_writes.during(fault) > 0),
             rules.NO_LATER_RESTART: not any(_may_repair(restart, fault) for restart in self._restarts),
             rules.HEALED: fault.healing not in ("failed", "ineffective"),
         }
@@ -116,17 +119,17 @@ class Exposure:
     def _end(self, fault: RecordedInjection | None) -> float:
         return self._first_fault if fault is None else _end_of(fault)
 
-    def _stops_all(self, fault: RecordedInjection) -> bool:
-        """Return whether all replicas, or all containers of another service, were down at some time during a fault."""
+    def _end_of_total_outage(self, fault: RecordedInjection) -> float | None:
+        """Return the last time during a fault at which all replicas, or all containers of another service, were down."""
         kinds = {POWER_LOSS} if fault.is_power_loss else {CRASH, POWER_LOSS}
         if kind_of_injection(fault) not in kinds:
-            return False
+            return None
         kills = [other for other in self._verified if kind_of_injection(other) in kinds and _overlap(other, fault)]
-        for time in (max(kill.began, fault.began) for kill in kills):
-            down = {target for kill in kills if kill.began <= time < _end_of(kill) for target in kill.targets}
+        for time in sorted((min(_end_of(kill), _end_of(fault)) for kill in kills), reverse=True):
+            down = {target for kill in kills if kill.began < time <= _end_of(kill) for target in kill.targets}
             if any(down.issuperset(group) for group in self._groups):
-                return True
-        return False
+                return time
+        return None
 
     @cached_property
     def _groups(self) -> list[Sequence[str]]:
@@ -155,6 +158,8 @@ class Exposure:
         return {kind for kind, blocking in blocking_by_kind.items() if blocking.issuperset(members)}
 
     def _is_long_single_outage(self, fault: RecordedInjection) -> bool:
+        if not _separates_servers(fault):
+            return False
         is_long = fault.healing_at is not None and fault.healing_at - fault.began >= LONG_OUTAGE_SECONDS * 1e9
         is_alone = not any(_overlap(other, fault) for other in self._possible if other is not fault)
         return is_long and is_alone and len(fault.targets) == 1 and not self._writes.during(fault)
@@ -182,13 +187,20 @@ def _overlap(first: RecordedInjection, second: RecordedInjection) -> bool:
     return first.began < _end_of(second) and second.began < _end_of(first)
 
 
+def _separates_servers(fault: RecordedInjection) -> bool:
+    """Return whether a fault keeps writes from a server. Latency does not, and neither does a cut of the clients' links."""
+    has_only_clients = bool(fault.links) and all(CLIENT in link.split("->") for link in fault.links)
+    return recorded_fault_traits(fault.fault).outage_phrase is not None and not has_only_clients
+
+
 def _restarted_by(fault: RecordedInjection) -> list[str]:
     is_down = recorded_fault_traits(fault.fault).target_state == "down"
     return fault.targets if is_down or kind_of_injection(fault) in (RESTART, MEMBERSHIP) else fault.exited
 
 
 def _may_repair(restart: RecordedInjection, fault: RecordedInjection) -> bool:
-    """Return whether a restart ended after a fault. Overlapping faults of one kind are a single outage."""
-    if restart is fault or (kind_of_injection(restart) == kind_of_injection(fault) and _overlap(restart, fault)):
+    """Return whether a restart ended after a fault. Faults of one kind that are healed together are a single outage."""
+    is_same_kind = kind_of_injection(restart) == kind_of_injection(fault)
+    if is_same_kind and _end_of(restart) <= (fault.ended or math.inf):
         return False
     return (restart.ended or math.inf) >= _end_of(fault)

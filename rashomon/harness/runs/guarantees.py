@@ -68,6 +68,7 @@ from rashomon.harness.runs.damage import find_damage, violated_guarantees
 from rashomon.harness.runs.exposure import Exposure
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.system import EVENTUAL
 from rashomon.harness.text import join_names, shorten
 from rashomon.harness.workloads import WORKLOADS
 
@@ -223,6 +224,8 @@ class GuaranteeEvidence:
             unmet[rules.COMPARED_REPLICAS] = ""
         if self._model is not None and not has_declarations(self._model):
             unmet[rules.DECLARED_MODEL] = ""
+        if self._system.consistency == EVENTUAL and any(gap.served for gap in self._gaps or ()):
+            unmet[rules.NO_DOUBTFUL_RETURN] = ""
         undecided = sorted((check for check in checks if not _is_decided(check)), key=causes_first)
         if not is_sound:
             unmet[rules.DECIDED] = "the run was interrupted, or the client failed its check"

@@ -147,7 +147,7 @@ class RealRun:
                 until_ns = time.monotonic_ns()
                 self._record_outside_uses(cluster, history)
                 self._save_logs(cluster, history)
-                self._record_own_errors(cluster, history)
+                self._record_own_errors(cluster, system, history)
                 self._explain_stall(cluster, history)
                 if checks_invariants:
                     self._check_recorded_actions(history, until_ns)
@@ -263,9 +263,9 @@ class RealRun:
 
         return show
 
-    def _record_own_errors(self, cluster: RealCluster, history: HistoryWriter) -> None:
+    def _record_own_errors(self, cluster: RealCluster, system: System, history: HistoryWriter) -> None:
         errors = list(cluster.host.own_errors)
-        if cluster.system.expects_disk_faults:
+        if system.expects_disk_faults:
             errors.append(INTERRUPTED_CALL)
         if problem := describe_own_error(self.directory / "logs", errors):
             history.append(condition_event(CALLS_WORKED, problem))

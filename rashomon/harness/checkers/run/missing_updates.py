@@ -6,7 +6,7 @@ Unlike the rules for lost writes, these rules hold at every consistency level, a
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
 from rashomon.harness.checkers.causal_durability import find_missing_writes as find_missing_causal_writes
@@ -15,7 +15,7 @@ from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.traits import load_part, traits_of
 from rashomon.harness.checkers.run.final_reads import final_reads_begin
 from rashomon.harness.checkers.run.lost_operations import FinishedKey, LossRule
-from rashomon.harness.checkers.run.reversals import find_reversal
+from rashomon.harness.checkers.run.reversals import ForwardingDoubt, find_reversal
 from rashomon.harness.checkers.written_values import NO_VALUE, written_value
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.functions import DELETE, READS
@@ -33,7 +33,7 @@ class ReplicaGap(NamedTuple):
     earlier: Sequence[HistoryOperation] = ()
     """The operations which show that the value in `read` is older than `write`, if the finding depends on them."""
     served: HistoryOperation | None = None
-    """A read in which the replica had returned the value of `write`, if no conflict explains its return to the older value."""
+    """A read in which the replica had returned the value of `write`, before it returned to a superseded value."""
 
     @property
     def is_resurrection(self) -> bool:
@@ -50,6 +50,17 @@ def find_missing_updates(history: Sequence[Event], model: Model) -> list[Replica
     """Return the missing writes. The list is empty if the model has no rule."""
     rule = traits_of(model).missing_updates_rule
     return [] if rule is None else list(load_part(rule)(history, model))
+
+
+def without_conflicts(gaps: Sequence[ReplicaGap], history: Callable[[], Sequence[Event]]) -> list[ReplicaGap]:
+    """Return the gaps that no conflict explains, under `consistency: eventual`. `history` returns the whole history."""
+    proved = [gap for gap in gaps if gap.served is None and not gap.may_be_conflict]
+    if not (reversals := [gap for gap in gaps if gap.served is not None]):
+        return proved
+    doubt = ForwardingDoubt(history())
+    if any(doubt.is_spontaneous(gap.earlier[0]) for gap in reversals):
+        return proved
+    return [*proved, *(gap for gap in reversals if gap.served and not doubt.explains(gap.earlier[0], gap.served))]
 
 
 def in_transactions(history: Sequence[Event], model: Model) -> Iterator[ReplicaGap]:

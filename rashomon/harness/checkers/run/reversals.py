@@ -2,18 +2,27 @@
 
 A conflict lets an older write win only against a write that was made without knowledge of it. A write *supersedes* a value
 if its replica had acknowledged or returned that value before the write began, or a value that supersedes it.
+
+That assumes that the replica uses its own copy. One that forwards requests may have sent them to different nodes, so
+`ForwardingDoubt` decides whether a reversal proves a loss.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Hashable, Sequence
 from typing import NamedTuple
 
 from rashomon.harness.checkers.run.lost_operations import FinishedKey
 from rashomon.harness.checkers.written_values import NO_VALUE, ambiguous_keys, written_value
+from rashomon.harness.history.events import Event
+from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.functions import READS
 from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical
+
+_SETTLING_NS = 2_000_000_000
+"""How long after a healing a replica may still change the node to which it forwards."""
 
 
 class Reversal(NamedTuple):
@@ -44,6 +53,42 @@ def find_reversal(history: FinishedKey) -> Reversal | None:
             write, evidence = successors[_value_of(read)]
             return Reversal(write, (source, evidence), read, final_by_replica[read.replica])
     return None
+
+
+class ForwardingDoubt:
+    """Decides from a run's whole history whether a replica that forwards requests could explain a reversal."""
+
+    def __init__(self, history: Sequence[Event]) -> None:
+        self._faults = [fault for fault in find_injections(history) if fault.proof != "ineffective"]
+        self._has_alternated = self._has_alternating_reads(history)
+
+    def explains(self, first_write: HistoryOperation, served: HistoryOperation) -> bool:
+        """Return whether the operations from the old write to the read of the new one may have reached different nodes."""
+        return self._has_alternated or self._is_disturbed(first_write.call_ns, served.return_ns or served.call_ns)
+
+    def is_spontaneous(self, first_write: HistoryOperation) -> bool:
+        """Return whether no fault can have caused a reversal. The store then resolves its ordinary conflicts like that."""
+        return not self._is_disturbed(first_write.call_ns, math.inf)
+
+    def _is_disturbed(self, first_ns: float, last_ns: float) -> bool:
+        return any(
+            fault.begun_at <= last_ns and first_ns <= (fault.ended or math.inf) + _SETTLING_NS for fault in self._faults
+        )
+
+    def _has_alternating_reads(self, history: Sequence[Event]) -> bool:
+        """Return whether a client read a value again after another one, on the same replica and without any fault."""
+        reads_by_reader: dict[Hashable, dict[Hashable, int]] = {}
+        for event in history:
+            if event.get("type") != "ok" or event.get("f") not in READS:
+                continue
+            time_by_value = reads_by_reader.setdefault((event["process"], event.get("replica"), event["key"]), {})
+            value = canonical(event.get("result"))
+            is_repeated = value in time_by_value and next(reversed(time_by_value)) != value
+            if is_repeated and value is not None and not self._is_disturbed(time_by_value[value], event["time"]):
+                return True
+            time_by_value.pop(value, None)
+            time_by_value[value] = event["time"]
+        return False
 
 
 def _successors_of(

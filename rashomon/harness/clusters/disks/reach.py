@@ -62,6 +62,8 @@ def _untracked_files(files: Sequence[SurveyedFile], stored: Collection[str]) -> 
 def _has_no_data(file: SurveyedFile, stored: Collection[str]) -> bool:
     if file.kind == "messages":
         return sum(tracer in stored for tracer in file.held) >= _MIN_QUOTED_SHARE * len(file.held)
+    if file.kind in ("text", "timestamps") and stored and not (file.held or file.is_synced or file.has_unseen_changes):
+        return file.writes > len(stored)  # a log of all requests, unlike a list of deleted keys
     return file.kind == "scratch" and len(file.held) <= 1
 
 

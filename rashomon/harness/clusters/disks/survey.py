@@ -34,6 +34,8 @@ _CONTROL_BYTE = re.compile(rb"[\x00-\x08\x0e-\x1a]")
 _MESSAGE = re.compile(
     rb"\b[A-Za-z]{3,} [a-z]{3,}(?: |$)|\b(?i:debug|info|notice|warn|warning|error)\b|\b(?:GET|PUT|POST|DELETE) /"
 )
+_LOGGED_READ = re.compile(rb'"method": ?"GET"')
+"""Matches a request in an access log in JSON. A journal has no reads."""
 _TIME_OF_DAY = re.compile(rb"\d\d:\d\d:\d\d")
 _HEAD_BYTES = 2**14
 _EMPTY_PAGE = bytes(4096)
@@ -194,6 +196,6 @@ def _kind_of(name: str, head: bytes) -> FileKind:
     if not head or _CONTROL_BYTE.search(head):
         return "binary"
     lines = [line for line in head.splitlines() if line.strip()]
-    if 2 * sum(bool(_MESSAGE.search(line)) for line in lines) > len(lines):
+    if _LOGGED_READ.search(head) or 2 * sum(bool(_MESSAGE.search(line)) for line in lines) > len(lines):
         return "messages"
     return "timestamps" if 2 * sum(bool(_TIME_OF_DAY.search(line)) for line in lines) > len(lines) else "text"

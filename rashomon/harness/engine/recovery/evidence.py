@@ -22,7 +22,7 @@ from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.run.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, REPLICA_BEHIND, condition_event
 from rashomon.harness.checkers.run.final_reads import final_reads_begin
 from rashomon.harness.checkers.run.liveness import destroys_data
-from rashomon.harness.checkers.run.missing_updates import ReplicaGap, find_missing_updates
+from rashomon.harness.checkers.run.missing_updates import ReplicaGap, find_missing_updates, without_conflicts
 from rashomon.harness.checkers.run.recovery_findings import (
     describe_keys,
     missing_update_findings,
@@ -282,7 +282,7 @@ class VerifiedFinalReads(PatientFinalReads):
                 missing = find_missing_updates(self._events_of_keys(events, suspects), MODELS[self._workload.model]())
                 self._missing = [gap for gap in missing if gap.key in suspects and gap.read.replica in members]
         if self._allows_conflicts:
-            self._missing = [gap for gap in self._missing if not gap.may_be_conflict]
+            self._missing = without_conflicts(self._missing, self._history.recorded)
         else:  # a stricter rule applies, and its proof is shorter
             self._missing = [gap for gap in self._missing if gap.served is None]
         self._has_lagged = self._has_lagged or any(gap.holder for gap in self._missing)

@@ -29,7 +29,7 @@ from rashomon.harness.explore.real.playbook import (
     FIRST_OF_THEIR_KIND,
     OPTIONAL_SHAPES,
     SHAPES,
-    SINGLE_CRASHES,
+    SINGLE_OUTAGES,
     FaultPattern,
     Faults,
     Reaction,
@@ -109,11 +109,12 @@ class Plan:
         do_replicas_talk = any(set(call).isdisjoint(self.used_services) for call in calls)
         self.has_independent_replicas = may_be_application and bool(self.used_services) and not do_replicas_talk
         """Whether the replicas seem to talk only to other services, so that faults between them would have no effect."""
+        for_any_replica = {*OPTIONAL_SHAPES, *SINGLE_OUTAGES}
         self._patterns = {
             name: pattern
             for name, pattern in {**self.default_patterns, **OPTIONAL_SHAPES}.items()
             if not self.has_independent_replicas or FAULTS_BETWEEN_REPLICAS.isdisjoint(pattern.faults)
-            if subject.system.leader_role or pattern.is_heavy or name in OPTIONAL_SHAPES or not pattern.needs_followers
+            if subject.system.leader_role or pattern.is_heavy or name in for_any_replica or not pattern.needs_followers
         }
         self._patterns = service_patterns(self.used_services) | self._patterns
         self._add_survived_faults()
@@ -171,7 +172,7 @@ class Plan:
     def first_pass(self, workloads: Sequence[str]) -> list[GeneratedRun]:
         """Return runs that try every fault pattern as soon as possible.
 
-        The opening has a short run for each kind of fault, the crashes of a single replica, and one long outage. It fills the
+        The opening has a short run for each kind of fault, outages of a single replica, and one long outage. It fills the
         consistency report, together with `catch_up.py`. Then the workloads take turns, but a pattern that varies the values
         is run with each workload that can write them. If the campaign has limits, every third run has them, as in
         `generate`. After the opening, crashes overlap with maintenance. The other patterns first run without it, because a
@@ -182,7 +183,7 @@ class Plan:
         first_long = next((shape for shape in self.shapes if shape in SHAPES and SHAPES[shape].is_heavy), None)
         early = [*self.shapes[:1], *self._shapes_for_other_kinds()]
         if self.subject.cases[0].replicas > 1:
-            early += [shape for shape in SINGLE_CRASHES if shape in self.shapes]
+            early += [shape for shape in SINGLE_OUTAGES if shape in self.shapes]
         for number, shape in sorted(enumerate(self.shapes), key=lambda item: [*early, item[1]].index(item[1])):
             rng = rng_for(self._seed, self.subject.name, "first pass", number)
             pattern = self._patterns.get(shape, FaultPattern({}))

@@ -96,11 +96,14 @@ shapes:
   the leader loses power:
     faults: {kill: {target: leader, power: true}}
     once_for_seconds: 6
+  a follower is isolated silently:  # requests time out, whereas the long partitions refuse them at once
+    faults: {partition: {shape: isolate, target: follower, block: drop}}
+    once_for_seconds: 4
 
 # After the first pattern, a search tries one pattern for each other kind of fault. It prefers these, in this order.
 first_of_their_kind: [all are restarted, all lose power, the leader is paused]
-# These patterns follow, because no replica misses a write while all are down.
-single_crashes: [the leader is killed, the leader loses power]
+# These patterns follow in a system with several replicas. No replica misses a write while all are down.
+single_outages: [the leader is killed, the leader loses power, a follower is isolated silently]
 
 # The runs of `catch_up.py`, by kind of fault. The keys are the fields of `CatchUpRun`.
 catch_up_runs:

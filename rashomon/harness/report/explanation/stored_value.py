@@ -38,8 +38,10 @@ class StoredValue:
         """Return a sentence about the files that had the value, or "" if the search proves nothing."""
         tracer = self.path.missed.tracer
         data = [(node, file) for node, file in self._holding() if not file.is_log]
-        kept = [(node, file) for node, file in data if not self._is_discarded_from(file)]
-        discarded = [(node, file) for node, file in data if self._is_discarded_from(file)]
+        keepers = self.path.keepers(self.path.read_end_ns)
+        own = [(node, file) for node, file in data if node != self.path.origin or node in keepers]
+        kept = [(node, file) for node, file in own if not self._is_discarded_from(file)]
+        discarded = [(node, file) for node, file in own if self._is_discarded_from(file)]
         sentences = [f"The power loss discarded {tracer} from {_name_files(discarded)}."] if discarded else []
         survivors = self._survivors()
         if not survivors <= {index for _, file in self._all_files() for index in file.held}:
