@@ -98,6 +98,7 @@ def test_a_power_loss_reaches_ordinary_files(tmp_path: Path, write: str, file: s
         "mapped(elsewhere + '/data', record)",
         "append(elsewhere + '/data', record)",
         "append(elsewhere + '/data', secret)",
+        "append('index', secret, sync=True); append(elsewhere + '/data', b'PUT /k ' + secret.hex().encode() + b'\\n')",
         "replace(f'{elsewhere}/data-{value}', secret)",
         "append('journal', record, sync=True) if number % 5 else mapped('data', secret)",
         "append('journal', record, sync=True) if number % 5 else append(elsewhere + '/data', b'put the ' + record)",

@@ -70,6 +70,7 @@ def changes_noticed(project, script):
         ("sh start >> store.log", ["lib/common", "src/log.py", "src/main.py", "start", "store.conf"]),
         ("cd bin; nice ./server; true", ["bin/server"]),
         ("on-path", ["on-path"]),
+        ("cat lib/common; echo > lib/store.pid", ["lib/common"]),
         ("PYTHONPATH=../elsewhere $PYTHON -BS -m plugin; cat ../elsewhere/hosts", ["elsewhere/plugin.py"]),
         ("cat state.json; echo > new; mv new state.json", []),
         ("cat store.log .git/HEAD results/plan/notes; ls -l . lib; echo >> store.log", []),

@@ -293,3 +293,16 @@ def test_the_output_quotes_the_unmet_rule_and_only_the_most_frequent_reasons():
         'In 4 repeats, first. In 3 repeats, second. In 2 repeats, "writes are kept" was not shown to hold under network '
         f"and pause. {DECIDED.explain()} Run the same command"
     ) in describe_recheck(earlier)
+
+
+@pytest.mark.parametrize(
+    ("doubt", "known", "valid"),
+    [("no client state", [], 0), ("no client state", ["no client state"], 1), ("own replica", [], 1)],
+)
+def test_a_new_habit_of_the_client_confirms_no_fix_that_it_could_fake(doubt, known, valid):
+    earlier = earlier_loss(lost_under("pause"))
+    earlier.known_doubts = known
+    guarantees = RunGuarantees(names=[WRITES_KEPT], passed={WRITES_KEPT: ["pause"]}, doubts=[doubt])
+    repeat(earlier, replace(VALID, guarantees=guarantees))
+    assert earlier.valid == valid
+    assert ("The clients share keys or values" in describe_recheck(earlier)) == (not valid)

@@ -178,7 +178,9 @@ def describe_trial(trial: Trial) -> str:
         return f"{case.case}, again with less load {size}"
     if trial.purpose == "confirmation":
         return f"{case.case}, again with the full wait for missing data {size}"
-    if trial.purpose in ("regression", "recheck"):
+    if trial.purpose == "recheck":
+        return f"{case.case}, to see whether the earlier finding ({trial.words}) recurs {size}"
+    if trial.purpose == "regression":
         return f"{case.case}, which showed {trial.words} before {size}"
     if trial.purpose in ("control", "isolation", "point isolation"):
         faults = "without faults" if trial.purpose == "control" else f"with {case.nemesis.name}"

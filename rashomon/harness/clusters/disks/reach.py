@@ -60,9 +60,12 @@ def _untracked_files(files: Sequence[SurveyedFile], stored: Collection[str]) -> 
 
 
 def _has_no_data(file: SurveyedFile, stored: Collection[str]) -> bool:
-    if file.kind == "messages":
+    """A file that looks like a log may still be the only copy of the data, unless the values were found in the data files."""
+    are_values_tracked = len(stored) >= _MIN_WRITES  # metadata may quote a few
+    if file.kind == "messages" and are_values_tracked:
         return sum(tracer in stored for tracer in file.held) >= _MIN_QUOTED_SHARE * len(file.held)
-    if file.kind in ("text", "timestamps") and stored and not (file.held or file.is_synced or file.has_unseen_changes):
+    is_plain_output = file.kind in ("text", "timestamps") and not (file.is_synced or file.has_unseen_changes)
+    if is_plain_output and are_values_tracked and not file.held:
         return file.writes > len(stored)  # a log of all requests, unlike a list of deleted keys
     return file.kind == "scratch" and len(file.held) <= 1
 

@@ -5,7 +5,8 @@ A short run without a verdict has the workload, the maintenance tasks and a rest
 - all code, wherever it is: executables, libraries, scripts, modules, and the sources of a build;
 - the other files of the project that are only read, such as a configuration.
 
-A file that any replica writes is data or a log, and so are its neighbors in a subdirectory, unless they are code.
+A file that any replica writes is data or a log, and so are its neighbors in a subdirectory, unless they are code. One or two
+written files, such as a PID file and a log, make data only of the neighbors with the same suffix.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from __future__ import annotations
 import os
 import shutil
 import threading
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
@@ -44,6 +46,7 @@ _SHORT_RUN = {"duration_seconds": OBSERVED_SECONDS, "recovery_seconds": 2}
 _RESTART = "all are restarted"
 _RESTART_SECONDS = 1.25
 _MAX_FILES = 5000
+_MIN_DATA_FILES = 3  # a PID file and a log may be next to a configuration
 _DIGEST_LENGTH = 16  # the saved search stays small
 _PROGRAM_HEADERS = (b"\x7fELF", b"#!")
 _ALIAS_OF_HERE = "/tmp/rashomon-here"
@@ -90,7 +93,9 @@ def select_loaded_files(used: UsedFiles, here: Path, results: Path) -> LoadedFil
     executed, read, inspected, written = (
         set(_real_files(paths, here)) for paths in (used.executed, used.read, used.inspected, used.written)
     )
-    data_directories = {path.parent for path in used.written} - {here, project}
+    data = [path for path in used.written if path.parent not in (here, project)]
+    written_by_directory = Counter(path.parent for path in data)
+    data_kinds = {(path.parent, path.suffix) for path in data}
     results = results.resolve()
 
     def is_input(path: Path) -> bool:
@@ -98,7 +103,8 @@ def select_loaded_files(used: UsedFiles, here: Path, results: Path) -> LoadedFil
             parent for parent in path.parents if parent.is_relative_to(project) and not here.is_relative_to(parent)
         ]
         is_own = path.is_relative_to(project) and not any(is_skipped(parent, results) for parent in parents)
-        return is_own and path.parent not in data_directories
+        is_data = written_by_directory[path.parent] >= _MIN_DATA_FILES or (path.parent, path.suffix) in data_kinds
+        return is_own and not is_data
 
     def name_of(path: Path) -> str:
         if path.is_relative_to(project):

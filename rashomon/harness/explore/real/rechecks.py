@@ -22,7 +22,7 @@ from rashomon.harness.explore.real.subject import load_entry
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.report.fault_kinds import NO_FAULT, planned_kinds
-from rashomon.harness.report.held_rules import explain_shortfall
+from rashomon.harness.report.held_rules import RULE_BY_NAME, explain_shortfall
 from rashomon.harness.text import counted, join_names
 
 _ATTEMPTS_PER_REPEAT = 2
@@ -52,7 +52,7 @@ class Rechecks:
         earlier = self._state.earlier_findings[trial.number]
         self._attempts[trial.number] += 1
         earlier.attempts += 1
-        if reason := _why_points_were_missed(earlier, outcome.points) or _why_untested(earlier.finding, outcome):
+        if reason := _why_points_were_missed(earlier, outcome.points) or _why_untested(earlier, outcome):
             earlier.inconclusive_by_reason[reason] = earlier.inconclusive_by_reason.get(reason, 0) + 1
         else:
             earlier.valid += 1
@@ -113,11 +113,12 @@ def _own_kinds(finding: RealFinding) -> list[str]:
     return planned if planned and not needs_no_fault else [NO_FAULT]
 
 
-def _why_untested(finding: RealFinding, outcome: RunOutcome) -> str:
+def _why_untested(earlier: EarlierFinding, outcome: RunOutcome) -> str:
     """Return why a repeat has not shown that the finding's guarantee holds under its faults, or an empty string.
 
     A milder bug may still violate another guarantee.
     """
+    finding = earlier.finding
     kinds = _own_kinds(finding)
     only_others_failed = outcome.ineffective_kinds and set(kinds).isdisjoint(outcome.ineffective_kinds)
     if not (outcome.faults_took_effect or only_others_failed):
@@ -125,6 +126,9 @@ def _why_untested(finding: RealFinding, outcome: RunOutcome) -> str:
     guarantee = finding.guarantee
     if outcome.guarantees is None or guarantee not in outcome.guarantees.names:
         return "" if outcome.verdict == "valid" else "the run was not valid"
+    for rule in (RULE_BY_NAME[name] for name in outcome.guarantees.doubts if name not in earlier.known_doubts):
+        if any(rule.applies_to(guarantee, kind) for kind in kinds):
+            return f"a new habit of the client could have hidden the finding. {rule.explain()}".rstrip(".")
     untested = [kind for kind in kinds if kind not in outcome.guarantees.passed_kinds(guarantee)]
     if not untested:
         return ""

@@ -224,8 +224,9 @@ def _carry_over(
 ) -> list[EarlierFinding]:
     """Return the findings of the previous search that still count, and that the campaign can repeat, the worst first."""
     seen_points = sorted({*saved.reached_points}.union(*(run.coverage.seen for run in saved.point_runs.values())))
+    doubts = sorted({doubt for run in saved.runs if run.guarantees for doubt in run.guarantees.doubts})
     counting = [
-        EarlierFinding(finding=saved.findings[number], number=number, known_points=seen_points)
+        EarlierFinding(finding=saved.findings[number], number=number, known_points=seen_points, known_doubts=doubts)
         for number in saved.worst_first()
     ]
     counting += [earlier for earlier in saved.earlier_findings if earlier.is_pending]
@@ -240,7 +241,11 @@ def _carry_over(
             copy.smaller = None
             copy.folder = str(directory.parent / Path(finding.folder).name)
             known_points = earlier.known_points if finding.points else []
-            carried.append(EarlierFinding(finding=copy, number=earlier.number, known_points=known_points))
+            carried.append(
+                EarlierFinding(
+                    finding=copy, number=earlier.number, known_points=known_points, known_doubts=earlier.known_doubts
+                )
+            )
     return carried
 
 

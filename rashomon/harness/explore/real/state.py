@@ -285,6 +285,8 @@ class EarlierFinding(BaseModel):
     """The index of the finding of this search that shows the same damage."""
     known_points: list[str] = []
     """The crash points that the search which found it has seen. Earlier versions did not store them."""
+    known_doubts: list[str] = []
+    """The `RunGuarantees.doubts` of that search. They did not hide the finding, whereas a new habit of the client could."""
     new_points: list[str] = []
     """The crash points that the latest repeat has seen instead of the finding's own."""
 
