@@ -87,6 +87,6 @@ def test_a_failed_restart_is_a_crash_only_if_the_earlier_lines_run(cluster: Real
 def test_a_script_that_would_erase_the_data_is_not_restarted(cluster: RealCluster) -> None:
     output_of(cluster, "n3", "rm keep; echo /key value >> three/log")
     cluster.kill("n3")
-    with pytest.raises(ClusterError, match=r"third\.sh removes its data at every start"):
+    with pytest.raises(ClusterError, match=r"`sh third\.sh three` erases three before it starts the server"):
         cluster.restart("n3")
     assert output_of(cluster, "n3", "cat three/log") == "/key value"

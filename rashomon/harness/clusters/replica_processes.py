@@ -77,10 +77,31 @@ def holders_of_sockets(pids: Sequence[int], inodes: Collection[int]) -> list[str
     remaining = {f"socket:[{inode}]" for inode in inodes}
     holders = []
     for pid in pids:
-        if held := remaining.intersection(map(_link_target, Path(f"/proc/{pid}/fd").glob("*"))):
+        if held := remaining.intersection(open_files(pid).values()):
             remaining -= held
             holders.append(" ".join(_read_strings(pid, "cmdline")).strip())
     return holders
+
+
+def open_files(pid: int) -> dict[int, str]:
+    """Return the path or identity of each open file of a process, by its descriptor."""
+    try:
+        return {int(link.name): _link_target(link) for link in Path(f"/proc/{pid}/fd").iterdir()}
+    except OSError:  # the process has exited
+        return {}
+
+
+def arguments_of(pid: int) -> list[str]:
+    """Return the command line of a process, without the padding that follows a title. Empty if the process has exited."""
+    arguments = _read_strings(pid, "cmdline")
+    while arguments and not arguments[-1]:
+        arguments.pop()
+    return arguments
+
+
+def directory_of(pid: int) -> str:
+    """Return the working directory of a process, as the process sees it. Empty if the process has exited."""
+    return _link_target(Path(f"/proc/{pid}/cwd"))
 
 
 def executable_of(pid: int) -> str:

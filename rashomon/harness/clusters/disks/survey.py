@@ -138,7 +138,7 @@ class FileSurvey:
             has_unseen_changes = name in loss.kept and loss.kept[name] != NOT_CREATED and not use.writes
             file = SurveyedFile(
                 name,
-                _kind_of(name, content.head if content else b""),
+                kind_of(name, content.head if content else b""),
                 size=len(content.searched) - content.searched.count(0) if content else None,
                 is_tracked=not (name.startswith("/") or name in loss.kept),
                 writes=use.writes,
@@ -190,7 +190,7 @@ def _without_empty_pages(chunk: bytes) -> bytes:
     return b"".join(page for page in pages if page != _EMPTY_PAGE)
 
 
-def _kind_of(name: str, head: bytes) -> FileKind:
+def kind_of(name: str, head: bytes) -> FileKind:
     if _SCRATCH_PATH.search(name) or head.startswith(_SCRATCH_HEADERS):
         return "scratch"
     if not head or _CONTROL_BYTE.search(head):

@@ -7,6 +7,7 @@ placeholders.py    finds the directories that a view copies, so that they can be
 host.py            the replicas' processes
 order.py           starts the replicas and runs the steps, in the order of the lines
 restart_lines.py   the line with which a replica restarts; `cleanups.py` finds the commands that it leaves out
+servers.py         finds the process that listens, and whether a launcher has started it
 discovery.py       finds out by experiment which lines are replicas, and on which ports they listen
 data_paths.py      finds the paths at which the lines keep their data
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import replace
 
@@ -44,6 +45,10 @@ class LineProcesses(Processes):
             return programs
         line = self._restart_lines.line_of(place.replica, system)
         return replace(programs, commands=system.programs_in_place_of(place.replica, line, place.folder).commands)
+
+    def after_first_start(self, replica: str, ports: Collection[int], seconds: float) -> None:
+        """Look at a replica that has taken `seconds` to listen on one of its ports."""
+        self._restart_lines.record_first_start(replica, ports, seconds)
 
     def empty(self, replica: str) -> WipeResult:
         self._started.discard(replica)

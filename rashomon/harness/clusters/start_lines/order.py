@@ -16,6 +16,7 @@ from rashomon.faults.parallel import in_parallel
 from rashomon.faults.scripts import ScriptResult
 from rashomon.harness.clusters.hosts.host import Host
 from rashomon.harness.clusters.replicas import ReplicaSet
+from rashomon.harness.clusters.start_lines.host import LineProcesses
 from rashomon.harness.clusters.start_lines.network import SharedLocalhost
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.death import last_lines
@@ -64,6 +65,8 @@ class OrderedReplicas(ReplicaSet):
                 self.start_first(replica)
                 self._wait_for_port(replica, line.ports)
                 self._first_start_seconds[replica] = timing.monotonic() - began
+                assert isinstance(self.host, LineProcesses)
+                self.host.after_first_start(replica, line.ports, self._first_start_seconds[replica])
             elif not line.is_shell_setting:
                 self._run_step(index, may_repeat=index > min(replica_by_index))
 

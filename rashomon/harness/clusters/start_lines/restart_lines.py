@@ -6,8 +6,8 @@ import secrets
 import shlex
 import shutil
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -15,10 +15,12 @@ from pathlib import Path
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters import replica_processes
 from rashomon.harness.clusters.children import Children
+from rashomon.harness.clusters.disks.files import name_in_project
 from rashomon.harness.clusters.executables.listening_ports import read_listeners
 from rashomon.harness.clusters.networks.wire_process import EXECUTABLES_DIRECTORY
 from rashomon.harness.clusters.start_lines import cleanups
 from rashomon.harness.clusters.start_lines.network import SharedLocalhost
+from rashomon.harness.clusters.start_lines.servers import Server, find_server
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.redact import redact
 from rashomon.harness.systems.start_lines.commands import commands_of, without
@@ -26,7 +28,9 @@ from rashomon.harness.systems.start_lines.system import StartLinesSystem
 from rashomon.harness.text import shorten
 
 _COMMAND_SECONDS = 5.0
-"""The time limit of a command in an experiment. Without a network, it may wait for another replica in vain."""
+"""How much longer than the first start a command may take in an experiment. Without a network, it may wait for another
+replica in vain.
+"""
 
 
 class RestartLines:
@@ -38,6 +42,15 @@ class RestartLines:
         self._cleanups: dict[str, cleanups.Cleanup] = {}
         self._tried_kinds: dict[str, set[tuple[Path, str]]] = {}
         """The directories and suffixes of the files that each replica had in its experiments."""
+        self._servers: dict[str, Server] = {}
+        self._first_start_seconds: dict[str, float] = {}
+
+    def record_first_start(self, replica: str, ports: Collection[int], seconds: float) -> None:
+        """Remember the server of a replica that has just begun to listen."""
+        self._first_start_seconds[replica] = seconds
+        inodes = {listener.inode for listener in self._network.listeners(replica) if listener.port in ports}
+        if (child := self._children.get(replica)) and (server := find_server(child.pid, inodes)):
+            self._servers[replica] = server
 
     def line_of(self, replica: str, system: StartLinesSystem) -> str:
         """Return the line of a stopped replica without its clean-up. Raises `ClusterError` if that cannot be left out."""
@@ -60,19 +73,26 @@ class RestartLines:
 
     def _experiment(self, replica: str, system: StartLinesSystem) -> None:
         commands = commands_of(system.line_of(replica).run)
-        script = cleanups.script_with_removal(commands[-1], system.project)
-        if not (script or cleanups.may_clean_up(commands)):
+        server = self._servers.get(replica)
+        has_launcher = server is not None and not any(map(server.is_started_by, commands))
+        if not (has_launcher or cleanups.may_clean_up(commands)):
             return
         entries = cleanups.entries_of(self._children.directory / replica)
         kinds = {(path.parent, path.suffix) for path, entry in entries.items() if cleanups.has_content(entry)}
         if kinds <= self._tried_kinds.setdefault(replica, set()):
             return
-        with self._copy_of(replica, system) as copy:
-            cleanup = copy.find_cleanup(commands)
-            if script and copy.is_erased_by_last(commands):
+        with self._experiments(replica, system) as experiments:
+            cleanup = experiments.find_cleanup(commands)
+            if (
+                server
+                and has_launcher
+                and (erased := experiments.erased_by_launcher(commands, cleanup.starter, server))
+            ):
+                launcher = shorten(redact(commands[cleanup.starter].text.strip()), 60)
                 raise ClusterError(
-                    f"{replica} cannot be restarted, because {script} removes its data at every start: move that clean-up "
-                    f"out of the script, since every run begins without the `data_paths` of {system.title_for_people}",
+                    f"{replica} cannot be restarted, because `{launcher}` erases {name_in_project(erased, system.project)} "
+                    f"before it starts the server: in {system.title_for_people}, start the server without that clean-up, "
+                    "since every run begins without the `data_paths`",
                     replica=replica,
                 )
         if cleanup.skipped:
@@ -80,29 +100,37 @@ class RestartLines:
         self._tried_kinds[replica] |= kinds
 
     @contextmanager
-    def _copy_of(self, replica: str, system: StartLinesSystem) -> Iterator[cleanups.ReplicaCopy]:
+    def _experiments(self, replica: str, system: StartLinesSystem) -> Iterator[cleanups.Experiments]:
         views = self._network.views
-        changes = views.copy_changes(replica, f"{replica}-copy-{secrets.token_hex(4)}")
-        try:
-            yield cleanups.ReplicaCopy(changes, views.hidden_paths(), partial(self._run, replica, system, changes))
-        finally:
-            shutil.rmtree(changes, ignore_errors=True)
+        with ExitStack() as stack:
 
-    def _run(self, replica: str, system: StartLinesSystem, changes: Path, script: str) -> bool:
-        """Implement `cleanups.RunOnCopy`. The script has no network, so that other replicas never see the copy."""
+            def new_view(has_data: bool) -> cleanups.View:
+                changes = views.cluster / f"{replica}-copy-{secrets.token_hex(4)}"
+                stack.callback(shutil.rmtree, changes, ignore_errors=True)
+                if has_data:
+                    views.copy_changes(replica, changes.name)
+                return cleanups.View(changes, partial(self._run, replica, system, changes))
+
+            yield cleanups.Experiments(views.cluster / replica, views.hidden_paths(), new_view)
+
+    def _run(
+        self, replica: str, system: StartLinesSystem, changes: Path, script: str, variables: Mapping[str, str]
+    ) -> bool:
+        """Implement `cleanups.View.run`. The script has no network, so that other replicas never see the copy."""
         name = f"experiment-{replica}"
         programs = system.programs_in_place_of(replica, script, changes)
         offline = [sys.executable, "-IS", str(EXECUTABLES_DIRECTORY / "offline.py"), *programs.commands["line"]]
         command = self._network.enter(replica, replace(programs, commands={"line": offline}))
-        child = self._children.spawn(name, command, programs.environment, is_supervised=True)
+        child = self._children.spawn(name, command, {**programs.environment, **variables}, is_supervised=True)
         ports = system.line_of(replica).ports
 
         def is_listening() -> bool:
             newest = replica_processes.descendants(child.pid)[-1:]
             return any(listener.port in ports for pid in newest for listener in read_listeners(pid))
 
+        seconds = self._first_start_seconds.get(replica, 0.0) + _COMMAND_SECONDS
         try:
-            wait_until(lambda: child.poll() is not None or is_listening(), _COMMAND_SECONDS, poll_seconds=0.05)
+            wait_until(lambda: child.poll() is not None or is_listening(), seconds, poll_seconds=0.05)
             return not is_listening()
         finally:
             self._children.kill(name)
