@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.harness.clusters.start_lines.cleanups import Experiments, View, may_clean_up
+from rashomon.harness.clusters.start_lines.cleanups import Experiments, ExperimentView, may_clean_up
 from rashomon.harness.clusters.start_lines.placeholders import empty_directories
-from rashomon.harness.clusters.start_lines.servers import Server
+from rashomon.harness.clusters.start_lines.servers import ListeningProcess
 from rashomon.harness.systems.start_lines.commands import LineCommand, commands_of
 
 RECORDS = "key=1,key=2,key=3"
@@ -34,7 +34,7 @@ def experiments(tmp_path: Path) -> Experiments:
         (original / name).parent.mkdir(parents=True, exist_ok=True)
         (original / name).write_text(content)
 
-    def new_view(has_data: bool) -> View:
+    def new_view(has_data: bool) -> ExperimentView:
         changes = Path(tempfile.mkdtemp(dir=tmp_path))
         (changes / "data/1").mkdir(parents=True)
         if has_data:
@@ -44,7 +44,7 @@ def experiments(tmp_path: Path) -> Experiments:
             subprocess.run(["sh", "-c", script], cwd=changes, capture_output=True, check=False)
             return "./kv" not in script
 
-        return View(changes, run)
+        return ExperimentView(changes, run)
 
     return Experiments(original, [Path("/data")], new_view)
 
@@ -99,7 +99,7 @@ def test_an_ordinary_line_needs_no_experiment() -> None:
 def test_a_launcher_is_blamed_only_for_data_that_its_server_keeps(
     experiments: Experiments, launcher: str, server: str, erased: Path | None
 ) -> None:
-    process = Server(["sh", "-c", server], ".", {}, outputs=[Path("/out")])
+    process = ListeningProcess(["sh", "-c", server], ".", {}, outputs=[Path("/out")])
     assert experiments.erased_by_launcher([LineCommand(f"{launcher}; {server}", 0)], 0, process) == erased
 
 
@@ -115,7 +115,7 @@ def test_a_launcher_is_blamed_only_for_data_that_its_server_keeps(
     ],
 )
 def test_a_command_that_is_the_server_is_no_launcher(command: str, arguments: list[str], is_direct: bool) -> None:
-    assert Server(arguments, "/", {}, []).is_started_by(commands_of(command)[0]) == is_direct
+    assert ListeningProcess(arguments, "/", {}, []).is_started_by(commands_of(command)[0]) == is_direct
 
 
 def test_only_directories_with_placeholders_are_copied(tmp_path: Path) -> None:

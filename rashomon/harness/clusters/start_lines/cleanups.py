@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from rashomon.harness.clusters.disks.survey import kind_of
-from rashomon.harness.clusters.start_lines.servers import Server
+from rashomon.harness.clusters.start_lines.servers import ListeningProcess
 from rashomon.harness.systems.start_lines.commands import LineCommand
 from rashomon.harness.systems.start_lines.lines import StartLine
 
@@ -36,7 +36,7 @@ _TEMPORARY_NAME = re.compile(r"(^|[._-])te?mp$", re.IGNORECASE)
 _CHUNK_BYTES = 2**14
 
 
-class View(NamedTuple):
+class ExperimentView(NamedTuple):
     """Disposable private files of a replica."""
 
     changes: Path
@@ -81,7 +81,9 @@ class Experiments:
     `new_view(True)` returns such a copy, and `new_view(False)` returns the files of a first start.
     """
 
-    def __init__(self, original: Path, data_paths: Collection[Path], new_view: Callable[[bool], View]) -> None:
+    def __init__(
+        self, original: Path, data_paths: Collection[Path], new_view: Callable[[bool], ExperimentView]
+    ) -> None:
         self._original = original
         self._new_view = new_view
         self._data_paths = data_paths
@@ -114,7 +116,7 @@ class Experiments:
                 cleanup.skipped.append(command)
         return cleanup
 
-    def erased_by_launcher(self, commands: Sequence[LineCommand], index: int, server: Server) -> Path | None:
+    def erased_by_launcher(self, commands: Sequence[LineCommand], index: int, server: ListeningProcess) -> Path | None:
         """Return a directory or file with data that a command erases before it starts `server`, or None."""
         records = {path for path in self._data if path not in server.outputs and not _is_log(self._original, path)}
         copy = self._new_copy()
@@ -137,14 +139,14 @@ class Experiments:
             return min(lost)
         return None
 
-    def _new_copy(self) -> View:
+    def _new_copy(self) -> ExperimentView:
         copy = self._new_view(True)
         for canary in self._canaries:
             with suppress(OSError):  # the directory is write-protected
                 _in_layer(copy.changes, canary).touch()
         return copy
 
-    def _try(self, copy: View, script: str, variables: Mapping[str, str]) -> _Effect:
+    def _try(self, copy: ExperimentView, script: str, variables: Mapping[str, str]) -> _Effect:
         before = entries_of(copy.changes)
         has_started_server = not copy.run(script, variables)
         after = entries_of(copy.changes)
@@ -154,14 +156,16 @@ class Experiments:
         lost = {path for path in touched if not self._has_old_content(copy, path)}
         return _Effect(before, after, changed, removed, lost, has_started_server)
 
-    def _has_old_content(self, copy: View, path: Path) -> bool:
+    def _has_old_content(self, copy: ExperimentView, path: Path) -> bool:
         try:
             with _in_layer(self._original, path).open("rb") as old, _in_layer(copy.changes, path).open("rb") as new:
                 return all(new.read(len(chunk)) == chunk for chunk in iter(lambda: old.read(_CHUNK_BYTES), b""))
         except OSError:
             return False
 
-    def _is_like_first_start(self, copy: View, written: Collection[Path], commands: Sequence[LineCommand]) -> bool:
+    def _is_like_first_start(
+        self, copy: ExperimentView, written: Collection[Path], commands: Sequence[LineCommand]
+    ) -> bool:
         """Return whether the commands write the same files when there is no data, so that the files owe nothing to it."""
         entries = entries_of(copy.changes)
         paths = [path for path in written if _is_data(path, entries[path], self._data_paths)]
@@ -172,7 +176,7 @@ class Experiments:
         first.run("\n".join(command.text for command in commands), {})
         return all(self._is_same_output(path, copy, first) for path in paths)
 
-    def _is_same_output(self, path: Path, copy: View, first: View) -> bool:
+    def _is_same_output(self, path: Path, copy: ExperimentView, first: ExperimentView) -> bool:
         """Compare two versions of a file. Sizes decide where they can, since the content may have a time or a random ID."""
         file, first_file = _in_layer(copy.changes, path), _in_layer(first.changes, path)
         if not os.path.lexists(first_file):

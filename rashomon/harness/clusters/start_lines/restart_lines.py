@@ -20,7 +20,7 @@ from rashomon.harness.clusters.executables.listening_ports import read_listeners
 from rashomon.harness.clusters.networks.wire_process import EXECUTABLES_DIRECTORY
 from rashomon.harness.clusters.start_lines import cleanups
 from rashomon.harness.clusters.start_lines.network import SharedLocalhost
-from rashomon.harness.clusters.start_lines.servers import Server, find_server
+from rashomon.harness.clusters.start_lines.servers import ListeningProcess, find_server
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.redact import redact
 from rashomon.harness.systems.start_lines.commands import commands_of, without
@@ -42,7 +42,7 @@ class RestartLines:
         self._cleanups: dict[str, cleanups.Cleanup] = {}
         self._tried_kinds: dict[str, set[tuple[Path, str]]] = {}
         """The directories and suffixes of the files that each replica had in its experiments."""
-        self._servers: dict[str, Server] = {}
+        self._servers: dict[str, ListeningProcess] = {}
         self._first_start_seconds: dict[str, float] = {}
 
     def record_first_start(self, replica: str, ports: Collection[int], seconds: float) -> None:
@@ -104,19 +104,19 @@ class RestartLines:
         views = self._network.views
         with ExitStack() as stack:
 
-            def new_view(has_data: bool) -> cleanups.View:
+            def new_view(has_data: bool) -> cleanups.ExperimentView:
                 changes = views.cluster / f"{replica}-copy-{secrets.token_hex(4)}"
                 stack.callback(shutil.rmtree, changes, ignore_errors=True)
                 if has_data:
                     views.copy_changes(replica, changes.name)
-                return cleanups.View(changes, partial(self._run, replica, system, changes))
+                return cleanups.ExperimentView(changes, partial(self._run, replica, system, changes))
 
             yield cleanups.Experiments(views.cluster / replica, views.hidden_paths(), new_view)
 
     def _run(
         self, replica: str, system: StartLinesSystem, changes: Path, script: str, variables: Mapping[str, str]
     ) -> bool:
-        """Implement `cleanups.View.run`. The script has no network, so that other replicas never see the copy."""
+        """Implement `cleanups.ExperimentView.run`. The script has no network, so that other replicas never see the copy."""
         name = f"experiment-{replica}"
         programs = system.programs_in_place_of(replica, script, changes)
         offline = [sys.executable, "-IS", str(EXECUTABLES_DIRECTORY / "offline.py"), *programs.commands["line"]]

@@ -16,7 +16,7 @@ _PREFIX = re.compile(r"\w+=.*|exec|env|nohup")
 _OPERATOR = re.compile(r"\d*[<>|&].*")
 
 
-class Server(NamedTuple):
+class ListeningProcess(NamedTuple):
     """A listening process, and how to start it without its launcher."""
 
     arguments: Sequence[str]
@@ -49,7 +49,7 @@ class Server(NamedTuple):
         return has_same_arguments and Path(program).name == Path(words[0]).name
 
 
-def find_server(supervisor: int, inodes: Collection[int]) -> Server | None:
+def find_server(supervisor: int, inodes: Collection[int]) -> ListeningProcess | None:
     """Return the first process of a replica that has one of these sockets, or None if that process has exited."""
     pids = replica_processes.descendants(supervisor)
     files_by_pid = {pid: replica_processes.open_files(pid) for pid in pids}
@@ -62,4 +62,4 @@ def find_server(supervisor: int, inodes: Collection[int]) -> Server | None:
         if files.get(0, "").startswith("pipe:") and files[0] in outputs:
             outputs.update(files.values())
     directory, environment = replica_processes.directory_of(pid), replica_processes.environment_of(pid)
-    return Server(arguments, directory, environment, set(map(Path, outputs)))
+    return ListeningProcess(arguments, directory, environment, set(map(Path, outputs)))
