@@ -15,15 +15,18 @@ _PREFIX = "value_of_"
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--mutated-module", help="the name of the module that mutmut changes")
+    parser.addoption("--importers", help="the modules that import it, directly or not, separated by commas")
 
 
 def pytest_sessionstart(session: pytest.Session) -> None:
-    """Make the tests import the module again, and every later module, since these may have copied a constant."""
+    """Make the tests import the module again, and its importers, since these may have copied a constant."""
     if _PREFIX not in os.environ["MUTANT_UNDER_TEST"]:
         return
-    names = list(sys.modules)  # in the order in which their imports ended
-    for name in reversed(names[names.index(session.config.option.mutated_module) :]):
-        if name.startswith(("rashomon.", "tests.")):
+    # The ID of a parametrized test can contain the constant's value, and would then no longer exist.
+    session.config.args = list(dict.fromkeys(test.partition("[")[0] for test in session.config.args))
+    outdated = {session.config.option.mutated_module, *session.config.option.importers.split(",")}
+    for name in list(sys.modules):
+        if name in outdated or name.startswith("tests."):
             del sys.modules[name]
             package, _, attribute = name.rpartition(".")
             if package in sys.modules:

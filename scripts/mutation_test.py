@@ -20,6 +20,8 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import NamedTuple
 
+import grimp
+
 ROOT = Path(__file__).resolve().parent.parent
 MIN_KILL_RATE = 0.9
 
@@ -52,6 +54,8 @@ _PYTEST_OPTIONS += ["-p", "no:cacheprovider", "-p", "no:unraisableexception"]
 _TIMEOUT_CONSTANT = 6  # mutmut waits 15 times as many seconds, so that a busy machine does not kill a mutant
 _KILLED = ("killed", "timeout")
 _NOT_COPIED = (".*", "results", "build", "dist", "site", "htmlcov", "*.egg-info")
+_CONTROL = "UNUSED_CONTROL"
+"""A constant that is added to each module. If its mutant is killed, the tests fail for another reason than the mutants."""
 _CONSTANT_AS_FUNCTION = """
 _elements = lambda *elements: elements
 def value_of_{name}(): return {expression}
@@ -144,10 +148,14 @@ def prepare(directory: Path, module: str) -> None:
     )
     (directory / "mutants" / path).unlink()
     (directory / path).parent.mkdir(parents=True)
-    (directory / path).write_text(expose_to_mutmut((ROOT / path).read_text("utf-8")), "utf-8")
+    source = f"{(ROOT / path).read_text('utf-8')}{_CONTROL} = 0"
+    (directory / path).write_text(expose_to_mutmut(source), "utf-8")
+    name = ".".join(path.with_suffix("").parts)
+    imports = grimp.build_graph("rashomon", exclude_type_checking_imports=True, cache_dir=None)
+    importers = ",".join(imports.find_downstream_modules(name))
     settings = {
         "source_paths": ["rashomon"],
-        "pytest_add_cli_args": [*_PYTEST_OPTIONS, f"--mutated-module={'.'.join(path.with_suffix('').parts)}"],
+        "pytest_add_cli_args": [*_PYTEST_OPTIONS, f"--mutated-module={name}", f"--importers={importers}"],
         "pytest_add_cli_args_test_selection": [f"tests/{file}" for file in TESTS_BY_MODULE[module]],
         "timeout_constant": _TIMEOUT_CONSTANT,
         "use_git_change_detection": False,
@@ -171,11 +179,15 @@ def measure(module: str, jobs: int, shows_survivors: bool) -> Score:
         directory = Path(name)
         prepare(directory, module)
         mutmut(directory, "run", "--max-children", str(jobs))
-        results = re.findall(r"^ +(\S+): (.+)$", mutmut(directory, "results", "--all", "true"), re.MULTILINE)
-        survivors = [mutant for mutant, status in results if status not in _KILLED]
+        listing = mutmut(directory, "results", "--all", "true")
+        status_by_mutant = dict(re.findall(r"^ +(\S+): (.+)$", listing, re.MULTILINE))
+        (control,) = [mutant for mutant in status_by_mutant if _CONTROL in mutant]
+        if status_by_mutant.pop(control) != "survived":
+            sys.exit(f"The tests of {module} fail without a change of its behavior, so its mutants cannot be counted.")
+        survivors = [mutant for mutant, status in status_by_mutant.items() if status not in _KILLED]
         for mutant in survivors if shows_survivors else ():
             print(mutmut(directory, "show", mutant))
-    return Score(len(results) - len(survivors), len(results))
+    return Score(len(status_by_mutant) - len(survivors), len(status_by_mutant))
 
 
 def print_score(name: str, score: Score) -> None:
