@@ -1,6 +1,7 @@
 """The command line of Rashomon, with a search that ends after its opening runs."""
 
 from rashomon.harness.cli.main import main
+from rashomon.harness.explore.real.point_search import PointSearch
 from rashomon.harness.explore.real.search import Search
 
 next_trial = Search.next_trial
@@ -13,4 +14,5 @@ def next_opening_trial(search, *arguments, **options):
 
 if __name__ == "__main__":
     Search.next_trial = next_opening_trial
+    PointSearch.is_head_start_over = False  # on a busy machine, runs at crash points would come first
     main()
