@@ -172,6 +172,7 @@ class TestArm64:
         assert list(plan.reason_by_skipped_shape) == snapshot(
             [
                 "all lose power",
+                "the leader loses power",
                 "the leader's clock jumps forwards",
                 "the leader's clock jumps backwards",
                 "all disks are full",
