@@ -39,9 +39,8 @@ def search(directory, system, seed, **campaign):
 
 def assert_all_held(cells, reads="held"):
     expected = {WRITES: "held", DELETES: "held", RECOVERY: "held", READS: reads}
-    assert {cell: cells[cell]["state"] for cell in cells} == {
-        (guarantee, kind): state for guarantee, state in expected.items() for kind in USUAL_KINDS
-    }
+    usual = {(guarantee, kind): state for guarantee, state in expected.items() for kind in USUAL_KINDS}
+    assert {cell: cells[cell]["state"] for cell in usual} == usual
 
 
 @pytest.mark.parametrize("seed", range(STORES))

@@ -56,6 +56,8 @@ def test_a_protocol_holds_what_it_promises_under_each_fault_that_it_tolerates(pr
     elif promise == "stale reads":
         expected["reads are current"] = "measured"
     cells = {(guarantee, kind): state for guarantee, state in expected.items() for kind in planned_kinds(case.spec)}
+    if "partition" not in case.spec.allowed_faults and ("replicas recover", "network") in cells:
+        cells["replicas recover", "network"] = "not tested"  # delays leave no writes to catch up on
 
     states = explore_until(case, lambda states: cells.items() <= states.items())
 
