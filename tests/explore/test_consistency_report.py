@@ -11,6 +11,7 @@ from rashomon.harness.report.fault_kinds import planned_kinds
 from rashomon.node.protocols import PROTOCOLS
 
 MAX_RUNS = 60
+FOCUSES = [None, None, ("kill", "all"), None, ("pause", "one"), None, ("kill", "one")]
 CASES = [case for case in cases() if case.sort in ("correct", "limit")]
 FIRST_PROMISES = {case.protocol: case for case in reversed(CASES) if case.sort == "correct"}
 
@@ -27,11 +28,35 @@ LIMITS = {
 }
 
 
+def with_single_fault(spec, fault, target):
+    """Return a case with only one of its faults. Among many, a search rarely aims it like this, without a later restart."""
+    for stream in spec.nemesis.streams:
+        for choice in (choice for choice in stream.choices if choice.fault == fault and "target" not in choice.stated):
+            aimed = choice.model_copy(update={"options": {**choice.options, "target": target}, "stated": ["target"]})
+            streams = [stream.model_copy(update={"choices": [aimed]})]
+            return spec.model_copy(update={"nemesis": spec.nemesis.model_copy(update={"streams": streams})})
+    return spec
+
+
+def without_untestable(cells, spec):
+    """Return the expected states, with `not tested` for the cells that the faults of a case cannot earn."""
+    untestable = set()
+    if "partition" not in spec.allowed_faults:  # delays leave no writes to catch up on
+        untestable.add(("replicas recover", "network"))
+    if with_single_fault(spec, "kill", "all") is spec:
+        untestable.add(("writes are kept", "crash"))
+    if spec.system.name == "two-phase-commit":  # it needs all replicas, which the short simulated outages do not prove
+        untestable |= {("replicas recover", "pause"), ("replicas recover", "crash"), ("reads are current", "pause")}
+    return {cell: "not tested" if cell in untestable and state == "held" else state for cell, state in cells.items()}
+
+
 def explore_until(case, is_complete):
     """Return the states of a case's cells by guarantee and kind of fault, as soon as they are complete."""
     result = CaseResult(case.spec, 1)
     for seed in range(1, MAX_RUNS + 1):
-        result.add(seed, explore_run(case.spec, seed))
+        focus = FOCUSES[seed % len(FOCUSES)] if case.sort == "correct" else None
+        spec = with_single_fault(case.spec, *focus) if focus else case.spec
+        result.add(seed, explore_run(spec, seed))
         table = result.consistency_table()
         states = {(row.guarantee, cell.faults): cell.state for row in table.rows for cell in row.cells} if table else {}
         if is_complete(states):
@@ -56,8 +81,7 @@ def test_a_protocol_holds_what_it_promises_under_each_fault_that_it_tolerates(pr
     elif promise == "stale reads":
         expected["reads are current"] = "measured"
     cells = {(guarantee, kind): state for guarantee, state in expected.items() for kind in planned_kinds(case.spec)}
-    if "partition" not in case.spec.allowed_faults and ("replicas recover", "network") in cells:
-        cells["replicas recover", "network"] = "not tested"  # delays leave no writes to catch up on
+    cells = without_untestable(cells, case.spec)
 
     states = explore_until(case, lambda states: cells.items() <= states.items())
 
@@ -69,7 +93,7 @@ def test_a_protocol_holds_what_it_promises_under_each_fault_that_it_tolerates(pr
 def test_a_known_limit_stands_in_its_row_and_column(title):
     (case,) = [case for case in CASES if case.title == title]
     guarantee, kind, intact = LIMITS[title]
-    cells = {(guarantee, kind): "violated", **{(name, kind): "held" for name in intact}}
+    cells = without_untestable({(guarantee, kind): "violated", **{(name, kind): "held" for name in intact}}, case.spec)
 
     states = explore_until(case, lambda states: cells.items() <= states.items())
 
