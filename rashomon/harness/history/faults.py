@@ -20,6 +20,8 @@ _UNSYNCED = "not synced"
 _POWER_FAILS = "power fails"
 """The end of the description of a kill with `power`. Stored histories depend on its wording."""
 _MAX_LINKS_LISTED = 3
+AFTEREFFECT_NS = 2_000_000_000
+"""How long a healed fault is assumed to affect new operations."""
 EXITED = "exited_by_fault"
 """The field of a note that names a replica which has exited because of a fault."""
 

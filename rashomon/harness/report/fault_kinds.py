@@ -8,7 +8,7 @@ from typing import Final
 
 from rashomon.faults.traits import NETWORK_CATEGORIES
 from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.history.faults import AFTEREFFECT_NS, RecordedInjection
 from rashomon.harness.spec.run import RunSpec
 
 NO_FAULT: Final = "no fault"
@@ -22,8 +22,6 @@ MEMBERSHIP: Final = "membership"
 _OTHER: Final = "other"
 USUAL_KINDS: Final = (NO_FAULT, NETWORK, PAUSE, CRASH, POWER_LOSS)
 FAULT_KINDS: Final = (*USUAL_KINDS, RESTART, "clock", DISK, MEMBERSHIP, _OTHER)
-_AFTEREFFECT_NS = 2_000_000_000
-"""How long a healed fault is assumed to affect new operations."""
 
 
 def kind_of_fault(fault: str, loses_power: bool) -> str:
@@ -64,5 +62,5 @@ def faults_behind(injections: Sequence[RecordedInjection], first_ns: float, last
     """
     begun = [fault for fault in injections if fault.begun_at <= last_ns and fault.proof != "ineffective"]
     ends = [fault.ended or math.inf for fault in begun]
-    since_ns = min(first_ns, max(ends, default=0)) - _AFTEREFFECT_NS
+    since_ns = min(first_ns, max(ends, default=0)) - AFTEREFFECT_NS
     return [fault for fault, end in zip(begun, ends, strict=True) if end >= since_ns]

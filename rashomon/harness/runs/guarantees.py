@@ -46,8 +46,9 @@ from rashomon.harness.checkers.run.conditions import (
 from rashomon.harness.checkers.run.final_reads import STOPPED_WAITING
 from rashomon.harness.checkers.run.invariants import ReportedViolations
 from rashomon.harness.checkers.run.liveness import Liveness
-from rashomon.harness.checkers.run.missing_updates import ReplicaGap, find_missing_updates
+from rashomon.harness.checkers.run.missing_updates import find_missing_updates
 from rashomon.harness.checkers.run.operation_evidence import has_declarations
+from rashomon.harness.checkers.run.replica_gap import ReplicaGap
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.checkers.staleness import Staleness
 from rashomon.harness.checkers.text.finding_text import first_line

@@ -32,7 +32,7 @@ from rashomon.harness.checkers.models.traits import ModelTraits
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.rule_checker import RuleChecker
 from rashomon.harness.checkers.run.conditions import CAUGHT_UP, recorded_conditions
-from rashomon.harness.checkers.run.missing_updates import ReplicaGap
+from rashomon.harness.checkers.run.replica_gap import ReplicaGap
 from rashomon.harness.checkers.text.describe import called, returned, what
 from rashomon.harness.history.events import RESENT_WITHOUT_ID, Event
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, end_of, pair_events, precedes

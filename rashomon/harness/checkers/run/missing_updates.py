@@ -7,7 +7,6 @@ Unlike the rules for lost writes, these rules hold at every consistency level, a
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import NamedTuple
 
 from rashomon.harness.checkers.causal_durability import find_missing_writes as find_missing_causal_writes
 from rashomon.harness.checkers.isolation.durability import find_missing_writes as find_missing_transaction_writes
@@ -15,35 +14,13 @@ from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.traits import load_part, traits_of
 from rashomon.harness.checkers.run.final_reads import final_reads_begin
 from rashomon.harness.checkers.run.lost_operations import FinishedKey, LossRule
+from rashomon.harness.checkers.run.replica_gap import ReplicaGap
 from rashomon.harness.checkers.run.reversals import ForwardingDoubt, find_reversal
 from rashomon.harness.checkers.written_values import NO_VALUE, written_value
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.functions import DELETE, READS
 from rashomon.harness.history.operations import HistoryOperation, pair_events, precedes
 from rashomon.harness.history.values import canonical
-
-
-class ReplicaGap(NamedTuple):
-    key: str
-    write: HistoryOperation
-    read: HistoryOperation
-    """The latest final read of the key on the replica that lacks the write."""
-    holder: HistoryOperation | None
-    """A final read that shows the write on another replica, or None if no replica has it."""
-    earlier: Sequence[HistoryOperation] = ()
-    """The operations which show that the value in `read` is older than `write`, if the finding depends on them."""
-    served: HistoryOperation | None = None
-    """A read in which the replica had returned the value of `write`, before it returned to a superseded value."""
-
-    @property
-    def is_resurrection(self) -> bool:
-        """Whether `write` is a delete, and its key has come back instead of only remaining on a replica that lags."""
-        return self.write.f == DELETE and bool(self.earlier)
-
-    @property
-    def may_be_conflict(self) -> bool:
-        """Whether all replicas agree on another write, which a store without causality may have preferred."""
-        return self.holder is None and self.write.f != DELETE and bool(self.earlier) and self.served is None
 
 
 def find_missing_updates(history: Sequence[Event], model: Model) -> list[ReplicaGap]:

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from rashomon.harness.checkers.anomalies import RESURRECTED_KEY
 from rashomon.harness.checkers.result import Finding, sort_findings
 from rashomon.harness.checkers.run.conditions import LOST_WRITE, REPLICA_BEHIND, UNREADABLE_KEY, Conditions
-from rashomon.harness.checkers.run.missing_updates import ReplicaGap
+from rashomon.harness.checkers.run.replica_gap import ReplicaGap
 from rashomon.harness.checkers.text.describe import DELETED_KEY_RETURNED, called, returned, seen, via, what, who
 from rashomon.harness.history.functions import DELETE
 from rashomon.harness.history.operations import TRANSACTION, HistoryOperation

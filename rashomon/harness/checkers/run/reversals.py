@@ -16,13 +16,10 @@ from typing import NamedTuple
 from rashomon.harness.checkers.run.lost_operations import FinishedKey
 from rashomon.harness.checkers.written_values import NO_VALUE, ambiguous_keys, written_value
 from rashomon.harness.history.events import Event
-from rashomon.harness.history.faults import find_injections
+from rashomon.harness.history.faults import AFTEREFFECT_NS, find_injections
 from rashomon.harness.history.functions import READS
 from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical
-
-_SETTLING_NS = 2_000_000_000
-"""How long after a healing a replica may still change the node to which it forwards."""
 
 
 class Reversal(NamedTuple):
@@ -72,7 +69,8 @@ class ForwardingDoubt:
 
     def _is_disturbed(self, first_ns: float, last_ns: float) -> bool:
         return any(
-            fault.begun_at <= last_ns and first_ns <= (fault.ended or math.inf) + _SETTLING_NS for fault in self._faults
+            fault.begun_at <= last_ns and first_ns <= (fault.ended or math.inf) + AFTEREFFECT_NS
+            for fault in self._faults
         )
 
     def _has_alternating_reads(self, history: Sequence[Event]) -> bool:

@@ -56,7 +56,7 @@ class LineProcesses(Processes):
 
     def doubt_about_restart(self, replica: str) -> str | None:
         if self._restart_lines.has_cleanup(replica):
-            return "its line may depend on the clean-up that restarts skip; if it does not, make that a line of its own"
+            return "its line may depend on the clean-up that restarts skip; if it does not, make that a separate line"
         return super().doubt_about_restart(replica)
 
     def notes(self) -> list[str]:

@@ -22,12 +22,13 @@ from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.run.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, REPLICA_BEHIND, condition_event
 from rashomon.harness.checkers.run.final_reads import final_reads_begin
 from rashomon.harness.checkers.run.liveness import destroys_data
-from rashomon.harness.checkers.run.missing_updates import ReplicaGap, find_missing_updates, without_conflicts
+from rashomon.harness.checkers.run.missing_updates import find_missing_updates, without_conflicts
 from rashomon.harness.checkers.run.recovery_findings import (
     describe_keys,
     missing_update_findings,
     unreadable_key_finding,
 )
+from rashomon.harness.checkers.run.replica_gap import ReplicaGap
 from rashomon.harness.engine.addressing import addressed_replica
 from rashomon.harness.engine.phase_inputs import KnownDamage
 from rashomon.harness.engine.recovery.final_reads import RETRY_PAUSE_SECONDS, PatientFinalReads
