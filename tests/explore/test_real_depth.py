@@ -32,7 +32,7 @@ def operation(f="write", value=None, result=None, type="ok", call=0.0, seconds=0
 
 
 def first_pass(search, outcome=VALID):
-    return [case for _, case in play(search, lambda case: outcome, len(search.first_pass()), ACCEPTANCE)]
+    return [case for _, case in play(search, lambda case: outcome, len(search.patterns.first_pass()), ACCEPTANCE)]
 
 
 def named(cases, name):
@@ -89,7 +89,7 @@ def test_only_accepted_values_are_written_and_every_workload_is_restarted_with_t
 @pytest.mark.parametrize("acceptance", [{}, {"unicode": "undecided"}])
 def test_a_test_of_values_that_decides_nothing_is_repeated_once_for_longer(tmp_path, acceptance):
     search, seconds = search_of(describe(tmp_path)), []
-    while trial := next(search.value_tests(), None):
+    while trial := next(search.patterns.value_tests(), None):
         seconds.append(trial.entry["duration_seconds"])
         search.record(trial, replace(VALID, acceptance=acceptance))
     assert seconds == [3, 12]
@@ -117,7 +117,7 @@ def test_a_stated_fault_keeps_its_own_options(tmp_path):
 
 def test_a_pattern_without_a_verdict_is_tried_once_more_with_the_first_workload(tmp_path):
     search = search_of(describe(tmp_path, "read write add remove role"), workloads=["register", "set"])
-    planned = search.first_pass()
+    planned = search.patterns.first_pass()
     shapes = [trial.words for trial in planned]
     shape = next(
         trial.words for trial in planned if trial.entry["workloads"] == "set" and shapes.count(trial.words) == 1
@@ -131,14 +131,14 @@ def test_a_pattern_without_a_verdict_is_tried_once_more_with_the_first_workload(
 
 def test_a_campaign_that_chooses_its_values_keeps_them(tmp_path):
     search = search_of(describe(tmp_path), workloads={"register": {"odd_values": 0}})
-    assert not list(search.value_tests())
+    assert not list(search.patterns.value_tests())
     assert not any("value_kinds" in case.workload.options for case in first_pass(search))
 
 
 def test_a_run_with_stages_and_values_is_resumed_and_reduced(tmp_path):
     search = search_of(describe(tmp_path), faults="kill")
     search.plans[0].learned.values["register"] = ACCEPTANCE
-    (entry,) = [trial.entry for trial in search.first_pass() if trial.words == "several restarts"]
+    (entry,) = [trial.entry for trial in search.patterns.first_pass() if trial.words == "several restarts"]
     assert rebuild_entry(entry, search.plans[0].subject, has_campaign_changed=True) == entry
     versions = dict(smaller_versions(entry))
     assert [*versions][:4] == snapshot(

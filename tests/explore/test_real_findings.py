@@ -51,7 +51,9 @@ def search(directory):
 
 
 def trial_of(search, shape):
-    return next(trial for trial in search_of(search.plans[0].subject.system.path).first_pass() if trial.words == shape)
+    return next(
+        trial for trial in search_of(search.plans[0].subject.system.path).patterns.first_pass() if trial.words == shape
+    )
 
 
 def record(search, *runs):

@@ -46,7 +46,7 @@ def test_every_shape_is_tried_before_a_finding_is_repeated(tmp_path):
     before = trials[: purposes.index("repetition")]
     assert sorted(trial.words for trial in before if trial.purpose == "shape") == sorted(search.plans[0].shapes)
     assert [number for number, purpose in enumerate(purposes) if purpose == "moment"] == [OPENING - 1]
-    assert not search.untried_shapes()
+    assert not search.patterns.untried_shapes()
 
 
 def test_the_only_fault_of_a_rare_finding_is_removed_once(tmp_path):
@@ -103,7 +103,7 @@ def test_an_upgrade_to_a_missing_version_is_skipped(tmp_path):
 )
 def test_a_saved_search_cannot_choose_a_script_or_a_version(tmp_path, shape, own, foreign):
     search = search_of(describe(tmp_path, leader=SURVIVES))
-    (entry,) = [trial.entry for trial in search.first_pass() if trial.words == shape]
+    (entry,) = [trial.entry for trial in search.patterns.first_pass() if trial.words == shape]
     subject = search.plans[0].subject
     assert rebuild_entry(entry, subject) == entry
     assert rebuild_entry(json.loads(json.dumps(entry).replace(own, foreign)), subject) is None
@@ -144,7 +144,7 @@ def test_a_pattern_that_could_not_show_a_stale_read_is_repeated_once(tmp_path, m
 
 def test_each_kind_of_fault_has_a_short_run_before_the_long_outage(tmp_path):
     search = search_of(describe(tmp_path, leader="leader_role: leader\nsurvives: [clock, restart]\n"))
-    cases = [load_entry(trial.entry)[0] for trial in search.first_pass()]
+    cases = [load_entry(trial.entry)[0] for trial in search.patterns.first_pass()]
     early = takewhile(lambda case: case.skip_idle_time, cases)
     assert {kind for case in early for kind in planned_kinds(case)} == {*search.state.fault_kinds[0]} - {"no fault"}
     assert search.state.fault_kinds[0] == ["no fault", "network", "pause", "crash", "power loss", "restart", "clock"]

@@ -71,7 +71,7 @@ def test_what_load_could_explain_counts_only_if_it_recurs_alone(
 def test_runs_that_end_in_any_order_are_not_handed_out_twice(tmp_path):
     search = search_of(describe(tmp_path))
     started = []
-    rounds = len(search.first_pass()) // 3 + 2
+    rounds = len(search.patterns.first_pass()) // 3 + 2
     for _ in range(rounds):
         running = []
         for _ in range(3):
@@ -80,11 +80,11 @@ def test_runs_that_end_in_any_order_are_not_handed_out_twice(tmp_path):
             search.record(trial, VALID)
         started += running
     assert len({json.dumps(trial.entry) for trial in started}) == 3 * rounds
-    assert not search.untried_shapes()
+    assert not search.patterns.untried_shapes()
 
 
 def test_runs_with_limits_have_the_machine_for_themselves(tmp_path):
-    trials = search_of(describe(tmp_path), faults="kill", require={"failover_seconds": 3}).first_pass()
+    trials = search_of(describe(tmp_path), faults="kill", require={"failover_seconds": 3}).patterns.first_pass()
     assert {("require" in trial.entry, trial.may_share_machine) for trial in trials} == {(True, False), (False, True)}
 
 
@@ -94,7 +94,7 @@ def test_a_stall_that_was_not_repeated_leaves_the_verdict_unknown_and_is_resumed
     search.record(search.next_trial([stalled]), VALID)
     search.record(stalled, discount_own_load(STALL))
     assert search.outcome().verdict == "unknown"
-    search.give_back(search.confirmations)
+    search.patterns.give_back(search.confirmations)
     assert Search([search.plans[0].subject], search.state).next_trial() == stalled
 
 

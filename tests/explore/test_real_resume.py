@@ -244,7 +244,7 @@ def test_a_state_from_someone_else_runs_only_the_own_campaign(explore, change):
 )
 def test_rebuilding_does_not_change_the_runs_of_a_search(tmp_path, campaign):
     search = search_of(describe(tmp_path), **campaign)
-    for entry in (search.shape(number).entry for number in range(12)):
+    for entry in (search.patterns.shape(number).entry for number in range(12)):
         for version in (entry, *(smaller for _, smaller in smaller_versions(entry))):
             saved = json.loads(json.dumps(version))
             rebuilt = rebuild_entry(saved, search.plans[0].subject)

@@ -70,7 +70,7 @@ def search_of(path: Path, seed=1, **campaign):
 
 def after_first_pass(path: Path):
     search = search_of(path)
-    search.state.runs_by_shape = Counter(trial.shape_key for trial in search.first_pass())
+    search.state.runs_by_shape = Counter(trial.shape_key for trial in search.patterns.first_pass())
     search.plans[0].learned.values = {
         workload: {"unicode": "refused"} for workload in search.plans[0].subject.workloads
     }
@@ -102,8 +102,8 @@ def test_every_shape_comes_at_both_paces_and_the_seed_repeats_the_plan(tmp_path)
     assert {shape for shape, _ in paces} == POSSIBLE_SHAPES
     assert paces >= {(shape, clients) for shape in POSSIBLE_SHAPES - fixed for clients in (10, 100)}
     assert len(paces) == 2 * len(POSSIBLE_SHAPES) - len(fixed)
-    assert [search_of(path).shape(draw) for draw in (1, 2)] == [trial for trial, _ in done[1:3]]
-    assert search_of(path, seed=2).shape(1) != done[1][0]
+    assert [search_of(path).patterns.shape(draw) for draw in (1, 2)] == [trial for trial, _ in done[1:3]]
+    assert search_of(path, seed=2).patterns.shape(1) != done[1][0]
     for _, case in done:
         assert all(
             at + choice.for_seconds < case.duration_seconds
@@ -116,7 +116,7 @@ def test_without_a_leader_any_replica_is_hit_and_without_strace_no_power_fails(t
     monkeypatch.setattr(subject_module, "why_no_tracing", lambda: "strace is not installed")
     search = search_of(describe(tmp_path, "read write", leader=""))
     assert search.plans[0].reason_by_skipped_shape["all lose power"] == snapshot("strace is not installed")
-    assert load_entry(search.shape(0).entry)[0].nemesis.name == snapshot("a replica is isolated")
+    assert load_entry(search.patterns.shape(0).entry)[0].nemesis.name == snapshot("a replica is isolated")
 
 
 def test_settings_of_the_campaign_are_not_randomized(tmp_path):
@@ -173,7 +173,7 @@ def test_a_run_that_failed_is_no_repetition_and_leaves_no_workload_out(tmp_path)
     failed = RunOutcome("failed", "no space", "folder")
     outcomes = iter([failed, VALID, LOST, failed, *[LOST] * REPETITIONS])
     play(search, lambda case: next(outcomes), 4 + REPETITIONS)
-    assert len(search.workloads()) == 2
+    assert len(search.patterns.workloads()) == 2
     assert len(search.state.findings[0].best.showed) == REPETITIONS
     reduction = search.next_trial()
     assert reduction.purpose == "reduction"
@@ -349,7 +349,7 @@ def test_the_next_call_goes_on_unless_a_file_has_changed(tmp_path):
 
 def test_all_smaller_versions_are_campaigns(tmp_path):
     search = search_of(describe(tmp_path))
-    entries = [search.shape(draw).entry for draw in range(12)]
+    entries = [search.patterns.shape(draw).entry for draw in range(12)]
     changes = Counter()
     for entry in entries:
         for change, smaller in smaller_versions(entry):

@@ -8,7 +8,7 @@ next_trial = Search.next_trial
 
 
 def next_opening_trial(search, *arguments, **options):
-    has_opening = any(trial.is_opening for trial in search.first_pass())
+    has_opening = any(trial.is_opening for trial in search.patterns.first_pass())
     return next_trial(search, *arguments, **options) if has_opening else None
 
 

@@ -46,6 +46,7 @@ matrix. It can have any of the keys above except `name` and `description`, and i
 
 from __future__ import annotations
 
+import json
 import logging
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -196,6 +197,13 @@ def parse_campaign(
     invalid. If the campaign `is_generated`, its settings without effect get no warning, because no user can change them.
     """
     return _load(Document(path, yaml.safe_dump(dict(data), sort_keys=False)), overrides, is_generated)[1]
+
+
+def parse_generated_json(text: str) -> list[RunSpec]:
+    """Like `parse_campaign`, but much faster, because errors have no line numbers. A search loads hundreds of campaigns."""
+    document = Document(Path("entry"), "")
+    document.data = json.loads(text)
+    return _load(document, None, is_generated=True)[1]
 
 
 def names_external_system(path: Path) -> bool:

@@ -83,7 +83,9 @@ def explore_real(
         search = Search(subjects, new_state(subjects, first.seed if seed is None else seed))
         fields["planned"] = []
         trials = chain(
-            search.targeted_trials(), search.first_pass(), map(search.shape, count() if search.workloads() else ())
+            search.targeted_trials(),
+            search.patterns.first_pass(),
+            map(search.patterns.shape, count() if search.patterns.workloads() else ()),
         )
         for number, entry in enumerate(trial.entry for trial in islice(trials, budget.runs or _PLANNED_RUNS)):
             fields["planned"].append(entry)
@@ -199,7 +201,7 @@ def _describe_regressions(search: Search, runs_before: int) -> Iterator[str]:
     yield from map(describe_recheck, search.state.earlier_findings)
     verdicts = Counter(run.verdict for run in search.state.runs[runs_before:] if run.purpose == "regression")
     counts = [f"{count} {verdict}" for verdict, count in verdicts.most_common()]
-    counts += [f"{len(search.regressions)} not reached"] if search.regressions else []
+    counts += [f"{len(search.repeats.regressions)} not reached"] if search.repeats.regressions else []
     if counts:
         yield f"Seeds that failed before: {', '.join(counts)}. They are kept for later searches."
     has_old_finding = any(run.verdict == "violation" for run in search.state.runs[:runs_before])
@@ -301,7 +303,7 @@ def _print_summary(out: Console, search: Search, outcome: CommandOutcome, direct
         )
     has_regressions = not all(finding.is_final for finding in state.findings)
     if has_regressions or not Search.is_finished([plan.subject for plan in search.plans], state):
-        untried = len(search.untried_shapes())
+        untried = len(search.patterns.untried_shapes())
         rest = f", with {counted(untried, 'untried fault pattern')}," if untried else ""
         print_plain(out, f"The next invocation resumes{rest} from {directory / STATE}")
     else:

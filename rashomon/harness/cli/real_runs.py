@@ -43,10 +43,11 @@ from rashomon.harness.explore.real.loaded_files import (
     select_loaded_files,
 )
 from rashomon.harness.explore.real.outcomes import discount_own_load, outcome_of
+from rashomon.harness.explore.real.pattern_search import with_verdict
 from rashomon.harness.explore.real.resume import (
     save_state,
 )
-from rashomon.harness.explore.real.search import Search, with_verdict
+from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.subject import load_entry
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.real.trigger_events import TriggerEventCounter
@@ -121,7 +122,7 @@ class SearchRunner:
             else:
                 self._print_title(trial)
                 self._record(trial, self._execute(trial, is_alone=True))
-        self.search.give_back([*self._interrupted, *self.search.confirmations])
+        self.search.patterns.give_back([*self._interrupted, *self.search.confirmations])
         save_state(self.directory, state)
         if self._failures >= _MAX_CONSECUTIVE_FAILURES or (0 < self._failures == self._new_runs < len(state.runs)):
             self.out.print(

@@ -20,7 +20,11 @@ The modules:
     reduce           smaller versions of a run
     trials           a requested run, and its outcome
     findings         turns violations into distinct findings
-    search           decides which run is next
+    pattern_search   tries the fault patterns
+    trigger_search   tries faults at trigger events
+    repeats          repeats and reduces findings
+    schedule         decides which run is next
+    search           records the outcome of each run
     state            the runs and findings so far, as they are stored
     estimate         how many fault patterns fit into the budget
     resume           saves a search, and decides which one is resumed and which earlier findings are tried first

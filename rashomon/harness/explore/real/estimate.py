@@ -8,7 +8,8 @@ from typing import NamedTuple
 
 from rashomon.harness.explore.exploration import ExplorationBudget
 from rashomon.harness.explore.real.entries import points_in
-from rashomon.harness.explore.real.search import RUNS_BEFORE_TRIGGER, Search
+from rashomon.harness.explore.real.schedule import RUNS_BEFORE_TRIGGER
+from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.subject import Entry, load_entry
 
@@ -47,16 +48,16 @@ def measured_overhead(state: SearchState, subject: int) -> float | None:
 
 def estimate_first_pass(search: Search, budget: ExplorationBudget, jobs: int = 1) -> FirstPassEstimate:
     """Estimate the rest of the first pass, including the runs that precede it, and the triggered runs in between."""
-    trials = [*search.regressions, *search.targeted_trials(), *search.first_tries()]
+    trials = [*search.repeats.regressions, *search.targeted_trials(), *search.patterns.first_tries()]
     done = sum(search.state.runs_by_shape.values())
-    for number, trial in enumerate(search.first_pass()):
+    for number, trial in enumerate(search.patterns.first_pass()):
         subject = search.plans[trial.subject].subject
         has_triggers = subject.system.can_be_watched and subject.explore.triggers != {}
         # A triggered run is as long as the run in which its event was seen.
         trials += [trial] * (2 if has_triggers and number + done == RUNS_BEFORE_TRIGGER - 1 else 1)
     # A pattern has no run if it needs a workload that the search has dropped.
-    untried = set(search.untried_shapes()) & {(trial.subject, trial.words) for trial in trials}
-    seconds = sum(expected_seconds(trial.entry) + _ASSUMED_OVERHEAD_SECONDS for trial in search.value_tests())
+    untried = set(search.patterns.untried_shapes()) & {(trial.subject, trial.words) for trial in trials}
+    seconds = sum(expected_seconds(trial.entry) + _ASSUMED_OVERHEAD_SECONDS for trial in search.patterns.value_tests())
     has_point_runs = search.points.has_runs_left()
 
     def with_point_runs(seconds: float) -> float:

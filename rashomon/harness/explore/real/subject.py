@@ -13,7 +13,7 @@ from typing import Any
 
 from rashomon.faults.fault import RunContext
 from rashomon.harness.campaign.defaults import distinct_workloads, functions_of, options_for_search
-from rashomon.harness.campaign.load import campaign_entries, parse_campaign
+from rashomon.harness.campaign.load import campaign_entries, parse_generated_json
 from rashomon.harness.campaign.requirements import check_upgrades
 from rashomon.harness.campaign.validate import fault_context
 from rashomon.harness.clusters.power import why_no_tracing
@@ -307,10 +307,10 @@ def load_entry(entry: Entry) -> list[RunSpec]:
     return _load(json.dumps(entry))
 
 
-@lru_cache(maxsize=256)  # each entry is loaded several times
+@lru_cache(maxsize=1024)  # each entry is loaded several times
 def _load(entry: str) -> list[RunSpec]:
     try:
-        return parse_campaign(json.loads(entry), Path("entry"), is_generated=True)
+        return parse_generated_json(entry)
     except DocumentError as error:
         raise BadInput(str(error.problem)) from error
 

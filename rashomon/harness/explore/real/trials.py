@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Literal, NamedTuple, Protocol
 
@@ -57,6 +57,11 @@ class Trial:
     def examines_finding(self) -> bool:
         """Whether the run is a version of the known finding with the index `number`."""
         return self.purpose in ("control", "isolation", "point isolation", "repetition", "reduction")
+
+    @property
+    def series(self) -> Hashable:
+        """The series of runs in which each depends on the outcome of the previous, so that they cannot overlap."""
+        return self.number if self.examines_finding else (self.purpose, self.shape_key, self.number)
 
     @property
     def shape_key(self) -> str:
@@ -138,7 +143,7 @@ class RunOutcome:
 
 
 class TargetedSearch(Protocol):
-    """A finite search whose runs precede the fault patterns. It keeps its progress in the `SearchState`."""
+    """A source of runs. It keeps its progress in the `SearchState`."""
 
     purposes: tuple[Purpose, ...]
     """The purposes of its trials. No other part of the search uses them."""

@@ -1,0 +1,178 @@
+"""Proposes the runs of the fault patterns, and the runs without faults on which they depend.
+
+The *first pass* lasts until every pattern has been tried. A pattern whose run had no verdict, or missed its chance to see a
+stale read, is repeated once. Randomized runs follow.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Hashable, Iterator, Sequence
+from dataclasses import replace
+from itertools import chain, takewhile, zip_longest
+
+from rashomon.harness.checkers.guarantees import READS_CURRENT
+from rashomon.harness.explore.real.catch_up import catch_up_trials
+from rashomon.harness.explore.real.findings import (
+    damage_of,
+)
+from rashomon.harness.explore.real.plan import Plan
+from rashomon.harness.explore.real.playbook import SHAPES
+from rashomon.harness.explore.real.state import (
+    Purpose,
+    SearchState,
+)
+from rashomon.harness.explore.real.subject import why_impossible
+from rashomon.harness.explore.real.trials import RunOutcome, Trial
+
+_MAX_VALUE_TESTS = 2
+_MAX_SKIPPED = 100  # consecutive planned runs that may be skipped because their shape already has a finding
+
+
+class PatternSearch:
+    """The `TargetedSearch` for the runs of each system's `Plan`."""
+
+    purposes: tuple[Purpose, ...] = ("shape", "first try", "values")
+
+    def __init__(self, plans: Sequence[Plan], state: SearchState) -> None:
+        self._plans = plans
+        self._state = state
+        self._first_passes: dict[Hashable, list[Trial]] = {}
+
+    def workloads(self) -> list[tuple[int, str]]:
+        """Return a pair of system index and workload name for each workload, unless its first run without faults did
+        not pass.
+        """
+        return [
+            (number, workload)
+            for number, plan in enumerate(self._plans)
+            for workload in plan.subject.workloads
+            if not self._state.first_tries.get(f"{number} {workload}")
+        ]
+
+    def shape(self, number: int) -> Trial:
+        """Return the planned run with this sequence number. The combinations of system and workload take turns."""
+        workloads = self.workloads()
+        subject, workload = workloads[number % len(workloads)]
+        run = self._plans[subject].generate(workload, number // len(workloads))
+        return Trial("shape", subject, run.entry, run.shape, number)
+
+    def first_pass(self) -> list[Trial]:
+        """Return the runs that remain until every fault pattern has been tried. The systems take turns."""
+        passes = map(self._planned_trials, range(len(self._plans)))
+        trials = [trial for trial in chain(*zip_longest(*passes)) if trial is not None]
+        total = Counter(trial.shape_key for trial in trials)
+        planned = Counter[str]()
+        remaining = []
+        for trial in trials:
+            key = trial.shape_key
+            planned[key] += 1
+            if planned[key] > self._state.runs_by_shape.get(key, 0) and key not in self._state.shapes_with_findings:
+                remaining.append(trial)
+            elif self._state.runs_by_shape.get(key, 0) != 1 or total[key] != 1:
+                continue
+            elif key in self._state.misses_by_shape:
+                remaining.append(replace(trial, entry={**trial.entry, "seeds": trial.entry["seeds"] + 1}))
+            elif key in self._state.undecided_shapes and "require" not in trial.entry:
+                remaining.append(replace(trial, entry=self._plans[trial.subject].second_try(trial.words, trial.entry)))
+        waiting = {trial.subject for trial in remaining if trial.is_opening and not _is_long_outage(trial)}
+        for number, plan in enumerate(self._plans):
+            if number not in waiting:
+                remaining[:0] = catch_up_trials(plan, self._state, number)
+        return remaining
+
+    def _planned_trials(self, subject: int) -> list[Trial]:
+        """Return the whole first pass of a system. It is slow to generate, and changes only with what was learned."""
+        plan = self._plans[subject]
+        workloads = tuple(workload for number, workload in self.workloads() if number == subject)
+        key = (plan, workloads, plan.learned.model_dump_json())
+        if key not in self._first_passes:
+            self._first_passes[key] = [
+                Trial("shape", subject, run.entry, run.shape, is_first_pass=True, is_opening=run.is_opening)
+                for run in plan.first_pass(workloads)
+            ]
+        return self._first_passes[key]
+
+    def untried_shapes(self) -> list[tuple[int, str]]:
+        """Return the index of the system and the name of each fault pattern that has had no run yet."""
+        shapes = [(number, shape) for number, plan in enumerate(self._plans) for shape in plan.shapes]
+        tried = {*self._state.runs_by_shape, *self._state.shapes_with_findings}
+        return [(number, shape) for number, shape in shapes if f"{number} {shape}" not in tried]
+
+    def openings(self) -> list[Trial]:
+        return [trial for trial in self.first_pass() if trial.is_opening]
+
+    def short_openings(self) -> Iterator[Trial]:
+        return takewhile(lambda trial: not _is_long_outage(trial), self.openings())
+
+    def first_tries(self) -> Iterator[Trial]:
+        """Yield the remaining runs that test whether the client supports a workload."""
+        for number, plan in enumerate(self._plans):
+            for workload in list(plan.subject.workloads)[1:]:
+                if "workloads" not in plan.subject.entry and f"{number} {workload}" not in self._state.first_tries:
+                    yield Trial("first try", number, plan.without_faults(workload), workload)
+
+    def value_tests(self) -> Iterator[Trial]:
+        """Yield the remaining runs that learn which kinds of value a system accepts."""
+        for number, workload in self.workloads():
+            plan = self._plans[number]
+            if not (plan.needs_values() and workload in plan.workloads_with_varied_values()):
+                continue
+            results, tests = plan.learned.values.get(workload, {}).values(), plan.learned.value_tests.get(workload, 0)
+            if "harmful" in results:
+                trial = with_verdict(Trial("values", number, plan.with_all_values(workload, tests > 1), workload))
+                if trial.shape_key not in self._state.runs_by_shape:
+                    yield trial
+            elif tests < _MAX_VALUE_TESTS and (not results or "undecided" in results):
+                entry = plan.with_all_values(workload, is_long=tests > 0)
+                yield Trial("values", number, {**entry, "recovery_seconds": plan.quiet_seconds}, workload)
+
+    def trials(self) -> Iterator[Trial]:
+        """Yield the next randomized runs."""
+        numbers = range(self._state.draws, self._state.draws + _MAX_SKIPPED)
+        for trial in map(self.shape, numbers if self.workloads() else ()):
+            is_known = trial.shape_key in self._state.shapes_with_findings
+            if not is_known and not why_impossible(trial.entry):
+                yield trial
+
+    def give_back(self, trials: Sequence[Trial]) -> None:
+        """Make the next invocation repeat runs that were interrupted, even if later runs of the plan are complete."""
+        for trial in trials:
+            if trial.purpose == "shape" and not trial.is_first_pass:
+                self._state.draws = min(self._state.draws, trial.number)
+
+    def record(self, trial: Trial, outcome: RunOutcome) -> None:
+        if trial.purpose == "values":
+            learned = self._plans[trial.subject].learned
+            learned.values[trial.words] = outcome.acceptance or learned.values.get(trial.words, {})
+            learned.value_tests[trial.words] = learned.value_tests.get(trial.words, 0) + 1
+        elif trial.purpose == "first try":
+            has_passed = outcome.verdict == "valid" or has_only_stale_reads(trial, outcome)
+            self._state.first_tries[trial.shape_key] = "" if has_passed else outcome.reason
+        else:
+            self._count_shape(trial, outcome)
+
+    def _count_shape(self, trial: Trial, outcome: RunOutcome) -> None:
+        state = self._state
+        key = trial.shape_key
+        if not trial.is_first_pass:
+            state.draws = max(state.draws, trial.number + 1)
+        state.runs_by_shape[key] = state.runs_by_shape.get(key, 0) + 1
+        if outcome.verdict == "unknown" and key not in state.undecided_shapes:
+            state.undecided_shapes.append(key)
+        if outcome.missed_chance:
+            state.misses_by_shape[key] = state.misses_by_shape.get(key, 0) + 1
+
+
+def with_verdict(value_test: Trial) -> Trial:
+    """Return a test of values as an ordinary run, whose crash or stall is a finding."""
+    return replace(value_test, purpose="shape", words=f"values of {value_test.words}", is_first_pass=True)
+
+
+def _is_long_outage(trial: Trial) -> bool:
+    return trial.words in SHAPES and SHAPES[trial.words].is_heavy
+
+
+def has_only_stale_reads(trial: Trial, outcome: RunOutcome) -> bool:
+    """Return whether a violation is so mild that the same workload and faults may still reveal a worse one."""
+    return {damage.guarantee for damage in damage_of(trial, outcome)} == {READS_CURRENT}
