@@ -26,6 +26,7 @@ ROOT = Path(__file__).resolve().parent.parent
 MIN_KILL_RATE = 0.9
 
 _CELL_TESTS = ["runs/test_guarantees.py", "runs/test_held_rules.py"]
+_FINDING_TESTS = ["explore/test_finding_rules.py", "explore/test_finding_order.py"]
 TESTS_BY_MODULE = {
     "checkers/run/conditions.py": ["checkers/test_conditions.py", "checkers/test_run_verdict.py"],
     "checkers/run/readings.py": ["checkers/test_readings.py"],
@@ -37,7 +38,9 @@ TESTS_BY_MODULE = {
     "runs/guarantees.py": [*_CELL_TESTS, "runs/test_hidden_violations.py"],
     "report/held_rules.py": [*_CELL_TESTS, "report/test_rule_table.py"],
     "report/consistency.py": ["report/test_consistency_table.py"],
-    "explore/real/findings.py": ["explore/test_finding_rules.py"],
+    "explore/real/findings.py": _FINDING_TESTS,
+    "explore/real/grouping.py": _FINDING_TESTS,
+    "explore/real/sightings.py": _FINDING_TESTS,
     "explore/real/outcomes.py": ["explore/test_run_outcomes.py"],
     "explore/real/point_search.py": ["explore/test_point_search.py"],
     "explore/real/rechecks.py": ["explore/test_real_rechecks.py"],

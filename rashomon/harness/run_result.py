@@ -108,7 +108,7 @@ class Damage:
     were_all_down: bool = False
     """Whether one of these faults stopped all replicas."""
     cause: str = ""
-    """The kind of cause that the path of the value shows, such as `too few copies`. Empty if it shows none."""
+    """The kind of cause, such as `too few copies` or the error of a failed start. Empty if the run shows none."""
     finding: int = 0
     """The index of the first of these findings in `RunResult.findings`."""
     is_confirmed: bool = True

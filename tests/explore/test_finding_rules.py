@@ -18,7 +18,7 @@ from rashomon.harness.explore.real.findings import (
     sighting_in,
     use_as_example,
 )
-from rashomon.harness.explore.real.state import EarlierFinding, PointIsolation, Run, SearchState, Version
+from rashomon.harness.explore.real.state import EarlierFinding, PointIsolation, RealFinding, Run, SearchState, Version
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.request_steps import TriedStep
 from rashomon.harness.report.explanation.request_steps import StepFinding
@@ -131,6 +131,7 @@ def test_an_unlisted_anomaly_of_transactions_violates_isolation():
         (with_cause(LOSS), with_cause(damage("resurrected key", "disk"))),
         (STALE, damage("stale read", "clock")),
         (damage("lost write"), LOSS),
+        (LOSS, damage("lost write")),
         (damage("lost write"), with_cause(damage("lost write"))),
         (BEHIND, damage("replica behind", "crash")),
     ],
@@ -149,11 +150,11 @@ def test_the_same_finding(first, second):
         (LOSS, LOSS_AFTER_RESTART),
         (LOSS, damage("lost write", "restart", were_all_down=True)),
         (LOSS, damage("lost write", "clock")),
-        (LOSS, damage("lost write")),
         (damage("lost write", "network", "clock"), damage("lost write", "network", "disk")),
         (with_cause(LOSS), with_cause(LOSS, "restart")),
         (with_cause(LOSS), with_cause(STALE)),
         (with_cause(STALE), with_cause(BEHIND)),
+        tuple(damage("replica crashed", "crash", cause=f"failed start: {error}") for error in ("bad log", "no file")),
         (damage("lost write"), with_cause(LOSS)),
         (BEHIND, damage("replica crashed", "network")),
     ],
@@ -178,13 +179,14 @@ def test_two_systems_never_share_a_finding():
 
 
 def test_nothing_joins_the_finding_of_a_flow():
-    state = state_after(LOSS)
-    state.findings[0].is_final = True
+    best = Version(entry=PARTITIONED)
+    flow = RealFinding(subject=0, anomalies=["lost write"], sentence="", folder="", best=best, is_final=True)
+    state = SearchState(fingerprint="", seed=1, findings=[flow])
     assert record(state, violation(LOSS)) == [1]
 
 
 def test_a_finding_without_a_fault_belongs_to_its_workload():
-    state = state_after(damage("lost write"), entry=entry_of(workloads={"register": {"keys": 2}}))
+    state = state_after(damage("lost write"), entry=entry_of(workloads={"register": {"cas": 0}}))
     assert record(state, violation(LOSS)) == [0]
     assert record(state, violation(LOSS), trial_of(entry_of(PARTITION, systems="raft", workloads="log"))) == [1]
 
@@ -196,7 +198,7 @@ def test_only_the_smallest_faults_of_a_finding_count():
 
 
 def test_of_two_matching_findings_the_one_with_the_same_cause_is_chosen():
-    state = state_after(LOSS)
+    state = state_after(with_cause(LOSS, "election"))
     assert record(state, violation(with_cause(LOSS_AFTER_RESTART))) == [1]
     assert record(state, violation(with_cause(LOSS))) == [1]
 
@@ -211,7 +213,7 @@ def test_of_two_matching_findings_the_one_with_the_same_cause_is_chosen():
         (PARTITIONED, WITH_STEP, LOSS, 1),
         (entry_of(KILL_AT_STEP), entry_of(KILL_ONE), LOSS, 1),
         (entry_of(POWER_LOSS), entry_of(KILL_AT_STEP), LOSS, 1),
-        (entry_of(KILL_ALL), entry_of(KILL_AT_STEP), LOSS, 0),
+        (entry_of(KILL_ALL), entry_of(KILL_AT_STEP), LOSS, 1),
     ],
 )
 def test_with_steps_a_finding_needs_the_same_anomaly_and_all_of_its_faults(first, second, item, number):

@@ -67,6 +67,7 @@ def test_a_finding_is_tried_first_in_a_fresh_checkout_and_after_a_fix(explore, t
     assert trials[0].entry == moved
     assert "resuming after 1 run" in output
     assert [finding["sightings"][0]["were_all_down"] for finding in document["findings"]] == [False, True]
+    assert document["sightings"][0]["entry"] == moved
 
     Path("serve.sh").write_text("sleep 600")
     trials, document, output = explore(VALID, "--runs", "14")

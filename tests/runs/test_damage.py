@@ -10,9 +10,11 @@ from rashomon.harness.checkers.guarantees import INVARIANTS_HOLD, RESULTS_CORREC
 from rashomon.harness.checkers.result import CheckResult, Finding, MessageExplanation
 from rashomon.harness.checkers.run.conditions import WAITED_FOR_DATA
 from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.report.explanation.failed_starts import explain_failed_starts
 from rashomon.harness.report.explanation.path_cause import ELECTION, NOT_RECEIVED, TOO_FEW_COPIES
 from rashomon.harness.run_result import Damage
 from rashomon.harness.runs.damage import find_damage, violated_guarantees
+from rashomon.harness.systems.death import describe_death
 from tests.support.specs import spec_of
 from tests.support.staged_runs import ALL, DELETES, READS, WRITES
 
@@ -169,3 +171,33 @@ def test_missing_data_is_confirmed_only_after_the_full_wait(anomaly, checker, ne
     check = violation(finding(anomaly), checker=checker)
     assert damage_in(check)[0].is_confirmed
     assert damage_in(check, has_stopped_waiting=True)[0].is_confirmed == (not needs_wait)
+
+
+def cause_of_failed_start(log, replica):
+    death = describe_death(replica, 1, log, {}, 3)
+    crash = Finding("liveness", "replica crashed", f"{replica} crashed.\nAt 36.000 s, {death.sentence}.")
+    kill = replace(fault("kill", 30, ALL), healing="failed", healing_detail=death.reason)
+    (item,) = damage_in(*explain_failed_starts([violation(crash, checker="liveness")], [kill]))
+    return item.cause
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "is_same"),
+    [
+        ("bad record 17 in /tmp/abc/n1/wal", "bad record 0x3fa in /tmp/xyz/n2/wal", True),
+        ("Mon Jan  4 23:59:59 2027 n1: bad record", "Tue Feb  2 00:00:01 2027 n2: bad record", True),
+        ("loading the snapshot\nKeyError: 'x'", "replaying\nKeyError: 'y'", True),
+        ("cannot open the files of an earlier start", "cannot open the files of a newer version", False),
+        ("ERROR: bad checksum\nexiting", "ERROR: no manifest\nexiting", False),
+        ('{"level":"fatal","msg":"bad checksum"}', '{"level":"fatal","msg":"no manifest"}', False),
+        ('level=fatal msg="bad checksum"', 'level=fatal msg="no manifest"', False),
+    ],
+)
+def test_the_cause_of_a_failed_start_is_its_error_without_the_variable_parts(first, second, is_same):
+    causes = {cause_of_failed_start(first, "n1"), cause_of_failed_start(second, "n2")}
+    assert all(causes)
+    assert (len(causes) == 1) == is_same
+
+
+def test_a_failed_start_without_output_has_no_cause():
+    assert cause_of_failed_start("", "n1") == ""

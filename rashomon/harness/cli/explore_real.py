@@ -283,7 +283,7 @@ def _describe_coverage(search: Search) -> Iterator[str]:
 def _print_summary(out: Console, search: Search, outcome: CommandOutcome, directory: Path, remarks: list[str]) -> None:
     state = search.state
     verdicts = Counter(run.verdict for run in state.runs)
-    found = counted(len(state.findings), "distinct finding") if state.findings else "No finding"
+    found = counted(len(state.distinct_findings()), "distinct finding") if state.findings else "No finding"
     found = "A violation" if verdicts["violation"] and not state.findings else found  # as earlier versions stored it
     counts = ", ".join(f"{count} {verdict}" for verdict, count in verdicts.most_common())
     total = f"{found} in {counted(len(state.runs), 'run')} and {state.seconds / 60:.1f} min"

@@ -63,6 +63,7 @@ _LEVEL_CHARACTERS = 80
 """The log level is expected within this many characters of the start of a line."""
 _VALUES = re.compile(r"""'[^']*'|"[^"]*"|\{.*""")
 _SIGNATURE_WORDS = 6
+_LAST_OUTPUT = "; last output: "
 
 
 class Death(NamedTuple):
@@ -94,7 +95,7 @@ def describe_death(replica: str, exit_code: int | None, log: str, harmless: Mapp
     shells). `log` is the end of the replica's log, and the last `lines` lines of it are quoted. `harmless` maps the
     exit codes that do not indicate a crash to their meaning.
     """
-    last_output = f"; last output: {last_output_of(log, lines)}" if log.strip() else ""
+    last_output = f"{_LAST_OUTPUT}{last_output_of(log, lines)}" if log.strip() else ""
     if exit_code is None:
         return Death(replica, f"it never started{last_output}", "it never started")
     number = _signal_number(exit_code)
@@ -141,6 +142,13 @@ def last_output_of(log: str, count: int) -> str:
     frames = [frame for frame in frames if not _RUNTIME_FRAME.match(frame)]
     first = [_shortened(line) for line in (error.strip(), *frames[:_QUOTED_FRAMES])]
     return " / ".join(filter(None, [*first, "...", last_lines(_FRAME.sub("", rest), count)]))
+
+
+def quoted_error(description: str) -> str:
+    """Return the log line in the description of an exit that most likely reports its error. Empty if it quotes none."""
+    lines = description.partition(_LAST_OUTPUT)[2].partition("\n")[0].removesuffix(".").split(" / ")
+    errors = (line for pattern in (_ERROR, _POSSIBLE_ERROR) for line in reversed(lines) if pattern.search(line))
+    return next(errors, lines[-1])
 
 
 def error_signature(log: str) -> str:

@@ -102,6 +102,9 @@ class FindingPrinter:
                 print_plain(self._out, f"  {number + 1}. {_summarize(findings[number])}")
             for earlier in pending:
                 print_plain(self._out, f"  {name_earlier_finding(earlier)} has not recurred, but needs more repeats.")
+        for number, finding in enumerate(findings):
+            if finding.merged_into is not None:
+                print_plain(self._out, f"Finding {number + 1} is now part of finding {finding.merged_into + 1}.")
         if not numbers or not findings[numbers[0]].is_final:  # any other finding was just printed with its command
             return
         command = repeat_command(self._search, numbers[0], self._directory, self._campaign)

@@ -19,7 +19,9 @@ The modules:
     trigger_events   patterns of log lines and file changes, learned while replicas run
     reduce           smaller versions of a run
     trials           a requested run, and its outcome
-    findings         turns violations into distinct findings
+    sightings        the damage of one run, with the key by which it is grouped
+    grouping         groups all sightings, whatever their order
+    findings         gives each group a stable number and an example
     pattern_search   tries the fault patterns
     trigger_search   tries faults at trigger events
     repeats          repeats and reduces findings

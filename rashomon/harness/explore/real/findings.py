@@ -1,15 +1,8 @@
-"""Turns the violations of real runs into distinct findings.
+"""Keeps the numbered findings of a search in step with the groups of its sightings (see `grouping.py`).
 
-Damage belongs to a known finding under these rules:
-
-- If the path of the value shows a cause for both, the causes must be of one kind. Lost and wrong data may then be mixed.
-- Otherwise they must violate the same guarantee, under faults that act alike. A partition, a pause and a crash all cause a
-  failover, but only a stop of all replicas tests what they have stored.
-- A finding with steps has its own cause, so it needs the same anomaly, and a run with all of its faults.
-- At crash points, chance decides which changes are lost, so all lost or wrong data of such runs is one finding.
-
-Other damage joins a finding of the same run if both are lost or wrong data, or both are failures to recover, and if it has the
-same faults and no separate cause. The rest becomes new findings.
+A finding's number is its position in `SearchState.findings`, and never changes. The finding stands for the group that contains
+its `anchor`. If groups merge, one of their findings continues, and the others keep their numbers and their progress, but get
+no further runs. If a group splits, the part without an anchor becomes a new finding.
 """
 
 from __future__ import annotations
@@ -17,29 +10,19 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from rashomon.harness.checkers.guarantees import (
-    ASSERTIONS_HOLD,
-    DATA_GUARANTEES,
-    DELETES_KEPT,
-    LOSSES,
-    READS_CURRENT,
-    REPLICAS_RECOVER,
-    WRITES_KEPT,
-    guarantee_of,
-    severity_rank,
-)
+from rashomon.harness.checkers.guarantees import DELETES_KEPT, LOSSES, READS_CURRENT, guarantee_of
 from rashomon.harness.checkers.run.conditions import REPLICA_BEHIND
 from rashomon.harness.engine.phase_inputs import KnownDamage
-from rashomon.harness.explore.real.entries import has_steps, points_in
+from rashomon.harness.explore.real.entries import has_steps
+from rashomon.harness.explore.real.grouping import Sightings, acts_alike, find_group, group, is_same_loss
+from rashomon.harness.explore.real.sightings import DamageSighting, SightingKey, effects_of, key_of, kind_of, rank_of
 from rashomon.harness.explore.real.state import RealFinding, SearchState, StepIsolation, Version
-from rashomon.harness.explore.real.subject import Entry, load_entry, split_named
+from rashomon.harness.explore.real.subject import Entry, load_entry
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.fault_catalog import fault_traits
-from rashomon.harness.report.fault_kinds import CRASH, MEMBERSHIP, NETWORK, PAUSE, RESTART, planned_kinds
+from rashomon.harness.report.fault_kinds import planned_kinds
 from rashomon.harness.run_result import Damage
 from rashomon.harness.workloads import WORKLOADS
-
-_FAILOVER_KINDS = frozenset({NETWORK, PAUSE, CRASH, RESTART, MEMBERSHIP})
 
 
 def damage_of(trial: Trial, outcome: RunOutcome) -> list[Damage]:
@@ -47,7 +30,7 @@ def damage_of(trial: Trial, outcome: RunOutcome) -> list[Damage]:
     measured = outcome.guarantees.damage if outcome.guarantees else []
     damage = [item for item in measured if item.anomaly in outcome.anomalies or not item.is_confirmed]
     damage = damage or planned_damage(trial.entry, outcome.anomalies)
-    return sorted(damage, key=lambda item: (_rank(item), not item.cause, len(item.faults)))
+    return sorted(damage, key=lambda item: (rank_of(item), not item.cause, len(item.faults)))
 
 
 def planned_damage(entry: Entry, anomalies: Sequence[str]) -> list[Damage]:
@@ -84,173 +67,227 @@ def known_damage(state: SearchState, trial: Trial) -> KnownDamage:
     return KnownDamage(bool(findings), has_loss, REPLICA_BEHIND in awaited)
 
 
+def _is_examined(state: SearchState, trial: Trial, finding: RealFinding) -> bool:
+    return trial.examines_finding and state.findings[trial.number] is finding
+
+
+def _acts_alike(finding: RealFinding, trial: Trial, planned: Damage) -> bool:
+    def key_with_effects(entry: Entry, damage: Damage) -> SightingKey:  # also for a run with steps
+        return replace(key_of(trial.subject, entry, damage), effects=tuple(effects_of(damage)))
+
+    known = {key_with_effects(finding.best.entry, damage) for damage in finding.sightings}
+    return acts_alike(known, key_with_effects(trial.entry, planned))
+
+
 def add_findings(state: SearchState, trial: Trial, outcome: RunOutcome) -> list[Damage]:
     """Add the damage of the latest run to the findings. Return the unconfirmed damage that no finding explains."""
-    shown = state.runs[-1].findings
-    first_new = len(state.findings)
+    if not (damage := damage_of(trial, outcome)):
+        return []
+    _anchor_saved_findings(state)
+    latest = [_new_sighting(state, trial, outcome, item) for item in damage]
+    state.sightings += latest
+    members_by_number = _update_findings(state, trial, outcome)
     unexplained = []
-    for damage in damage_of(trial, outcome):
-        number = _find_known(state, trial, damage)
+    for sighting in latest:
+        number = next((number for number, members in members_by_number.items() if sighting in members), None)
         if number is None:
-            number = _find_companion(state, trial, damage, first_new)
-        if number is None and not damage.is_confirmed:
-            unexplained.append(damage)
+            unexplained.append(sighting.damage)
             continue
-        if number is None:
-            number = len(state.findings)
-            state.findings.append(_new_finding(state, trial, outcome, damage))
-        elif number not in shown and not trial.examines_finding and trial.purpose != "regression":
-            state.findings[number].runs += 1
-        if damage.is_confirmed:
-            _add_sighting(state.findings[number], trial, outcome, damage)
-            _note_recurrence(state, trial, damage, number)
-        if (finding := state.findings[number]).guarantee == damage.guarantee:
-            finding.cause = finding.cause or damage.cause
-        if number not in shown:
-            shown.append(number)
-    for finding in state.findings[first_new:]:
-        _note_accompanying(finding, outcome)
+        if number not in state.runs[-1].findings:
+            state.runs[-1].findings.append(number)
+        if sighting.damage.is_confirmed:
+            _note_recurrence(state, trial, sighting, number)
     return unexplained
 
 
-def _find_known(state: SearchState, trial: Trial, damage: Damage) -> int | None:
-    findings = state.findings
-    if trial.examines_finding and _may_be_same(findings[trial.number], damage):
-        return trial.number
-    numbers = [number for number, finding in enumerate(findings) if _is_same(finding, trial, damage)]
-    return min(numbers, key=lambda number: findings[number].cause != damage.cause, default=None)
+def _anchor_saved_findings(state: SearchState) -> None:
+    """Add sightings for the findings that an earlier version has saved."""
+    for number, finding in enumerate(state.findings):
+        if finding.anchor is None and not finding.is_final and (settled := _settled_sightings(finding, number)):
+            finding.anchor = len(state.sightings)
+            state.sightings += settled
 
 
-def _is_examined(state: SearchState, trial: Trial, finding: RealFinding) -> bool:
-    return trial.examines_finding and state.findings[trial.number] is finding
+def _settled_sightings(finding: RealFinding, number: int) -> list[DamageSighting]:
+    """Return sightings that stand for all runs of a finding, the worst first."""
+    entry = finding.best.entry
+    damage = finding.sightings or planned_damage(entry, finding.anomalies)
+    return [
+        DamageSighting(
+            key=key_of(finding.subject, entry, item),
+            damage=item,
+            run=-1 - number,
+            entry=entry,
+            search_runs=finding.runs,
+            was_awaited=finding.was_awaited,
+        )
+        for item in sorted(damage, key=lambda item: (rank_of(item), not item.cause))
+    ]
+
+
+def _new_sighting(state: SearchState, trial: Trial, outcome: RunOutcome, damage: Damage) -> DamageSighting:
+    key = key_of(trial.subject, trial.entry, damage)
+    return DamageSighting(
+        key=_key_in_repetition(state, trial, damage, key) if trial.examines_finding else key,
+        damage=damage,
+        run=len(state.runs) - 1,
+        entry=trial.entry,
+        folder=outcome.folder,
+        sentence=outcome.sentences.get(damage.finding, outcome.reason),
+        operations=outcome.operations,
+        search_runs=0 if trial.examines_finding or trial.purpose == "regression" else 1,
+        was_awaited=not outcome.was_interrupted,
+    )
+
+
+def _key_in_repetition(state: SearchState, trial: Trial, damage: Damage, own: SightingKey) -> SightingKey:
+    """Return the key of the examined finding if the damage may be the same. The run can add a cause, or rule out faults."""
+    finding = state.findings[trial.number]
+    known = _anchor_of(state, finding).key
+    if _is_same_loss(finding, trial, damage):
+        return known
+    if not _may_be_same(finding, damage) or (known.has_steps and not own.effects):
+        return own
+    if own.kind != known.kind or own.has_steps != known.has_steps:
+        return known
+    effects = own.effects if {*own.effects} < {*known.effects} else known.effects
+    return replace(known, cause=known.cause or own.cause, effects=effects)
+
+
+def _anchor_of(state: SearchState, finding: RealFinding) -> DamageSighting:
+    assert finding.anchor is not None
+    return state.sightings[finding.anchor]
+
+
+def _update_findings(state: SearchState, trial: Trial, outcome: RunOutcome) -> dict[int, Sightings]:
+    """Group all sightings, and give each group a finding. Return the groups by the indexes of their findings."""
+    position = {id(sighting): index for index, sighting in enumerate(state.sightings)}
+    groups = [sorted(position[id(member)] for member in members) for members in group(state.sightings)]
+    members_by_number: dict[int, Sightings] = {}
+    for indexes in sorted(groups):
+        members = [state.sightings[index] for index in indexes]
+        numbers = [number for number, finding in enumerate(state.findings) if finding.anchor in indexes]
+        confirmed = [index for index in indexes if state.sightings[index].damage.is_confirmed]
+        number = _merge(state, numbers) if numbers else _add_finding(state, confirmed[0], trial)
+        finding = state.findings[number]
+        _summarize(finding, members)
+        if not numbers:
+            _show_example(state, finding, outcome)
+        for index in confirmed:
+            _improve_anchor(state, finding, index, outcome)
+        members_by_number[number] = members
+    return members_by_number
+
+
+def _merge(state: SearchState, numbers: Sequence[int]) -> int:
+    """Return the finding that continues for a group: the one with the worst example, and then with the most progress."""
+
+    def order(number: int) -> tuple[tuple[int, bool], bool, int, int]:
+        finding = state.findings[number]
+        rank = rank_of(_anchor_of(state, finding).damage)
+        return rank, finding.merged_into is not None, -len(finding.changes), -len(finding.best.showed)
+
+    kept = min(numbers, key=order)
+    for number in numbers:
+        state.findings[number].merged_into = None if number == kept else kept
+    return kept
+
+
+def _add_finding(state: SearchState, anchor: int, trial: Trial) -> int:
+    sighting = state.sightings[anchor]
+    damage = sighting.damage
+    is_from_pattern = trial.purpose == "shape" and sighting.run == len(state.runs) - 1
+    # After milder damage, or damage that needs no fault, the pattern may still reveal another bug.
+    if is_from_pattern and damage.faults and damage.guarantee != READS_CURRENT:
+        state.shapes_with_findings.append(trial.shape_key)
+    finding = RealFinding(
+        subject=sighting.key.subject,
+        anomalies=[damage.anomaly],
+        sentence=sighting.sentence,
+        folder=sighting.folder,
+        best=Version(entry=sighting.entry),
+        isolation=StepIsolation() if has_steps(sighting.entry) else None,
+        anchor=anchor,
+    )
+    state.findings.append(finding)
+    return len(state.findings) - 1
+
+
+def _summarize(finding: RealFinding, members: Sightings) -> None:
+    """Set the fields of a finding that follow from its group."""
+    confirmed = [member for member in members if member.damage.is_confirmed]
+    tolerated = {*finding.accompanying, *finding.anomalies}
+    finding.sightings = []
+    for member in confirmed:
+        if (damage := replace(member.damage, finding=0)) not in finding.sightings:
+            finding.sightings.append(damage)
+    finding.anomalies = list(dict.fromkeys(damage.anomaly for damage in sorted(finding.sightings, key=rank_of)))
+    finding.accompanying = sorted(tolerated - {*finding.anomalies})
+    causes = (damage.cause for damage in finding.sightings if damage.guarantee == finding.guarantee)
+    finding.cause = min(filter(None, causes), default="")
+    finding.runs = max(1, sum({member.run: member.search_runs for member in members}.values()))
+    finding.was_awaited = any(member.was_awaited for member in confirmed)
+
+
+def _improve_anchor(state: SearchState, finding: RealFinding, index: int, outcome: RunOutcome) -> None:
+    """Make a sighting the anchor if it is worse or has a more complete key. Only worse damage discards progress."""
+    anchor, sighting = _anchor_of(state, finding), state.sightings[index]
+    if rank_of(sighting.damage) > rank_of(anchor.damage):
+        return
+    is_worse = rank_of(sighting.damage) < rank_of(anchor.damage)
+    adds_cause = bool(sighting.key.cause) and not anchor.key.cause
+    needs_less = sighting.key.cause == anchor.key.cause and {*sighting.key.effects} < {*anchor.key.effects}
+    if is_worse or adds_cause or needs_less:
+        finding.anchor = index
+    is_repetition = not sighting.search_runs
+    is_untried = not (finding.best.tried or finding.isolation or is_repetition)
+    if is_worse or (adds_cause and is_untried):
+        if not (finding.points and is_repetition):
+            finding.start_over(sighting.entry)
+        _show_example(state, finding, outcome)
+
+
+def _show_example(state: SearchState, finding: RealFinding, latest: RunOutcome) -> None:
+    """Report a finding from the run of its anchor."""
+    anchor = _anchor_of(state, finding)
+    anomalies = [other.damage.anomaly for other in state.sightings if other.run == anchor.run]
+    stored = RunOutcome("violation", anchor.sentence, anchor.folder, anomalies, operations=anchor.operations)
+    use_as_example(finding, latest if anchor.run == len(state.runs) - 1 else stored, anchor.damage)
+
+
+def _note_recurrence(state: SearchState, trial: Trial, sighting: DamageSighting, number: int) -> None:
+    for index, earlier in enumerate(state.earlier_findings):
+        finding = earlier.finding
+        if sighting.damage.guarantee != finding.guarantee:
+            continue
+        is_repeated = (trial.purpose, trial.number) == ("recheck", index) and _may_be_same(finding, sighting.damage)
+        settled = _settled_sightings(finding, index)
+        if is_repeated or (settled and find_group([settled], [sighting])):
+            earlier.recurred_as = number
 
 
 def _may_be_same(finding: RealFinding, damage: Damage) -> bool:
     """Return whether the damage is of the finding's kind, and has no other cause."""
     if finding.isolation is not None:
         return damage.anomaly in finding.anomalies
-    has_kind = any(_kind(sighting) == _kind(damage) for sighting in finding.sightings)
-    return has_kind and not _has_other_cause(finding, damage)
-
-
-def _is_same(finding: RealFinding, trial: Trial, damage: Damage) -> bool:
-    if finding.subject != trial.subject or finding.is_final:
-        return False
-    if _is_same_loss(finding, trial, damage):
-        return True
-    if finding.isolation is not None or has_steps(trial.entry):
-        return damage.anomaly in finding.anomalies and _fault_names(finding.best.entry) <= _fault_names(trial.entry)
-    if finding.cause and finding.cause == damage.cause:
-        return _class_of(finding.guarantee) == _class_of(damage.guarantee)
-    if not _may_be_same(finding, damage):
-        return False
-    return damage.guarantee == READS_CURRENT or _acts_alike(finding, trial, damage)
+    has_kind = any(kind_of(sighting) == kind_of(damage) for sighting in finding.sightings)
+    return has_kind and (not finding.cause or damage.cause in ("", finding.cause))
 
 
 def _is_same_loss(finding: RealFinding, trial: Trial, damage: Damage) -> bool:
-    """Return whether the finding and the damage are both data that was lost at crash points."""
-    are_both_at_points = points_in(trial.entry) and points_in(finding.best.entry)
-    if finding.points is None or not (are_both_at_points or trial.purpose == "point isolation"):
+    """Return whether a version of a finding at crash points has lost data too. An isolation may use a timer instead."""
+
+    def key_in(entry: Entry, item: Damage) -> SightingKey:
+        key = key_of(finding.subject, entry, item)
+        if trial.purpose != "point isolation":
+            return key
+        (case,) = load_entry(entry)
+        return replace(key, has_points=True, loses_power=case.loses_power, is_alone=case.replicas == 1)
+
+    if finding.points is None:
         return False
-    if load_entry(finding.best.entry)[0].loses_power and not load_entry(trial.entry)[0].loses_power:
-        return False
-    is_alone = trial.entry["replicas"] == finding.best.entry["replicas"] == 1  # a single replica cannot lag
-    guarantees = {*DATA_GUARANTEES, READS_CURRENT} if is_alone else {*DATA_GUARANTEES}
-    return {finding.guarantee, damage.guarantee} <= guarantees - {ASSERTIONS_HOLD}
-
-
-def _acts_alike(finding: RealFinding, trial: Trial, damage: Damage) -> bool:
-    """Return whether the faults behind the damage include those that the finding needs, or are some of them."""
-    seen = [_effects(sighting) for sighting in finding.sightings]
-    effects = _effects(damage)
-    if frozenset() in seen:  # the finding needs no fault, so it can occur in every run of its workload
-        is_same_workload = split_named(finding.best.entry["workloads"])[0] == split_named(trial.entry["workloads"])[0]
-        return is_same_workload and not (effects and damage.cause)
-    smallest = [needed for needed in seen if not any(other < needed for other in seen)]
-    return bool(effects) and any(needed <= effects or effects <= needed for needed in smallest)
-
-
-def _effects(damage: Damage) -> frozenset[str]:
-    kinds = set(damage.faults)
-    effects = kinds - _FAILOVER_KINDS
-    if damage.were_all_down:
-        effects.add("all down")
-        kinds -= {CRASH, RESTART}
-    if kinds & _FAILOVER_KINDS:
-        effects.add("failover")
-    return frozenset(effects)
-
-
-def _find_companion(state: SearchState, trial: Trial, damage: Damage, first_new: int) -> int | None:
-    """Return another finding of the same run that the damage is a part of.
-
-    A failover that loses writes also loses deletes, and can acknowledge a `cas` that never matched.
-    """
-    for number in () if has_steps(trial.entry) else state.runs[-1].findings:
-        finding = state.findings[number]
-        if _class_of(finding.guarantee) != _class_of(damage.guarantee) or damage.cause not in ("", finding.cause):
-            continue
-        is_repeat = number >= first_new and _may_be_same(finding, damage)
-        seen = [_effects(sighting) for sighting in finding.sightings]
-        if is_repeat or any(effects == _effects(damage) or effects & _effects(damage) for effects in seen):
-            return number
-    return None
-
-
-def _has_other_cause(finding: RealFinding, damage: Damage) -> bool:
-    return bool(finding.cause and damage.cause) and finding.cause != damage.cause
-
-
-def _kind(damage: Damage) -> str:
-    return damage.anomaly if damage.guarantee == REPLICAS_RECOVER else damage.guarantee
-
-
-def _class_of(guarantee: str) -> str:
-    return WRITES_KEPT if guarantee in DATA_GUARANTEES else guarantee
-
-
-def _rank(damage: Damage) -> tuple[int, bool]:
-    return severity_rank(damage.guarantee), damage.anomaly not in LOSSES
-
-
-def _new_finding(state: SearchState, trial: Trial, outcome: RunOutcome, damage: Damage) -> RealFinding:
-    # After milder damage, or damage that needs no fault, the pattern may still reveal another bug.
-    if trial.purpose == "shape" and damage.faults and damage.guarantee != READS_CURRENT:
-        state.shapes_with_findings.append(trial.shape_key)
-    finding = RealFinding(
-        subject=trial.subject,
-        anomalies=[damage.anomaly],
-        sentence=outcome.reason,
-        folder=outcome.folder,
-        best=Version(entry=trial.entry),
-        isolation=StepIsolation() if has_steps(trial.entry) else None,
-    )
-    use_as_example(finding, outcome, damage)
-    return finding
-
-
-def _add_sighting(finding: RealFinding, trial: Trial, outcome: RunOutcome, damage: Damage) -> None:
-    """Add damage to a finding. If it is worse than the finding's example, its run replaces that example."""
-    is_worse = bool(finding.sightings) and _rank(damage) < min(map(_rank, finding.sightings))
-    is_better_explained = bool(damage.cause) and not finding.cause and not finding.best.tried
-    if (sighting := replace(damage, finding=0)) not in finding.sightings:
-        finding.sightings.append(sighting)
-    if damage.anomaly not in finding.anomalies:
-        finding.anomalies.insert(0 if is_worse else len(finding.anomalies), damage.anomaly)
-    finding.was_awaited = finding.was_awaited or not outcome.was_interrupted
-    if is_worse or (is_better_explained and damage.guarantee == finding.guarantee and not trial.examines_finding):
-        keeps_points = finding.points is not None and trial.examines_finding
-        if (finding.folder != outcome.folder or is_worse) and not keeps_points:
-            finding.start_over(trial.entry)
-        use_as_example(finding, outcome, damage)
-
-
-def _note_recurrence(state: SearchState, trial: Trial, damage: Damage, number: int) -> None:
-    for index, earlier in enumerate(state.earlier_findings):
-        is_repeated = (trial.purpose, trial.number) == ("recheck", index) and _may_be_same(earlier.finding, damage)
-        is_main = damage.guarantee == earlier.finding.guarantee
-        if is_main and (is_repeated or _is_same(earlier.finding, trial, damage)):
-            earlier.recurred_as = number
+    known = key_in(finding.best.entry, replace(damage, guarantee=finding.guarantee))
+    return is_same_loss(known, key_in(trial.entry, damage))
 
 
 def sighting_in(finding: RealFinding, trial: Trial, outcome: RunOutcome) -> Damage | None:
@@ -291,12 +328,3 @@ def use_as_example(finding: RealFinding, outcome: RunOutcome, damage: Damage) ->
 
 def _note_accompanying(finding: RealFinding, outcome: RunOutcome) -> None:
     finding.accompanying = sorted({*finding.accompanying, *outcome.confirmed_anomalies} - {*finding.anomalies})
-
-
-def _fault_names(entry: Entry) -> set[str]:
-    """Return the names of the faults in a run, plus `power` and `trigger` if it uses these features."""
-    (case,) = load_entry(entry)
-    names = {"power"} if case.loses_power else set()
-    for stream in case.nemesis.streams:
-        names |= {choice.fault for choice in stream.choices} | ({"trigger"} if stream.trigger else set())
-    return names

@@ -185,7 +185,7 @@ class PointSearch:
                 finding.points = PointIsolation(suspects=suspects)
 
     def trials(self) -> Iterator[Trial]:
-        for number, finding in enumerate(self._state.findings):
+        for number, finding in self._state.distinct_findings().items():
             if finding.points is None or not points_in(finding.best.entry):
                 continue
             if entry := self._next_entry(finding, finding.points):

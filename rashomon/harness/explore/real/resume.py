@@ -276,7 +276,19 @@ def _rebuild_state(saved: SearchState, subjects: Sequence[Subject], directory: P
             if (entry := rebuild_entry(version.entry, subjects[finding.subject])) is None or why_impossible(entry):
                 return None
             version.entry = entry
-    return state
+    return state if _rebuild_sightings(state, subjects, directory) else None
+
+
+def _rebuild_sightings(state: SearchState, subjects: Sequence[Subject], directory: Path) -> bool:
+    """Make the sightings refer to this checkout, since each may become a finding. Return whether they fit the subjects."""
+    for sighting in state.sightings:
+        number = sighting.key.subject
+        entry = rebuild_entry(sighting.entry, subjects[number]) if 0 <= number < len(subjects) else None
+        if entry is None or why_impossible(entry):
+            return False
+        sighting.entry = entry
+        sighting.folder = str(directory.parent / Path(sighting.folder).name)
+    return all(finding.anchor is None or finding.anchor < len(state.sightings) for finding in state.findings)
 
 
 def _add_regressions(
@@ -289,7 +301,7 @@ def _add_regressions(
     for state in searches:
         is_same = state.fingerprint in fingerprints or state.digests.get(SETTINGS) == resumption.state.digests[SETTINGS]
         # Every new search runs all flows first, so their findings need no runs of their own.
-        for finding in (finding for finding in reversed(state.findings) if not finding.is_final):
+        for finding in (finding for finding in reversed(state.distinct_findings().values()) if not finding.is_final):
             if len(seen) == MAX_REGRESSIONS:
                 break
             number, entry = next(_rebuild_finding(finding, subjects, not is_same), (0, None))

@@ -12,6 +12,7 @@ from rashomon.harness.checkers.guarantees import LOSSES, guarantee_of, severity_
 from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.crash_points import HeldCall
 from rashomon.harness.explore.real.entries import points_in
+from rashomon.harness.explore.real.sightings import DamageSighting
 from rashomon.harness.explore.real.subject import Entry
 from rashomon.harness.explore.real.values import Acceptance
 from rashomon.harness.history.flow_trials import PairProgress
@@ -209,6 +210,10 @@ class RealFinding(BaseModel):
     """Set only by earlier versions: the anomalies that a run with this finding has shown before its first fault."""
     sightings: list[Damage] = []
     """The distinct damage with which runs have shown the finding. Empty for a flow."""
+    anchor: int | None = Field(default=None, ge=0)
+    """The index in `SearchState.sightings` that ties the finding to its group. None for a flow, and in earlier versions."""
+    merged_into: int | None = Field(default=None, ge=0)
+    """The index of the finding that is reported instead, if later runs have shown that both are the same."""
     cause: str = ""
     """The kind of the finding's cause, or an empty string if no run has shown it."""
     proof: int = Field(default=0, ge=0)
@@ -333,6 +338,9 @@ class SearchState(BaseModel):
     draws: int = 0
     runs: list[Run] = []
     findings: list[RealFinding] = []
+    """Every finding that has been given a number. `distinct_findings` leaves out those that were merged."""
+    sightings: list[DamageSighting] = []
+    """The damage of all runs, except those of flows. Earlier versions did not store it."""
     earlier_findings: list[EarlierFinding] = []
     moments: list[SavedTrigger] = []
     first_tries: dict[str, str] = {}
@@ -369,14 +377,18 @@ class SearchState(BaseModel):
     excluded_kinds: dict[int, dict[str, str]] = {}
     """The columns that no run will fill, each with the reason. Earlier versions did not store them."""
 
+    def distinct_findings(self) -> dict[int, RealFinding]:
+        """Return the findings that have not been merged into another, by their indexes."""
+        return {number: finding for number, finding in enumerate(self.findings) if finding.merged_into is None}
+
     def worst_first(self) -> list[int]:
-        """Return the indexes of the findings, beginning with the worst."""
+        """Return the indexes of the distinct findings, beginning with the worst."""
 
         def rank(number: int) -> tuple[int, int, int]:
             finding = self.findings[number]
             return finding.harm, -len(finding.damage), 0 if finding.is_final else severity_rank(finding.guarantee)
 
-        return sorted(range(len(self.findings)), key=rank)
+        return sorted(self.distinct_findings(), key=rank)
 
     def tally(self, subject: int, name: str = "") -> Tally:
         """Return the tally of the runs of one system."""

@@ -41,7 +41,7 @@ class StepSearch:
                 self._forget_guess(finding)
 
     def trials(self) -> Iterator[Trial]:
-        for number, finding in enumerate(self._state.findings):
+        for number, finding in self._state.distinct_findings().items():
             if finding.isolation and (version := _next_version(finding.best, finding.isolation)):
                 purpose: Purpose = "control" if finding.isolation.stage == "control" else "isolation"
                 yield Trial(purpose, finding.subject, version.next_entry, number=number)

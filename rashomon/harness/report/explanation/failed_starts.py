@@ -11,9 +11,20 @@ from rashomon.harness.checkers.result import CheckResult, Finding, MessageExplan
 from rashomon.harness.checkers.run.liveness import CRASHED
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.systems.death import quoted_error
+from rashomon.harness.systems.log_text import readable
 from rashomon.harness.text import list_first
 
 _MAX_LISTED = 3
+_MAX_ERROR_WORDS = 20
+_VARIABLE_PARTS = re.compile(
+    r"""
+    (?<!\w)b?'[^']*' | "[^"\s]*" | \{.*          # quoted values and records
+    | [\w.-]*[\d/][\w./-]*                       # numbers, IDs and paths
+    | \b(Mon|Tue|Wed|Thu|Fri|Sat|Sun|Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec|AM|PM)\b
+    """,
+    re.VERBOSE,
+)
 
 
 def explain_failed_starts(checks: Sequence[CheckResult], faults: Sequence[RecordedInjection]) -> list[CheckResult]:
@@ -75,4 +86,11 @@ def _explain(replica: str, fault: RecordedInjection, error: str) -> MessageExpla
         loss = f"{replica} lost {list_first(lost, _MAX_LISTED)} that were not synced"
         cause = f"{replica} could not start after a power loss had discarded its unsynced writes"
         facts = [" ".join([*facts, f"{loss}."])]  # several facts would replace the replica's own error
-    return MessageExplanation("", [], [], cause, facts)
+    return MessageExplanation("", [], [], cause, facts, cause_kind=_cause_kind(error))
+
+
+def _cause_kind(sentence: str) -> str:
+    """Return the words of the replica's error that are the same on every replica and in every run."""
+    constant = _VARIABLE_PARTS.sub(" ", readable(quoted_error(sentence)))
+    words = re.findall(r"\w+", constant)[:_MAX_ERROR_WORDS]
+    return f"failed start: {' '.join(words)}" if words else ""

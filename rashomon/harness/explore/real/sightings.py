@@ -1,0 +1,102 @@
+"""A sighting is one kind of damage in one run. Its key has the facts that decide to which finding it belongs."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from pydantic import BaseModel, Field
+
+from rashomon.harness.checkers.guarantees import LOSSES, REPLICAS_RECOVER, severity_rank
+from rashomon.harness.explore.real.entries import has_steps, points_in
+from rashomon.harness.explore.real.subject import Entry, load_entry
+from rashomon.harness.report.fault_kinds import CRASH, MEMBERSHIP, NETWORK, PAUSE, RESTART
+from rashomon.harness.run_result import Damage
+
+_FAILOVER_KINDS = frozenset({NETWORK, PAUSE, CRASH, RESTART, MEMBERSHIP})
+
+
+@dataclass(frozen=True, order=True)
+class SightingKey:
+    """Confirmed sightings with equal keys belong to one finding."""
+
+    subject: int
+    guarantee: str
+    kind: str
+    """See `kind_of`. In a run with steps, it is the anomaly."""
+    workload: str
+    cause: str = ""
+    effects: tuple[str, ...] = ()
+    """See `effects_of`. In a run with steps, these are the names of all its faults."""
+    has_steps: bool = False
+    has_points: bool = False
+    loses_power: bool = False
+    """Whether the crashes at the points are power losses."""
+    is_alone: bool = False
+    """Whether the points are those of a single replica."""
+
+
+class DamageSighting(BaseModel):
+    """Damage that a run has shown, with everything that is needed to make this run the example of a finding."""
+
+    key: SightingKey
+    damage: Damage
+    run: int
+    """The index of the run. It is negative if `is_settled`."""
+    entry: Entry
+    folder: str = ""
+    sentence: str = ""
+    operations: int = Field(default=0, ge=0, le=10**9)
+    search_runs: int = 1
+    """What the run adds to `RealFinding.runs`. A repetition adds nothing."""
+    was_awaited: bool = True
+
+    @property
+    def is_settled(self) -> bool:
+        """Whether it stands for a finding whose runs were not stored. All sightings of that finding have the same `run`."""
+        return self.run < 0
+
+
+def key_of(subject: int, entry: Entry, damage: Damage) -> SightingKey:
+    (case,) = load_entry(entry)
+    workload = case.workload.name
+    if has_steps(entry):
+        names = {choice.fault for stream in case.nemesis.streams for choice in stream.choices}
+        effects = tuple(sorted(names | {"power"} if case.loses_power else names))
+        return SightingKey(subject, damage.guarantee, damage.anomaly, workload, effects=effects, has_steps=True)
+    has_points = bool(points_in(entry))
+    return SightingKey(
+        subject,
+        damage.guarantee,
+        kind_of(damage),
+        workload,
+        damage.cause,
+        tuple(sorted(effects_of(damage))),
+        has_points=has_points,
+        loses_power=has_points and case.loses_power,
+        is_alone=has_points and case.replicas == 1,
+    )
+
+
+def effects_of(damage: Damage) -> frozenset[str]:
+    """Return how the faults behind the damage act.
+
+    A partition, a pause and a crash all cause a failover, but only a stop of all replicas tests what they have stored.
+    """
+    kinds = set(damage.faults)
+    effects = kinds - _FAILOVER_KINDS
+    if damage.were_all_down:
+        effects.add("all down")
+        kinds -= {CRASH, RESTART}
+    if kinds & _FAILOVER_KINDS:
+        effects.add("failover")
+    return frozenset(effects)
+
+
+def kind_of(damage: Damage) -> str:
+    """Return the violated guarantee, or the anomaly for a failure to recover."""
+    return damage.anomaly if damage.guarantee == REPLICAS_RECOVER else damage.guarantee
+
+
+def rank_of(damage: Damage) -> tuple[int, bool]:
+    """Return a sort key that puts the worst damage first."""
+    return severity_rank(damage.guarantee), damage.anomaly not in LOSSES
