@@ -6,7 +6,6 @@ import errno
 import os
 
 import pytest
-from pydantic import BaseModel
 
 from rashomon.harness.clusters.hosts.docker import compose_project
 from rashomon.harness.errors import BadInput
@@ -56,5 +55,5 @@ def test_a_file_of_a_run_is_not_reported_as_a_link(closed):
 
 
 def test_a_saved_search_is_reported_as_unreadable(closed):
-    _, (problem,) = read_searches(closed.parent, "dat?", BaseModel)
+    _, (problem,) = read_searches(closed.parent, "dat?", bytes)
     assert "Permission denied" in problem

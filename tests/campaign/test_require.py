@@ -18,11 +18,11 @@ from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.exploration import CaseResult
 from rashomon.harness.explore.generate.run import generate_run
+from rashomon.harness.explore.real.candidates import smaller_versions
 from rashomon.harness.explore.real.plan import Plan, Reaction
-from rashomon.harness.explore.real.reduce import smaller_versions
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import SearchState
-from rashomon.harness.explore.real.subject import load_entry, subjects_of
+from rashomon.harness.explore.real.subject import subjects_of
 from rashomon.harness.explore.real.trials import RunOutcome
 from rashomon.harness.explore.shrink.shrink import shrink
 from rashomon.harness.explore.simulate_and_check import ExploredRun, explore_run, findings_of
@@ -235,18 +235,18 @@ def real_subject(tmp_path, text):
 def test_a_search_in_a_real_system_limits_only_the_runs_of_the_case_as_written(tmp_path, faults):
     case, subject = real_subject(tmp_path, faults)
     plan = Plan(subject, 1)
-    entries = [plan.generate("register", number).entry for number in range(7)]
-    assert [number for number, entry in enumerate(entries) if "require" in entry] == [0, 3, 6]
-    for entry in entries[::3]:
-        (spec,) = load_entry(entry)
+    choices = [plan.generate("register", number).choice for number in range(7)]
+    assert [number for number, choice in enumerate(choices) if choice.has_limits] == [0, 3, 6]
+    for choice in choices[::3]:
+        spec = plan.subject.case(choice)
         for key in ("replicas", "system", "workload", "clients", "duration_seconds", "require"):
             assert getattr(spec, key) == getattr(case, key)
         assert [fault.at_seconds for fault in planned_injections(spec.model_copy(update={"seed": case.seed}))] == [
             fault.at_seconds for fault in planned_injections(case)
         ]
-    assert all("require" in entry for _, entry in smaller_versions(entries[0]))
+    assert all(choice.has_limits for _, choice in smaller_versions(choices[0]))
     kill = Reaction("a kill", "kill", {}, keeps_faults=True)
-    assert "require" not in plan.with_triggered_fault({"log": "ready"}, kill, entries[0], keep=True)
+    assert not plan.with_triggered_fault({"log": "ready"}, kill, choices[0], keep=True).has_limits
 
 
 @pytest.mark.slow

@@ -26,7 +26,7 @@ from tests.explore.test_finding_rules import (
     trial_of,
     with_cause,
 )
-from tests.support.search_runs import KILL_ALL, capable_machine, damage, entry_of, violation  # noqa: F401
+from tests.support.search_runs import KILL_ALL, capable_machine, choice_of, damage, violation  # noqa: F401
 
 LOSS_WITHOUT_FAULT = damage("lost write")
 ANOMALIES = [*["lost write"] * 5, "unreadable key", "resurrected key", "stale read", "replica crashed", "missing write"]
@@ -102,13 +102,13 @@ def test_after_a_merge_the_finding_with_progress_continues_and_no_number_moves()
 
 def test_after_a_split_the_new_finding_has_its_own_run_and_proof():
     both = violation(LOSS, replace(LOSS_AFTER_RESTART, finding=3), folder="both", sentences={3: "Forgotten."})
-    state = state_of([(both, trial_of(entry_of(KILL_ALL)))])
+    state = state_of([(both, trial_of(choice_of(KILL_ALL)))])
     state.findings[0].best.tried = 2
     state = SearchState.model_validate_json(state.model_dump_json())
     assert record(state, violation(LOSS)) == [0]
     old, new = state.findings
     assert (old.sightings, old.best.tried, new.sightings) == ([LOSS], 2, [LOSS_AFTER_RESTART])
-    assert (new.folder, new.proof, new.sentence, new.best.entry) == ("both", 3, "Forgotten.", entry_of(KILL_ALL))
+    assert (new.folder, new.proof, new.sentence, new.best.choice) == ("both", 3, "Forgotten.", choice_of(KILL_ALL))
 
 
 @pytest.mark.parametrize("causes", list(permutations(["election", "restart"])))
@@ -121,7 +121,7 @@ def test_a_number_stays_with_the_cause_that_it_was_given_first(causes):
 
 def test_a_reduction_to_no_fault_explains_other_losses():
     state = state_after(LOSS)
-    record(state, violation(LOSS_WITHOUT_FAULT), trial_of(entry_of(), "reduction"))
+    record(state, violation(LOSS_WITHOUT_FAULT), trial_of(choice_of(), "reduction"))
     assert record(state, violation(LOSS_AFTER_RESTART)) == [0]
 
 

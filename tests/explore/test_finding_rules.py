@@ -18,7 +18,7 @@ from rashomon.harness.explore.real.findings import (
     sighting_in,
     use_as_example,
 )
-from rashomon.harness.explore.real.state import EarlierFinding, PointIsolation, RealFinding, Run, SearchState, Version
+from rashomon.harness.explore.real.state import EarlierFinding, PointEvidence, RealFinding, Run, SearchState, Version
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.request_steps import TriedStep
 from rashomon.harness.report.explanation.request_steps import StepFinding
@@ -30,14 +30,14 @@ from tests.support.search_runs import (
     PARTITION,
     POWER_LOSS,
     capable_machine,  # noqa: F401
+    choice_of,
     damage,
-    entry_of,
     kill_at,
     violation,
 )
 
-PARTITIONED = entry_of(PARTITION)
-WITH_STEP = entry_of(LOST_RESPONSE)
+PARTITIONED = choice_of(PARTITION)
+WITH_STEP = choice_of(LOST_RESPONSE)
 LOSS = damage("lost write", "network")
 LOSS_AFTER_RESTART = damage("lost write", "crash", were_all_down=True)
 LOST_DELETE = damage("resurrected key", "network")
@@ -46,8 +46,8 @@ BEHIND = damage("replica behind", "network")
 MISSING = damage("missing write", "network", is_confirmed=False)
 
 
-def trial_of(entry=PARTITIONED, purpose="shape", subject=0, number=0):
-    return Trial(purpose, subject, entry, "a pattern", number)
+def trial_of(choice=PARTITIONED, purpose="shape", subject=0, number=0):
+    return Trial(purpose, subject, choice, "a pattern", number)
 
 
 def record(state, outcome, trial=None):
@@ -60,15 +60,15 @@ def record(state, outcome, trial=None):
     return state.runs[-1].findings
 
 
-def state_after(*items, entry=PARTITIONED, purpose="shape", **fields):
+def state_after(*items, choice=PARTITIONED, purpose="shape", **fields):
     state = SearchState(fingerprint="", seed=1)
-    record(state, violation(*items, folder="first", **fields), trial_of(entry, purpose))
+    record(state, violation(*items, folder="first", **fields), trial_of(choice, purpose))
     return state
 
 
-def state_at_points(item, entry):
-    state = state_after(item, entry=entry)
-    state.findings[0].points = PointIsolation(suspects=[])
+def state_at_points(item, choice):
+    state = state_after(item, choice=choice)
+    state.findings[0].points = PointEvidence(suspects=[])
     return state
 
 
@@ -92,25 +92,26 @@ def test_damage_counts_only_if_the_outcome_has_its_anomaly_or_the_run_did_not_wa
 
 def test_damage_that_was_not_measured_depends_on_all_faults():
     outcome = RunOutcome("violation", "", "", ["lost write"])
-    assert damage_of(trial_of(entry_of(PARTITION, KILL_ONE)), outcome) == [damage("lost write", "network", "crash")]
+    assert damage_of(trial_of(choice_of(PARTITION, KILL_ONE)), outcome) == [damage("lost write", "network", "crash")]
 
 
 @pytest.mark.parametrize(
-    ("entry", "were_all_down"),
+    ("choice", "were_all_down"),
     [
-        (entry_of(KILL_ALL), True),
-        (entry_of(KILL_ONE), False),
-        (entry_of(KILL_ONE, replicas=1), True),
-        (entry_of({"pause": {"target": "all"}}), False),
+        (choice_of(KILL_ALL), True),
+        (choice_of({"mix": [PARTITION, KILL_ALL]}), True),
+        (choice_of(KILL_ONE), False),
+        (choice_of(KILL_ONE, replicas=1), True),
+        (choice_of({"pause": {"target": "all"}}), False),
     ],
 )
-def test_all_replicas_are_down_if_a_fault_stops_all_or_the_only_one(entry, were_all_down):
-    (planned,) = planned_damage(entry, ["lost write"])
+def test_all_replicas_are_down_if_a_fault_stops_all_or_the_only_one(choice, were_all_down):
+    (planned,) = planned_damage(choice, ["lost write"])
     assert planned.were_all_down == were_all_down
 
 
 def test_an_unlisted_anomaly_of_transactions_violates_isolation():
-    (planned,) = planned_damage(entry_of(systems="two-phase-commit", workloads="list-append"), ["write skew"])
+    (planned,) = planned_damage(choice_of(workload="list-append"), ["write skew"])
     assert planned.guarantee == TRANSACTIONS_ISOLATED
 
 
@@ -179,16 +180,16 @@ def test_two_systems_never_share_a_finding():
 
 
 def test_nothing_joins_the_finding_of_a_flow():
-    best = Version(entry=PARTITIONED)
+    best = Version(choice=PARTITIONED)
     flow = RealFinding(subject=0, anomalies=["lost write"], sentence="", folder="", best=best, is_final=True)
     state = SearchState(fingerprint="", seed=1, findings=[flow])
     assert record(state, violation(LOSS)) == [1]
 
 
 def test_a_finding_without_a_fault_belongs_to_its_workload():
-    state = state_after(damage("lost write"), entry=entry_of(workloads={"register": {"cas": 0}}))
+    state = state_after(damage("lost write"), choice=choice_of(workload_options={"cas": 0}))
     assert record(state, violation(LOSS)) == [0]
-    assert record(state, violation(LOSS), trial_of(entry_of(PARTITION, systems="raft", workloads="log"))) == [1]
+    assert record(state, violation(LOSS), trial_of(choice_of(PARTITION, workload="log"))) == [1]
 
 
 def test_only_the_smallest_faults_of_a_finding_count():
@@ -207,22 +208,22 @@ def test_of_two_matching_findings_the_one_with_the_same_cause_is_chosen():
     ("first", "second", "item", "number"),
     [
         (WITH_STEP, WITH_STEP, LOSS, 0),
-        (WITH_STEP, entry_of(LOST_RESPONSE, KILL_AT_STEP), LOSS, 0),
+        (WITH_STEP, choice_of(LOST_RESPONSE, KILL_AT_STEP), LOSS, 0),
         (WITH_STEP, WITH_STEP, damage("unreadable key", "network"), 1),
         (WITH_STEP, PARTITIONED, LOSS, 1),
         (PARTITIONED, WITH_STEP, LOSS, 1),
-        (entry_of(KILL_AT_STEP), entry_of(KILL_ONE), LOSS, 1),
-        (entry_of(POWER_LOSS), entry_of(KILL_AT_STEP), LOSS, 1),
-        (entry_of(KILL_ALL), entry_of(KILL_AT_STEP), LOSS, 1),
+        (choice_of(KILL_AT_STEP), choice_of(KILL_ONE), LOSS, 1),
+        (choice_of(POWER_LOSS), choice_of(KILL_AT_STEP), LOSS, 1),
+        (choice_of(KILL_ALL), choice_of(KILL_AT_STEP), LOSS, 1),
     ],
 )
 def test_with_steps_a_finding_needs_the_same_anomaly_and_all_of_its_faults(first, second, item, number):
-    assert record(state_after(LOSS, entry=first), violation(item), trial_of(second)) == [number]
+    assert record(state_after(LOSS, choice=first), violation(item), trial_of(second)) == [number]
 
 
-CRASHES = entry_of(kill_at())
-POWER_LOSSES = entry_of(kill_at(power=True))
-CRASHES_ALONE = entry_of(kill_at(), replicas=1)
+CRASHES = choice_of(kill_at())
+POWER_LOSSES = choice_of(kill_at(power=True))
+CRASHES_ALONE = choice_of(kill_at(), replicas=1)
 
 
 @pytest.mark.parametrize(
@@ -232,8 +233,8 @@ CRASHES_ALONE = entry_of(kill_at(), replicas=1)
         (CRASHES, POWER_LOSSES, "resurrected key", 0),
         (POWER_LOSSES, POWER_LOSSES, "resurrected key", 0),
         (POWER_LOSSES, CRASHES, "resurrected key", 1),  # a crash loses less, so this is another bug
-        (CRASHES, entry_of(KILL_ALL), "resurrected key", 1),
-        (entry_of(KILL_ALL), CRASHES, "resurrected key", 1),
+        (CRASHES, choice_of(KILL_ALL), "resurrected key", 1),
+        (choice_of(KILL_ALL), CRASHES, "resurrected key", 1),
         (CRASHES, CRASHES, "failed assertion", 1),
         (CRASHES, CRASHES, "replica crashed", 1),
         (CRASHES_ALONE, CRASHES_ALONE, "stale read", 0),  # a single replica cannot lag
@@ -250,7 +251,7 @@ def test_all_data_that_is_lost_at_crash_points_is_one_finding(first, second, ano
 def test_a_run_with_a_timer_can_show_the_loss_at_crash_points():
     (finding,) = state_at_points(LOSS_AFTER_RESTART, CRASHES).findings
     outcome = violation(LOST_DELETE)
-    assert sighting_in(finding, trial_of(entry_of(KILL_ALL), "point isolation"), outcome) == LOST_DELETE
+    assert sighting_in(finding, trial_of(choice_of(KILL_ALL), "point isolation"), outcome) == LOST_DELETE
 
 
 def test_a_repetition_belongs_to_its_finding_whatever_its_faults_are():
@@ -303,7 +304,7 @@ def test_a_known_finding_does_not_absorb_damage_under_other_faults():
 
 
 def test_with_steps_each_anomaly_is_a_finding():
-    assert len(state_after(LOSS, LOST_DELETE, entry=WITH_STEP).findings) == 2
+    assert len(state_after(LOSS, LOST_DELETE, choice=WITH_STEP).findings) == 2
 
 
 # ---- What a finding records
@@ -313,7 +314,7 @@ def test_a_new_finding_has_its_run_and_its_proof():
     state = state_after(with_cause(replace(LOSS, finding=2)), STALE, sentences={2: "A write was lost."})
     loss, stale = state.findings
     assert (loss.anomalies, loss.sentence, loss.folder, loss.proof) == (["lost write"], "A write was lost.", "first", 2)
-    assert (loss.best.entry, loss.cause, loss.sightings) == (PARTITIONED, "too few copies", [with_cause(LOSS)])
+    assert (loss.best.choice, loss.cause, loss.sightings) == (PARTITIONED, "too few copies", [with_cause(LOSS)])
     assert (loss.accompanying, stale.accompanying) == (["stale read"], ["lost write"])
     assert (stale.sentence, loss.isolation) == ("reason", None)
 
@@ -357,11 +358,11 @@ def test_missing_data_counts_for_a_known_loss_without_changing_it():
     ],
 )
 def test_worse_or_better_explained_damage_becomes_the_example(first, second, folder):
-    entries = {"first": PARTITIONED, "second": entry_of(KILL_ONE)}
+    choices = {"first": PARTITIONED, "second": choice_of(KILL_ONE)}
     state = state_after(first)
-    record(state, violation(second, folder="second"), trial_of(entries["second"]))
+    record(state, violation(second, folder="second"), trial_of(choices["second"]))
     (finding,) = state.findings
-    assert (finding.folder, finding.best.entry, finding.anomalies[0]) == (folder, entries[folder], "lost write")
+    assert (finding.folder, finding.best.choice, finding.anomalies[0]) == (folder, choices[folder], "lost write")
 
 
 def test_a_cause_does_not_replace_an_example_that_has_been_repeated():
@@ -387,8 +388,8 @@ def test_worse_damage_restarts_an_isolation_unless_the_isolation_has_shown_it(pu
 
 def test_worse_damage_in_a_reduction_becomes_the_run_to_repeat():
     state = state_after(damage("unreadable key", "network"))
-    record(state, violation(LOSS, folder="second"), trial_of(entry_of(KILL_ONE), "reduction"))
-    assert state.findings[0].best.entry == entry_of(KILL_ONE)
+    record(state, violation(LOSS, folder="second"), trial_of(choice_of(KILL_ONE), "reduction"))
+    assert state.findings[0].best.choice == choice_of(KILL_ONE)
 
 
 @pytest.mark.parametrize(("has_step", "is_confirmed"), [(True, True), (True, False), (False, False)])
@@ -398,7 +399,7 @@ def test_a_finding_with_steps_takes_its_sentence_and_suspect_from_the_step(has_s
         "stale read": StepFinding(Finding("linearizable", "stale read", "Another sentence."), None, False),
         "lost write": StepFinding(Finding("linearizable", "lost write", "The step lost it."), step, is_confirmed),
     }
-    (finding,) = state_after(LOSS, entry=WITH_STEP, step_findings=found, operations=40).findings
+    (finding,) = state_after(LOSS, choice=WITH_STEP, step_findings=found, operations=40).findings
     assert (finding.sentence, finding.isolation.operations) == ("The step lost it.", 40)
     assert (finding.isolation.suspect, finding.isolation.is_confirmed) == (1 if has_step else None, is_confirmed)
 
@@ -437,16 +438,16 @@ def test_milder_damage_or_another_cause_does_not_reproduce_a_loss(item, is_shown
 
 
 def test_with_steps_only_the_same_anomaly_reproduces_a_finding():
-    (finding,) = state_after(LOSS, entry=WITH_STEP).findings
+    (finding,) = state_after(LOSS, choice=WITH_STEP).findings
     assert sighting_in(finding, trial_of(WITH_STEP), violation(LOSS)) == LOSS
     assert sighting_in(finding, trial_of(WITH_STEP), violation(MISSING)) is None
 
 
 def test_a_version_counts_its_attempts_and_the_seeds_that_showed_the_finding():
     (finding,) = state_after(LOSS).findings
-    version = Version(entry=PARTITIONED)
-    assert count_attempt(version, finding, trial_of(entry_of(PARTITION, seeds=5)), violation(BEHIND)) is None
-    assert count_attempt(version, finding, trial_of(entry_of(PARTITION, seeds=6)), violation(LOSS, STALE)) == LOSS
+    version = Version(choice=PARTITIONED)
+    assert count_attempt(version, finding, trial_of(choice_of(PARTITION, seed=5)), violation(BEHIND)) is None
+    assert count_attempt(version, finding, trial_of(choice_of(PARTITION, seed=6)), violation(LOSS, STALE)) == LOSS
     assert (version.tried, version.showed, finding.accompanying) == (2, [6], ["stale read"])
 
 
@@ -483,8 +484,8 @@ WAITS_IN_FULL = KnownDamage(True, False, False)
         (STALE, trial_of(), WAITS_IN_FULL),
         (damage("lost write"), trial_of(), KnownDamage(True, True, False)),
         (LOSS, trial_of(subject=1), KnownDamage(False, False, False)),
-        (LOSS, trial_of(entry_of(KILL_ALL)), WAITS_IN_FULL),
-        (LOSS, trial_of(entry_of(KILL_ALL), "repetition"), KnownDamage(True, True, False)),
+        (LOSS, trial_of(choice_of(KILL_ALL)), WAITS_IN_FULL),
+        (LOSS, trial_of(choice_of(KILL_ALL), "repetition"), KnownDamage(True, True, False)),
         *((LOSS, trial_of(purpose=purpose), WAITS_IN_FULL) for purpose in ("confirmation", "control", "isolation")),
     ],
 )

@@ -57,7 +57,7 @@ def test_a_run_that_lacked_time_is_continued_after_the_others(campaign, has_anom
     search.record(search.next_trial(), VALID)
     assert search.outcome().verdict == "unknown"
     rest = search.next_trial()
-    assert (rest.entry, rest.settled) == (first.entry, frozenset())
+    assert (rest.choice, rest.settled) == (first.choice, frozenset())
     search.record(rest, VALID)
     assert (search.next_trial(), search.outcome().verdict) == (None, verdict)
 

@@ -10,29 +10,18 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.crash_points import HeldCall
 from rashomon.harness.explore.real import subject
-from rashomon.harness.explore.real.entries import faults_of, points_in
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import POINT_RUNS
 from rashomon.harness.explore.real.point_runs import RUN_SECONDS
 from rashomon.harness.explore.real.point_search import PointSearch
-from rashomon.harness.explore.real.state import (
-    PointIsolation,
-    PointProgress,
-    RealFinding,
-    SavedTrigger,
-    SearchState,
-    Version,
-)
-from rashomon.harness.explore.real.subject import Subject, load_entry
+from rashomon.harness.explore.real.state import PointProgress, SavedTrigger, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.point_coverage import PointCoverage
 from tests.support.search_runs import (
-    KILL_ALL,
-    STORE,
     capable_machine,  # noqa: F401
+    choice_of,
     damage,
-    entry_of,
-    kill_at,
+    subject_of,
     violation,
 )
 
@@ -46,14 +35,15 @@ A, B, C = (HeldCall("n1", f"write {name}", f"write {name}", "start") for name in
 
 @cache
 def plan_of(**keys):
-    entry = {"systems": str(STORE), **keys}
-    return Plan(Subject(entry, load_entry(entry)), seed=1)
+    return Plan(subject_of(**keys), seed=1)
 
 
 def search_of(systems=1, seconds=0, seed=1, **keys):
     """Return a search in systems that have been seen to write a file, and its state."""
     triggers = [
-        SavedTrigger(subject=number, trigger={"file": "log", "is": "written"}, count=1, seen_in={}, keeps_faults=True)
+        SavedTrigger(
+            subject=number, trigger={"file": "log", "is": "written"}, count=1, seen_in=choice_of(), keeps_faults=True
+        )
         for number in range(systems)
     ]
     state = SearchState(fingerprint="", seed=seed, seconds=seconds, moments=triggers)
@@ -61,7 +51,7 @@ def search_of(systems=1, seconds=0, seed=1, **keys):
 
 
 def record(search, name, outcome=VALID, tried=(), seen=(), system=0):
-    trial = Trial("points", system, {"duration_seconds": 10}, name)
+    trial = Trial("points", system, choice_of(), name)
     search.record(trial, replace(outcome, points=PointCoverage.of(seen, tried)))
 
 
@@ -106,13 +96,13 @@ def test_the_reason_why_a_cluster_has_no_points():
 def test_the_first_run_is_short_and_its_seed_follows_from_that_of_the_search():
     search, _ = search_of()
     first = search.due_trial()
-    assert (first.purpose, first.subject, first.words, first.entry["duration_seconds"]) == ("points", 0, ALONE, 15)
+    assert (first.purpose, first.subject, first.words, first.choice.seconds) == ("points", 0, ALONE, 15)
     assert search_of()[0].due_trial() == first
-    assert search_of(seed=2)[0].due_trial().entry["seeds"] != first.entry["seeds"]
+    assert search_of(seed=2)[0].due_trial().choice.seed != first.choice.seed
     record(search, ALONE, tried=[A])
     second = search.due_trial(has_spare_time=True)
-    assert (second.words, second.entry["duration_seconds"]) == (ALONE, RUN_SECONDS)
-    assert second.entry["seeds"] != first.entry["seeds"]
+    assert (second.words, second.choice.seconds) == (ALONE, RUN_SECONDS)
+    assert second.choice.seed != first.choice.seed
 
 
 def test_the_kinds_of_run_take_turns():
@@ -174,7 +164,7 @@ def test_points_that_were_tried_come_last(name, postponed):
     record(search, ALONE, tried=[A, B._replace(is_recovering=True)])
     record(search, name, tried=[C])
     only(state, name)
-    assert faults_of(search.due_trial().entry)[0]["kill"]["trigger"]["postponed"] == postponed
+    assert search.due_trial().choice.faults[0]["kill"]["trigger"]["postponed"] == postponed
 
 
 def test_a_kind_of_run_ends_when_it_only_repeats_a_finding():
@@ -235,118 +225,3 @@ def test_a_system_keeps_its_points_when_its_runs_have_ended():
     only(state, None)
     assert search.has_points(0)
     assert search.describe_coverage(0) == snapshot("Crashed at the only point that was seen.")
-
-
-# ---- Isolating the points of a finding
-
-AT_ANY_POINT = entry_of(kill_at(), seeds=100)
-
-
-def finding_of(entry=AT_ANY_POINT, **fields):
-    return RealFinding(
-        subject=0,
-        anomalies=["lost write"],
-        sentence="",
-        folder="first",
-        best=Version(entry=entry),
-        sightings=[LOSS],
-        **fields,
-    )
-
-
-def isolating(suspects=([A], [B], [A, B, C]), entry=AT_ANY_POINT, keys=(), **progress):
-    """Return a search whose second finding is being isolated, and that finding."""
-    search, state = search_of(**dict(keys))
-    finding = finding_of(entry, points=PointIsolation(suspects=suspects, **progress))
-    state.findings = [finding_of(), finding]
-    return search, finding
-
-
-def advance(search, outcome):
-    """Record the outcome for the next run, and return that run's entry."""
-    (trial,) = search.trials()
-    assert (trial.purpose, trial.subject, trial.number) == ("point isolation", 0, 1)
-    search.record(trial, outcome)
-    return trial.entry
-
-
-def test_only_the_findings_that_a_run_at_points_has_discovered_are_isolated():
-    search, state = search_of()
-    begun = PointIsolation(suspects=[[B]])
-    timed = entry_of(KILL_ALL)
-    state.findings = [finding_of(), finding_of(entry_of(kill_at())), finding_of(points=begun), finding_of(timed)]
-    search.begin_isolations(Trial("points", 0, AT_ANY_POINT), LOST)
-    assert state.findings[0].points is None
-    for entry in (AT_ANY_POINT, timed):
-        search.begin_isolations(Trial("points", 0, entry), replace(LOST, suspects={0: [[A]]}))
-    assert [finding.points for finding in state.findings] == [PointIsolation(suspects=[[A]]), None, begun, None]
-
-
-def test_no_point_is_blamed_if_a_timer_does_the_same_damage():
-    search, finding = isolating()
-    entry = advance(search, LOST)
-    assert (points_in(entry), entry["duration_seconds"], entry["seeds"]) == ([], RUN_SECONDS, 101)
-    assert (finding.best.entry, finding.best.showed, finding.folder) == (entry, [101], "run")
-    assert finding.changes == snapshot(["kill on a timer"])
-    assert (finding.points.crashes, list(search.trials())) == ([], [])
-
-
-@pytest.mark.parametrize("outcome", [replace(VALID, faults_took_effect=False), replace(VALID, verdict="unknown")])
-def test_a_timer_that_proves_nothing_was_not_survived(outcome):
-    search, finding = isolating()
-    assert [advance(search, outcome)["seeds"] for _ in range(2)] == [101, 102]
-    assert not finding.points.has_survived_timer
-    assert list(search.trials()) == []
-
-
-def test_after_the_timer_each_set_of_suspects_gets_a_short_run_and_a_long_one():
-    search, finding = isolating([[A], [], [B, C]])
-    advance(search, VALID)
-    entries = [advance(search, VALID) for _ in range(4)]
-    assert list(map(points_in, entries)) == finding.points.harmless == 2 * [[A.point], [B.point, C.point]]
-    assert [entry["duration_seconds"] for entry in entries] == [9, 10, RUN_SECONDS, RUN_SECONDS]
-    assert list(search.trials()) == []
-
-
-def test_the_short_run_is_longer_if_it_has_another_fault():
-    search, _ = isolating(entry=entry_of(kill_at(), KILL_ALL), has_survived_timer=True)
-    assert advance(search, VALID)["duration_seconds"] == 17
-
-
-def test_an_isolation_gives_up_after_ten_misses():
-    assert list(isolating(6 * [[A]], has_survived_timer=True, misses=9)[0].trials())
-    assert not list(isolating(6 * [[A]], has_survived_timer=True, misses=10)[0].trials())
-
-
-def test_a_run_that_shows_the_finding_narrows_the_suspects_and_puts_harmless_points_last():
-    search, finding = isolating([[A], [A, B]], has_survived_timer=True)
-    advance(search, VALID)
-    advance(search, replace(LOST, suspects={0: [[A], [B], [A, B]]}))
-    assert (points_in(finding.best.entry), finding.points.crashes) == ([A.point, B.point], [A, B])
-    assert points_in(advance(search, replace(LOST, suspects={0: [[B]]}))) == [B.point]
-    assert finding.confirmed_crashes == [B]
-
-
-def test_an_isolated_finding_is_repeated_at_once():
-    search, finding = isolating([[A]], entry_of(kill_at(A.point)), has_survived_timer=True, crashes=[A])
-    finding.best.tried = 2
-    assert list(search.trials()) == [Trial("repetition", 0, finding.best.next_entry, number=1)]
-    finding.best.tried = 3
-    assert list(search.trials()) == []
-
-
-@pytest.mark.parametrize(("is_recovering", "faults"), [(True, 2), (False, 1)])
-def test_a_point_of_a_recovery_needs_kills_on_a_timer_too(is_recovering, faults):
-    search, _ = isolating([[A._replace(is_recovering=is_recovering)]], has_survived_timer=True)
-    assert len(faults_of(advance(search, VALID))) == faults
-
-
-@pytest.mark.parametrize(("replica", "is_possible"), [("n1", True), ("db", False)])
-def test_the_timer_hits_the_service_of_the_likeliest_crash(replica, is_possible):
-    search, _ = isolating([[A._replace(replica=replica), B._replace(replica="cache")], [C._replace(replica="cache")]])
-    assert bool(list(search.trials())) == is_possible  # the store has no such service
-
-
-def test_an_isolation_keeps_the_duration_that_the_campaign_has_set():
-    search, _ = isolating(keys={"duration_seconds": 12})
-    assert advance(search, VALID)["duration_seconds"] == 12

@@ -8,12 +8,11 @@ import pytest
 from inline_snapshot import snapshot
 from pydantic import TypeAdapter
 
+from rashomon.harness.explore.real.candidates import smaller_versions
 from rashomon.harness.explore.real.coverage import describe_changed_values, describe_coverage, measure_coverage
 from rashomon.harness.explore.real.load import is_overwhelmed
-from rashomon.harness.explore.real.reduce import smaller_versions
+from rashomon.harness.explore.real.saved_choices import fit_choice
 from rashomon.harness.explore.real.state import RunCoverage
-from rashomon.harness.explore.real.stored_entries import rebuild_entry
-from rashomon.harness.explore.real.subject import load_entry
 from rashomon.harness.explore.real.values import Acceptance, describe_left_out, learn_acceptance
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.operations import HistoryOperation
@@ -90,7 +89,7 @@ def test_only_accepted_values_are_written_and_every_workload_is_restarted_with_t
 def test_a_test_of_values_that_decides_nothing_is_repeated_once_for_longer(tmp_path, acceptance):
     search, seconds = search_of(describe(tmp_path)), []
     while trial := next(search.patterns.value_tests(), None):
-        seconds.append(trial.entry["duration_seconds"])
+        seconds.append(trial.choice.seconds)
         search.record(trial, replace(VALID, acceptance=acceptance))
     assert seconds == [3, 12]
 
@@ -119,14 +118,12 @@ def test_a_pattern_without_a_verdict_is_tried_once_more_with_the_first_workload(
     search = search_of(describe(tmp_path, "read write add remove role"), workloads=["register", "set"])
     planned = search.patterns.first_pass()
     shapes = [trial.words for trial in planned]
-    shape = next(
-        trial.words for trial in planned if trial.entry["workloads"] == "set" and shapes.count(trial.words) == 1
-    )
+    shape = next(trial.words for trial in planned if trial.choice.workload == "set" and shapes.count(trial.words) == 1)
     unknown = replace(VALID, verdict="unknown")
     done = play(search, lambda case: unknown if case.nemesis.name.startswith(shape) else VALID, len(planned))
     (_, first), (trial, second) = [(trial, case) for trial, case in done if trial.words == shape]
     assert (first.workload.name, second.workload.name, second.workload.options["cas"]) == ("set", "register", 0)
-    assert rebuild_entry(trial.entry, search.plans[0].subject) == trial.entry
+    assert fit_choice(trial.choice, search.plans[0].subject) == trial.choice
 
 
 def test_a_campaign_that_chooses_its_values_keeps_them(tmp_path):
@@ -138,13 +135,13 @@ def test_a_campaign_that_chooses_its_values_keeps_them(tmp_path):
 def test_a_run_with_stages_and_values_is_resumed_and_reduced(tmp_path):
     search = search_of(describe(tmp_path), faults="kill")
     search.plans[0].learned.values["register"] = ACCEPTANCE
-    (entry,) = [trial.entry for trial in search.patterns.first_pass() if trial.words == "several restarts"]
-    assert rebuild_entry(entry, search.plans[0].subject, has_campaign_changed=True) == entry
-    versions = dict(smaller_versions(entry))
+    (choice,) = [trial.choice for trial in search.patterns.first_pass() if trial.words == "several restarts"]
+    assert fit_choice(choice, search.plans[0].subject, has_campaign_changed=True) == choice
+    versions = dict(smaller_versions(choice))
     assert [*versions][:4] == snapshot(
         ["without kill at 4 s", "without kill at 14 s", "without kill at 22 s", "only small integers"]
     )
-    assert "value_kinds" not in load_entry(versions["only small integers"])[0].workload.options
+    assert "value_kinds" not in search.subjects[0].case(versions["only small integers"]).workload.options
 
 
 def test_a_kind_is_accepted_if_any_replica_returns_it_unchanged():
@@ -213,7 +210,8 @@ def test_later_runs_have_fewer_clients_once_the_cluster_was_overwhelmed(tmp_path
 
 
 def test_only_faults_with_a_measured_effect_count_as_covered(tmp_path):
-    (case,) = load_entry(search_of(describe(tmp_path)).next_trial().entry)
+    search = search_of(describe(tmp_path))
+    case = search.subjects[0].case(search.next_trial().choice)
     injections = [
         RecordedInjection(1, "kill", SECOND, healing_at=3 * SECOND, proof="verified"),
         RecordedInjection(2, "pause", 0, healing_at=9 * SECOND, proof="ineffective"),
@@ -224,7 +222,8 @@ def test_only_faults_with_a_measured_effect_count_as_covered(tmp_path):
 
 
 def test_the_coverage_has_only_the_kinds_of_value_that_were_acknowledged(tmp_path):
-    (case,) = load_entry(search_of(describe(tmp_path)).plans[0].with_all_values("register"))
+    search = search_of(describe(tmp_path))
+    case = search.subjects[0].case(search.plans[0].with_all_values("register"))
     writes = [
         operation(value=value_of_kind("1-kib", 1)),
         operation(value=value_of_kind("64-kib", 2), type="info"),
@@ -256,5 +255,5 @@ def test_the_coverage_has_three_lines(tmp_path):
 
 def test_a_resumed_test_of_values_still_checks_no_model(tmp_path):
     (plan,) = search_of(describe(tmp_path, "read write role")).plans
-    entry = plan.with_all_values("register")
-    assert rebuild_entry(entry, plan.subject) == entry
+    choice = plan.with_all_values("register")
+    assert fit_choice(choice, plan.subject) == choice

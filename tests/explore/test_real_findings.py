@@ -112,7 +112,7 @@ def test_violations_are_one_finding_only_without_other_damage_or_another_cause(s
 
 def test_a_repetition_can_reveal_a_worse_finding(search):
     record(search, [STALE])
-    search.record(Trial("repetition", 0, search.state.findings[0].best.next_entry), violation(LOST, STALE))
+    search.record(Trial("repetition", 0, search.state.findings[0].best.next_choice), violation(LOST, STALE))
     stale, lost = search.state.findings
     assert (len(stale.best.showed), lost.anomalies) == (1, ["lost write"])
 

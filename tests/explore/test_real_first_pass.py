@@ -14,8 +14,8 @@ from rashomon.harness.explore.exploration import ExplorationBudget
 from rashomon.harness.explore.real.estimate import estimate_first_pass
 from rashomon.harness.explore.real.playbook import SHAPES
 from rashomon.harness.explore.real.resume import STATE, find_resumption
-from rashomon.harness.explore.real.stored_entries import rebuild_entry
-from rashomon.harness.explore.real.subject import load_entry, subjects_of
+from rashomon.harness.explore.real.saved_choices import fit_choice
+from rashomon.harness.explore.real.subject import subjects_of
 from rashomon.harness.report.fault_kinds import planned_kinds
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from tests.explore.test_real_search import (  # noqa: F401
@@ -103,10 +103,12 @@ def test_an_upgrade_to_a_missing_version_is_skipped(tmp_path):
 )
 def test_a_saved_search_cannot_choose_a_script_or_a_version(tmp_path, shape, own, foreign):
     search = search_of(describe(tmp_path, leader=SURVIVES))
-    (entry,) = [trial.entry for trial in search.patterns.first_pass() if trial.words == shape]
+    (choice,) = [trial.choice for trial in search.patterns.first_pass() if trial.words == shape]
     subject = search.plans[0].subject
-    assert rebuild_entry(entry, subject) == entry
-    assert rebuild_entry(json.loads(json.dumps(entry).replace(own, foreign)), subject) is None
+    assert fit_choice(choice, subject) == choice
+    assert (
+        fit_choice(replace(choice, faults=json.loads(json.dumps(choice.faults).replace(own, foreign))), subject) is None
+    )
 
 
 def test_a_search_that_an_earlier_version_saved_for_a_built_in_system_resumes(tmp_path):
@@ -144,7 +146,7 @@ def test_a_pattern_that_could_not_show_a_stale_read_is_repeated_once(tmp_path, m
 
 def test_each_kind_of_fault_has_a_short_run_before_the_long_outage(tmp_path):
     search = search_of(describe(tmp_path, leader="leader_role: leader\nsurvives: [clock, restart]\n"))
-    cases = [load_entry(trial.entry)[0] for trial in search.patterns.first_pass()]
+    cases = [search.case_of(trial) for trial in search.patterns.first_pass()]
     early = takewhile(lambda case: case.skip_idle_time, cases)
     assert {kind for case in early for kind in planned_kinds(case)} == {*search.state.fault_kinds[0]} - {"no fault"}
     assert search.state.fault_kinds[0] == ["no fault", "network", "pause", "crash", "power loss", "restart", "clock"]
@@ -160,6 +162,6 @@ def test_each_kind_of_fault_has_a_short_run_before_the_long_outage(tmp_path):
 )
 def test_a_search_deletes_keys_if_the_client_can(tmp_path, methods, stated, added):
     search = search_of(describe(tmp_path, methods, leader=""), workloads={"register": stated})
-    entry = search.next_trial().entry
-    assert entry["workloads"] == {"register": {"mixed_keys": True, **added, **stated}}
-    assert rebuild_entry(entry, search.plans[0].subject) == entry
+    choice = search.next_trial().choice
+    assert (choice.workload, choice.workload_options) == ("register", {"mixed_keys": True, **added, **stated})
+    assert fit_choice(choice, search.plans[0].subject) == choice

@@ -79,13 +79,13 @@ def test_runs_that_end_in_any_order_are_not_handed_out_twice(tmp_path):
         for trial in reversed(running):
             search.record(trial, VALID)
         started += running
-    assert len({json.dumps(trial.entry) for trial in started}) == 3 * rounds
+    assert len({repr(trial.choice) for trial in started}) == 3 * rounds
     assert not search.patterns.untried_shapes()
 
 
 def test_runs_with_limits_have_the_machine_for_themselves(tmp_path):
     trials = search_of(describe(tmp_path), faults="kill", require={"failover_seconds": 3}).patterns.first_pass()
-    assert {("require" in trial.entry, trial.may_share_machine) for trial in trials} == {(True, False), (False, True)}
+    assert {(trial.choice.has_limits, trial.may_share_machine) for trial in trials} == {(True, False), (False, True)}
 
 
 def test_a_stall_that_was_not_repeated_leaves_the_verdict_unknown_and_is_resumed(tmp_path):
@@ -114,7 +114,7 @@ def test_a_run_whose_clients_were_overloaded_is_repeated_with_fewer(tmp_path, la
     counts = []
     for outcome in (OVERLOADED, OVERLOADED, last):
         trial = search.next_trial()
-        counts.append(trial.entry["clients"]["concurrency"])
+        counts.append(trial.choice.load.concurrency)
         search.record(trial, outcome)
     assert counts == [30, 10, 6]
     assert not search.confirmations
@@ -131,7 +131,7 @@ def test_a_stated_number_of_clients_is_kept(tmp_path):
 def test_a_workload_keeps_its_own_readers_if_too_few_clients_are_stated(tmp_path):
     def mixes_keys(concurrency):
         search = search_of(describe(tmp_path), clients={"concurrency": concurrency})
-        return "mixed_keys" in str(search.next_trial().entry["workloads"])
+        return "mixed_keys" in search.next_trial().choice.workload_options
 
     assert mixes_keys(6)
     assert not mixes_keys(3)

@@ -5,9 +5,8 @@ from __future__ import annotations
 import pytest
 
 from rashomon.harness.errors import BadInput
-from rashomon.harness.explore.real.reduce import smaller_versions
-from rashomon.harness.explore.real.stored_entries import rebuild_entry
-from rashomon.harness.explore.real.subject import load_entry
+from rashomon.harness.explore.real.candidates import smaller_versions
+from rashomon.harness.explore.real.saved_choices import fit_choice
 from tests.explore.test_real_search import describe, has_strace, search_of  # noqa: F401
 
 pytestmark = pytest.mark.slow
@@ -17,28 +16,28 @@ KEYS = "leader_role: leader\nmaintenance: {compact: {run: compact}}\nsearch_opti
 
 def test_maintenance_begins_after_the_opening_and_is_saved_and_reduced(tmp_path):
     (plan,) = search_of(describe(tmp_path, leader=KEYS)).plans
-    runs = [run for run in plan.first_pass(["register"]) if "maintenance" in run.entry]
+    runs = [run for run in plan.first_pass(["register"]) if run.choice.has_maintenance]
     assert "a follower needs a snapshot" in [run.shape for run in runs]
     assert not any(run.is_opening for run in runs)
-    assert {"maintenance" in plan.generate("register", number).entry for number in range(12)} == {True, False}
-    entry = runs[0].entry
-    reduced = dict(smaller_versions(entry))["without maintenance"]
-    assert not load_entry(reduced)[0].maintenance
-    assert [rebuild_entry(saved, plan.subject) for saved in (entry, reduced)] == [entry, reduced]
-    assert load_entry(entry)[0].system.options == {"size": 5}
+    assert {plan.generate("register", number).choice.has_maintenance for number in range(12)} == {True, False}
+    choice = runs[0].choice
+    reduced = dict(smaller_versions(choice))["without maintenance"]
+    assert not plan.subject.case(reduced).maintenance
+    assert [fit_choice(saved, plan.subject) for saved in (choice, reduced)] == [choice, reduced]
+    assert plan.subject.case(choice).system.options == {"size": 5}
 
 
 def test_the_campaign_decides(tmp_path):
     path = describe(tmp_path, leader=KEYS)
     (plan,) = search_of(path, systems={path.name: {"size": 1}}, maintenance=False).plans
     for number in range(8):
-        (case,) = load_entry(plan.generate("register", number).entry)
+        case = plan.subject.case(plan.generate("register", number).choice)
         assert (case.maintenance, case.system.options) == (False, {"size": 1})
 
 
 def test_a_run_with_limits_is_unchanged(tmp_path):
     (plan,) = search_of(describe(tmp_path, leader=KEYS), faults="kill", require={"failover_seconds": 3}).plans
-    (case,) = load_entry(plan.generate("register", 0).entry)
+    case = plan.subject.case(plan.generate("register", 0).choice)
     assert (case.maintenance, case.system.options) == (False, {"size": 1})
 
 

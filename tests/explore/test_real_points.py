@@ -13,12 +13,11 @@ from rashomon.harness.clusters import capabilities
 from rashomon.harness.crash_points import HeldCall, is_selected
 from rashomon.harness.explore.exploration import ExplorationBudget
 from rashomon.harness.explore.real import subject
-from rashomon.harness.explore.real.entries import faults_of, points_in
 from rashomon.harness.explore.real.estimate import estimate_first_pass
 from rashomon.harness.explore.real.playbook import POINT_RUNS
 from rashomon.harness.explore.real.point_suspects import suspects_of
+from rashomon.harness.explore.real.saved_choices import fit_choice
 from rashomon.harness.explore.real.state import EarlierFinding, SearchState
-from rashomon.harness.explore.real.stored_entries import rebuild_entry
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.point_coverage import PointCoverage
 from tests.explore.test_real_search import DUMP, LOST, VALID, describe, play, search_of
@@ -66,7 +65,7 @@ def test_points_replace_file_triggers_and_leave_most_of_the_time_to_the_patterns
     runs = [(trial, case) for trial, case in done if trial.purpose == "points"]
     assert {trial.words: case.replicas for trial, case in runs} == dict(zip(POINT_RUNS, [1, 1, 3, 3, 3], strict=True))
     assert runs[1][1].nemesis.point_streams[0].trigger.postponed == many
-    assert all(rebuild_entry(trial.entry, search.plans[0].subject) == trial.entry for trial, _ in runs)
+    assert all(fit_choice(trial.choice, search.plans[0].subject) == trial.choice for trial, _ in runs)
 
 
 def test_the_estimate_of_the_first_pass_includes_the_runs_at_points(tmp_path):
@@ -85,7 +84,7 @@ def test_a_finding_is_reduced_to_the_points_that_it_needs(tmp_path, needed):
     search = search_of(describe(tmp_path))
     play(search, store(search, lambda case, points: points.issuperset(guilty)), 45)
     (finding,) = SearchState.model_validate_json(search.state.model_dump_json()).findings
-    assert points_in(finding.best.entry) == guilty
+    assert finding.best.choice.points == guilty
     assert [held.point for held in finding.confirmed_crashes] == guilty
 
 
@@ -101,7 +100,7 @@ def test_no_point_is_named_if_kills_on_a_timer_do_the_same_damage(tmp_path):
     (finding,) = search.state.findings
     assert finding.changes == snapshot(["kill on a timer"])
     assert not finding.confirmed_crashes
-    assert "trigger" not in faults_of(finding.best.entry)[0]["kill"]
+    assert "trigger" not in finding.best.choice.faults[0]["kill"]
 
 
 def test_a_finding_that_never_recurs_names_no_point(tmp_path):
@@ -168,5 +167,5 @@ def test_a_loss_is_not_attributed_to_the_point_of_a_failed_assertion(tmp_path):
         return replace(outcome, anomalies=["failed assertion"]) if outcome.anomalies and case.replicas == 1 else outcome
 
     play(search, with_two_bugs, 30)
-    found = [(finding.anomalies, points_in(finding.best.entry)) for finding in search.state.findings]
+    found = [(finding.anomalies, finding.best.choice.points) for finding in search.state.findings]
     assert found[:2] == [(["failed assertion"], [POINTS[1]]), (["lost write"], [POINTS[3]])]

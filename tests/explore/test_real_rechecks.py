@@ -11,13 +11,12 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.checkers.guarantees import READS_CURRENT, WRITES_KEPT
 from rashomon.harness.crash_points import ANY, HeldCall
-from rashomon.harness.explore.real.entries import points_in
 from rashomon.harness.explore.real.findings import add_findings, count_attempt
 from rashomon.harness.explore.real.rechecks import Rechecks, describe_recheck
 from rashomon.harness.explore.real.state import (
     REPETITIONS,
     EarlierFinding,
-    PointIsolation,
+    PointEvidence,
     RealFinding,
     Run,
     SearchState,
@@ -27,8 +26,9 @@ from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.report.held_rules import DECIDED
 from rashomon.harness.run_result import Damage, GuaranteeTest, RunGuarantees
+from tests.support.search_runs import choice_of
 
-ENTRY = {"systems": "raft", "workloads": "register", "faults": {"both": [{"partition": {}}, {"pause": {}}]}, "seeds": 7}
+CHOICE = choice_of({"partition": {}}, {"pause": {}}, seed=7)
 VALID = RunOutcome("valid", "", "", faults_took_effect=True)
 
 
@@ -36,8 +36,8 @@ def lost_under(*kinds):
     return Damage(guarantee=WRITES_KEPT, anomaly="lost write", faults=list(kinds))
 
 
-def earlier_loss(*sightings, entry=ENTRY, **fields):
-    best = Version(entry=entry)
+def earlier_loss(*sightings, choice=CHOICE, **fields):
+    best = Version(choice=choice)
     finding = RealFinding(
         subject=2, anomalies=["lost write"], sentence="", folder="", best=best, sightings=list(sightings), **fields
     )
@@ -106,16 +106,16 @@ def test_a_repeat_is_conclusive_if_the_guarantee_held_under_the_findings_own_fau
 
 
 def test_a_finding_that_was_reduced_to_no_fault_needs_none():
-    earlier = earlier_loss(lost_under("network"), entry={**ENTRY, "faults": "none"})
+    earlier = earlier_loss(lost_under("network"), choice=choice_of())
     repeat(earlier, with_tests({"no fault": "held"}), with_tests({}))
     assert (earlier.valid, earlier.inconclusive_by_reason) == (1, untested("no fault"))
 
 
 def test_repeats_begin_with_the_seeds_that_showed_the_finding():
-    assert [trial.entry["seeds"] for trial in repeat(earlier_loss(), *[VALID] * 3)] == [7, 8, 9]
+    assert [trial.choice.seed for trial in repeat(earlier_loss(), *[VALID] * 3)] == [7, 8, 9]
     earlier = earlier_loss()
-    earlier.finding.best = Version(entry=ENTRY, tried=4, showed=[30, 20])
-    assert [trial.entry["seeds"] for trial in repeat(earlier, *[VALID] * 4)] == [30, 20, 32, 33]
+    earlier.finding.best = Version(choice=CHOICE, tried=4, showed=[30, 20])
+    assert [trial.choice.seed for trial in repeat(earlier, *[VALID] * 4)] == [30, 20, 32, 33]
 
 
 def test_an_invocation_gives_up_on_a_finding_and_turns_to_the_next():
@@ -123,7 +123,7 @@ def test_an_invocation_gives_up_on_a_finding_and_turns_to_the_next():
     recurred.recurred_as = 0
     fixed.finding.anomalies.append("stale read")
     rechecks = rechecks_of(recurred, stuck, fixed)
-    assert list(rechecks.trials())[1] == Trial("recheck", 2, ENTRY, "lost write, stale read", 2)
+    assert list(rechecks.trials())[1] == Trial("recheck", 2, CHOICE, "lost write, stale read", 2)
     numbers = []
     for _ in range(20):
         if trial := next(rechecks.trials(), None):
@@ -147,10 +147,10 @@ def play(state, trial, outcome):
 def repeats_until_confirmed(repetitions):
     """Discover a finding and repeat it with these outcomes. Return how many clean repeats then confirm a fix."""
     before = SearchState(fingerprint="", seed=1)
-    play(before, Trial("shape", 0, ENTRY), LOST)
+    play(before, Trial("shape", 0, CHOICE), LOST)
     (finding,) = before.findings
     for outcome in repetitions:
-        count_attempt(finding.best, finding, Trial("repetition", 0, finding.best.next_entry), outcome)
+        count_attempt(finding.best, finding, Trial("repetition", 0, finding.best.next_choice), outcome)
     earlier = EarlierFinding(finding=finding, number=0)
     while earlier.is_pending:
         repeat(earlier, VALID)
@@ -192,9 +192,9 @@ def crashes(*points):
 
 
 def at_points(patterns, suspects, confirmed=()):
-    entry = {**ENTRY, "systems": "etcd", "faults": {"points": [{"kill": {"trigger": {"call": patterns}}}]}}
-    isolation = PointIsolation(suspects=[crashes(*points) for points in suspects], crashes=crashes(*confirmed))
-    earlier = earlier_loss(lost_under("crash"), entry={**entry, "duration_seconds": 9}, points=isolation)
+    choice = choice_of({"kill": {"trigger": {"call": patterns}}}, seconds=9)
+    isolation = PointEvidence(suspects=[crashes(*points) for points in suspects], crashes=crashes(*confirmed))
+    earlier = earlier_loss(lost_under("crash"), choice=choice, points=isolation)
     earlier.known_points = [APPEND, SYNC, EARLY, IN_PLACE]
     return earlier
 
@@ -234,15 +234,15 @@ def test_the_replacements_are_added_only_while_the_point_is_absent():
     earlier = at_points([EARLY], [[EARLY]], [EARLY])
     changed = crashing_at([], [APPEND, *FIXED, "write other after sync"])
     trials = repeat(earlier, changed, crashing_at(FIXED, [EARLY]), changed)
-    assert [points_in(trial.entry) for trial in trials] == [[EARLY], [EARLY, *FIXED], [EARLY]]
-    assert [trial.entry["duration_seconds"] for trial in trials] == [9, 28, 9]
+    assert [trial.choice.points for trial in trials] == [[EARLY], [EARLY, *FIXED], [EARLY]]
+    assert [trial.choice.seconds for trial in trials] == [9, 28, 9]
 
 
 def test_a_finding_without_an_isolated_point_needs_the_likeliest_and_all_files():
     earlier = at_points([ANY], [[EARLY], [EARLY, "write a after sync", "write b after sync"]])
     others = ["sync a after write", "sync b after write"]
     trials = repeat(earlier, crashing_at(others, FIXED), crashing_at([EARLY]), crashing_at([EARLY, *others]))
-    assert [points_in(trial.entry) for trial in trials] == [[ANY]] * 3
+    assert [trial.choice.points for trial in trials] == [[ANY]] * 3
     assert (earlier.valid, list(earlier.inconclusive_by_reason)) == snapshot(
         (
             1,
@@ -255,7 +255,7 @@ def test_a_finding_without_an_isolated_point_needs_the_likeliest_and_all_files()
 
 
 def test_a_finding_that_a_timer_shows_needs_no_point():
-    earlier = earlier_loss(points=PointIsolation(suspects=[crashes(EARLY)]))
+    earlier = earlier_loss(points=PointEvidence(suspects=[crashes(EARLY)]))
     repeat(earlier, VALID)
     assert earlier.valid == 1
 
@@ -278,7 +278,7 @@ def test_the_output_says_why_repeats_were_not_conclusive_and_what_to_do():
     assert describe_recheck(earlier) == snapshot(
         "Earlier finding 4 (lost write, stale read) no longer counts: it was absent from 6 conclusive repeats."
     )
-    earlier.finding.best = Version(entry=ENTRY, tried=4, showed=[1, 2, 3])
+    earlier.finding.best = Version(choice=CHOICE, tried=4, showed=[1, 2, 3])
     assert describe_recheck(earlier) == snapshot(
         "Earlier finding 4 (lost write, stale read) no longer counts: it was absent from 6 conclusive repeats. Before the change, it occurred in 3 of 4 repeats."
     )

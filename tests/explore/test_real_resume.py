@@ -13,9 +13,10 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.cli import explore_real, real_runs
 from rashomon.harness.cli.main import main
-from rashomon.harness.explore.real.reduce import smaller_versions
-from rashomon.harness.explore.real.stored_entries import rebuild_entry
-from rashomon.harness.explore.real.subject import load_entry, subjects_of, why_impossible
+from rashomon.harness.explore.real.candidates import smaller_versions
+from rashomon.harness.explore.real.saved_choices import fit_choice
+from rashomon.harness.explore.real.state import Version
+from rashomon.harness.explore.real.subject import subjects_of
 from rashomon.harness.explore.saved_searches import digest_file, digest_settings
 from rashomon.harness.files import locked
 from tests.explore.test_real_search import LOST, VALID, describe, has_strace, search_of  # noqa: F401
@@ -60,19 +61,21 @@ def test_a_finding_is_tried_first_in_a_fresh_checkout_and_after_a_fix(explore, t
     monkeypatch.chdir((tmp_path / "first").rename(tmp_path / "second"))
     for path in map(Path, ("mine.yaml", "client.py", "serve.sh", "plan.yaml")):
         path.write_bytes(path.read_bytes().replace(b"\n", b"\r\n"))
-    moved = {**failed.entry, "systems": str(Path("mine.yaml").resolve())}
+    moved = failed.choice
     trials, document, output = explore(LOST, "--runs", "7")
     purposes = [trial.purpose for trial in trials if trial.purpose != "values"]
     assert purposes == ["regression", *["shape"] * 4, *["repetition"] * 2]
-    assert trials[0].entry == moved
+    assert trials[0].choice == moved
+    assert document["format"] == 1
+    assert document["findings"][0]["best"]["entry"]["systems"] == str(Path("mine.yaml").resolve())
     assert "resuming after 1 run" in output
     assert [finding["sightings"][0]["were_all_down"] for finding in document["findings"]] == [False, True]
-    assert document["sightings"][0]["entry"] == moved
+    assert document["sightings"][0]["choice"] == moved
 
     Path("serve.sh").write_text("sleep 600")
     trials, document, output = explore(VALID, "--runs", "14")
     assert [trial.purpose for trial in trials if trial.purpose != "values"] == [*["recheck"] * 12, *["shape"] * 2]
-    assert {**trials[0].entry, "seeds": moved["seeds"]} == moved
+    assert replace(trials[0].choice, seed=moved.seed) == moved
     assert "serve.sh has changed" in output and output.count("no longer counts") == 2
     assert (document["exit_code"], document["findings"]) == (0, [])
     trials, document, output = explore(VALID, "--runs", "4")
@@ -188,7 +191,10 @@ def test_a_search_with_the_old_fingerprint_resumes(explore):
     cases, script = json.dumps([[subject.entry, [subject.cases[0].case]]]), Path("serve.sh").stat()
     text = f"{cases}{Path('mine.yaml').read_text()}{Path('client.py').read_text()}{script.st_size} {script.st_mtime_ns}"
     edit_state(
-        lambda state: (state.pop("digests"), state.update(fingerprint=hashlib.sha256(text.encode()).hexdigest()))
+        lambda state: (
+            state.pop("digests"),
+            state.update(format=1, fingerprint=hashlib.sha256(text.encode()).hexdigest()),
+        )
     )
     assert "resuming after 1 run" in explore(VALID)[2]
     Path("serve.sh").touch()
@@ -207,26 +213,25 @@ def test_a_search_that_is_in_use_is_left_alone(explore):
 @pytest.mark.parametrize(
     "change",
     [
-        {"systems": "foreign:Class"},
-        {"systems": {"/elsewhere/mine.yaml": {"size": "foreign"}}},
-        {"workloads": "foreign:Class"},
-        {"faults": {"name": [{"mix": [{"foreign:Class": {}}]}]}},
-        {"faults": {"foreign:Class": [{"kill": {}}]}},
-        {
-            "checks": {"checkers": ["foreign:Class"]},
-            "cases": [{"systems": "foreign:Class"}],
-            "replicas": {"n1": "foreign"},
-        },
-        {"clients": None},
+        {"system": "foreign:Class"},
+        {"system_options": {"size": "foreign"}},
+        {"workload": "foreign:Class"},
+        {"faults": [{"mix": [{"foreign:Class": {}}]}]},
+        {"faults": [{"kill": None}, {}]},
+        {"faults": [{"kill": {}}], "faults_name": "foreign:Class"},
+        {"checks": {"checkers": ["foreign:Class"]}, "replicas": {"n1": "foreign"}},
+        {"load": None},
     ],
 )
 def test_a_state_from_someone_else_runs_only_the_own_campaign(explore, change):
     Path("foreign.py").write_text("open('imported', 'w').close()")
     explore(LOST)
-    edit_state(lambda state: state["findings"][0]["best"]["entry"].update(change))
+    edit_state(lambda state: state["findings"][0]["best"]["choice"].update(change))
     trials, document, _ = explore(VALID)
     assert trials and document["error"] is None and not Path("imported").exists()
-    assert all(trial.entry["systems"] == str(Path("mine.yaml").resolve()) for trial in trials)
+    assert all(
+        (trial.choice.system, trial.choice.system_options, trial.choice.replicas) == ("mine", {}, 3) for trial in trials
+    )
 
 
 @pytest.mark.parametrize(
@@ -245,8 +250,10 @@ def test_a_state_from_someone_else_runs_only_the_own_campaign(explore, change):
 )
 def test_rebuilding_does_not_change_the_runs_of_a_search(tmp_path, campaign):
     search = search_of(describe(tmp_path), **campaign)
-    for entry in (search.patterns.shape(number).entry for number in range(12)):
-        for version in (entry, *(smaller for _, smaller in smaller_versions(entry))):
-            saved = json.loads(json.dumps(version))
-            rebuilt = rebuild_entry(saved, search.plans[0].subject)
-            assert why_impossible(saved) or load_entry(rebuilt) == load_entry(saved)
+    for choice in (search.patterns.shape(number).choice for number in range(12)):
+        for version in (choice, *(smaller for _, smaller in smaller_versions(choice))):
+            saved = Version.model_validate_json(Version(choice=version).model_dump_json()).choice
+            rebuilt = fit_choice(saved, search.plans[0].subject)
+            assert search.subjects[0].why_impossible(saved) or search.subjects[0].case(rebuilt) == search.subjects[
+                0
+            ].case(saved)

@@ -17,12 +17,12 @@ from rashomon.harness.engine.watched_triggers import contains
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real import point_search
 from rashomon.harness.explore.real import subject as subject_module
+from rashomon.harness.explore.real.candidates import smaller_versions
 from rashomon.harness.explore.real.playbook import SHAPES
-from rashomon.harness.explore.real.reduce import smaller_versions
 from rashomon.harness.explore.real.resume import campaign_path, find_resumption, new_state, save_state
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import REPETITIONS
-from rashomon.harness.explore.real.subject import load_entry, subjects_of
+from rashomon.harness.explore.real.subject import subjects_of
 from rashomon.harness.explore.real.trials import RunOutcome
 from rashomon.harness.explore.real.trigger_events import file_pattern, line_pattern
 from rashomon.harness.systems.redact import _secrets
@@ -46,7 +46,7 @@ LOST = RunOutcome("violation", "gone", "folder", ["lost write"])
 def has_strace(monkeypatch):
     require_networks()
     monkeypatch.setattr(subject_module, "why_no_tracing", lambda: None)
-    monkeypatch.setattr(point_search, "why_impossible", lambda entry: "no points")  # see test_real_points.py
+    monkeypatch.setattr(point_search, "point_run", lambda *arguments: None)  # see test_real_points.py
 
 
 def describe(directory, methods="read write role", leader="leader_role: leader\n"):
@@ -84,7 +84,7 @@ def play(search, system, runs, acceptance=None):
         if trial.purpose == "values":  # does not count as a run
             search.record(trial, replace(VALID, acceptance=acceptance or {"unicode": "refused"}))
             continue
-        (case,) = load_entry(trial.entry)
+        case = search.case_of(trial)
         search.record(trial, system(case))
         done.append((trial, case))
     return done
@@ -116,7 +116,7 @@ def test_without_a_leader_any_replica_is_hit_and_without_strace_no_power_fails(t
     monkeypatch.setattr(subject_module, "why_no_tracing", lambda: "strace is not installed")
     search = search_of(describe(tmp_path, "read write", leader=""))
     assert search.plans[0].reason_by_skipped_shape["all lose power"] == snapshot("strace is not installed")
-    assert load_entry(search.patterns.shape(0).entry)[0].nemesis.name == snapshot("a replica is isolated")
+    assert search.subjects[0].case(search.patterns.shape(0).choice).nemesis.name == snapshot("a replica is isolated")
 
 
 def test_settings_of_the_campaign_are_not_randomized(tmp_path):
@@ -178,7 +178,7 @@ def test_a_run_that_failed_is_no_repetition_and_leaves_no_workload_out(tmp_path)
     reduction = search.next_trial()
     assert reduction.purpose == "reduction"
     search.record(reduction, failed)
-    assert search.state.findings[0].refused == []
+    assert search.state.findings[0].reduction.rejected == []
 
 
 def test_a_single_replica_waits_only_once_for_files_that_it_never_changes(tmp_path):
@@ -278,7 +278,7 @@ def test_a_finding_is_repeated_and_reduced_to_a_campaign(tmp_path):
     assert finding.is_reduced
     assert finding.runs > 1
     assert finding.changes == [snapshot("half as long"), snapshot("half as long"), "33 clients", "11 clients"]
-    save_state(tmp_path, search.state)
+    save_state(tmp_path, search.state, search.subjects)
     cases = load_campaign(campaign_path(tmp_path, 0))
     assert len(cases) == REPETITIONS
     assert all(system(case) == LOST and case.expect == "violation" for case in cases)
@@ -288,7 +288,7 @@ def test_a_finding_that_does_not_come_again_is_kept_and_not_reduced(tmp_path):
     search, outcomes = after_first_pass(describe(tmp_path)), iter([LOST])
     done = play(search, lambda case: next(outcomes, VALID), 8)
     assert [trial.purpose for trial, _ in done[REPETITIONS + 1 :]] == ["shape"] * 3
-    save_state(tmp_path, search.state)
+    save_state(tmp_path, search.state, search.subjects)
     assert snapshot("reproduced in 0 of 4 runs") in wording(campaign_path(tmp_path, 0).read_text())
     assert load_campaign(campaign_path(tmp_path, 0))[0].seed == done[0][1].seed
 
@@ -297,7 +297,7 @@ def test_another_anomaly_does_not_count_as_the_same_finding(tmp_path):
     stale = RunOutcome("violation", "old", "folder", ["stale read"])
     search = after_first_pass(describe(tmp_path))
     play(search, lambda case: LOST if faults_of(case) else stale, 6)
-    assert search.state.findings[0].refused == ["without partition"]
+    assert search.state.findings[0].reduction.rejected == ["without partition"]
 
 
 def test_rare_trigger_events_come_first_and_files_alternate_with_log_lines(tmp_path):
@@ -336,7 +336,7 @@ def test_the_next_call_goes_on_unless_a_file_has_changed(tmp_path):
     search = search_of(path)
     play(search, system, 7)
     directory.mkdir(parents=True)
-    save_state(directory, search.state)
+    save_state(directory, search.state, search.subjects)
     again = search_of(path)
     again.state = find_resumption(subjects_of(path), tmp_path / "results").state
     assert play(again, system, 9) == whole[7:]
@@ -349,11 +349,11 @@ def test_the_next_call_goes_on_unless_a_file_has_changed(tmp_path):
 
 def test_all_smaller_versions_are_campaigns(tmp_path):
     search = search_of(describe(tmp_path))
-    entries = [search.patterns.shape(draw).entry for draw in range(12)]
+    choices = [search.patterns.shape(draw).choice for draw in range(12)]
     changes = Counter()
-    for entry in entries:
-        for change, smaller in smaller_versions(entry):
-            assert load_entry(smaller) != load_entry(entry)
+    for choice in choices:
+        for change, smaller in smaller_versions(choice):
+            assert search.subjects[0].case(smaller) != search.subjects[0].case(choice)
             changes[change.split()[0]] += 1
     assert {"without", "each", "half", "3", "10", "33"} == set(changes)
 

@@ -10,22 +10,24 @@ from rashomon.harness.checkers.guarantees import READS_CURRENT, REPLICAS_RECOVER
 from rashomon.harness.crash_points import HeldCall
 from rashomon.harness.explore.real.state import (
     EarlierFinding,
-    PointIsolation,
+    PointEvidence,
     RealFinding,
+    Reduction,
     Run,
     SearchState,
-    StepIsolation,
+    StepEvidence,
     Version,
 )
 from rashomon.harness.outcome import ExecutedRun
 from rashomon.harness.run_result import Damage
+from tests.support.search_runs import choice_of
 
-ENTRY = {"faults": "none", "seeds": 10}
+CHOICE = choice_of(seed=10)
 CRASH = HeldCall("n1", "write a after sync", "write a", "sync a")
 
 
-def finding(*anomalies, entry=ENTRY, tried=0, showed=(), **fields):
-    best = Version(entry=entry, tried=tried, showed=list(showed))
+def finding(*anomalies, choice=CHOICE, tried=0, showed=(), **fields):
+    best = Version(choice=choice, tried=tried, showed=list(showed))
     return RealFinding(**{"subject": 0, "sentence": "", "folder": "", **fields}, anomalies=list(anomalies), best=best)
 
 
@@ -39,8 +41,8 @@ def state_with(**fields):
 
 
 def at_points(count, crashes=(CRASH,)):
-    faults = {"name": [{"kill": {"trigger": {"call": [f"write {number}" for number in range(count)]}}}]}
-    return finding(entry={"faults": faults}, points=PointIsolation(suspects=[], crashes=list(crashes)))
+    fault = {"kill": {"trigger": {"call": [f"write {number}" for number in range(count)]}}}
+    return finding(choice=choice_of(fault), points=PointEvidence(suspects=[], crashes=list(crashes)))
 
 
 @pytest.mark.parametrize(
@@ -60,8 +62,8 @@ def test_an_earlier_finding_counts_until_it_recurs_or_has_enough_repeats(valid, 
 
 
 def test_each_attempt_of_a_version_has_a_new_seed():
-    assert Version(entry=ENTRY).next_entry == {"faults": "none", "seeds": 11}
-    assert Version(entry=ENTRY, tried=2).next_entry["seeds"] == 13
+    assert Version(choice=CHOICE).next_choice == choice_of(seed=11)
+    assert Version(choice=CHOICE, tried=2).next_choice.seed == 13
 
 
 def test_the_guarantee_of_a_finding_is_that_of_its_worst_damage():
@@ -78,39 +80,39 @@ def test_only_a_loss_reproduces_a_finding_with_a_loss():
 
 def test_starting_over_forgets_the_progress():
     changed = at_points(1)
-    changed.smaller = Version(entry=ENTRY)
+    changed.reduction.smaller = Version(choice=CHOICE)
     changed.changes = ["half as long"]
-    changed.refused = ["2 clients"]
-    changed.start_over(ENTRY)
+    changed.reduction.rejected = ["2 clients"]
+    changed.start_over(CHOICE)
     assert changed == finding()
 
 
 def test_only_a_few_isolated_crashes_are_named():
     assert [at_points(count).confirmed_crashes for count in (0, 1, 3, 4)] == [[], [CRASH], [CRASH], []]
-    assert finding(entry=at_points(1).best.entry).confirmed_crashes == []
+    assert finding(choice=at_points(1).best.choice).confirmed_crashes == []
 
 
 @pytest.mark.parametrize(
     ("stage", "is_absent", "text"),
     [
         ("control", False, " yet, which takes more runs"),
-        ("steps", True, " yet, which takes more runs"),
+        ("isolation", True, " yet, which takes more runs"),
         ("finished", True, ": no single step reproduced the finding"),
-        ("needs no fault", False, ": the finding also occurs without any fault"),
+        ("shown by control", False, ": the finding also occurs without any fault"),
         ("inconclusive", False, ": the run without faults proved nothing"),
     ],
 )
 def test_the_stage_of_an_isolation_says_what_a_run_without_faults_has_shown(stage, is_absent, text):
-    isolated = finding("lost write", isolation=StepIsolation(stage=stage))
+    isolated = finding("lost write", isolation=StepEvidence(), reduction=Reduction(stage=stage))
     assert isolated.absent_without_faults == (["lost write"] if is_absent else [])
     assert isolated.reproduction == f"not repeated yet; could not isolate the step{text}"
 
 
 def test_the_reproduction_of_a_finding_is_described():
     assert finding("lost write").absent_without_faults == []
-    confirmed = finding(tried=1, showed=[1], isolation=StepIsolation(is_confirmed=True))
+    confirmed = finding(tried=1, showed=[1], isolation=StepEvidence(is_confirmed=True))
     findings = [finding(tried=4, showed=[1, 2]), confirmed, at_points(0), at_points(1), at_points(1, crashes=[])]
-    findings.append(finding(entry=at_points(1).best.entry))
+    findings.append(finding(choice=at_points(1).best.choice))
     assert [item.reproduction for item in findings] == snapshot(
         [
             "reproduced in 2 of 4 runs",
@@ -124,7 +126,12 @@ def test_the_reproduction_of_a_finding_is_described():
 
 
 def test_a_finding_is_reduced_after_its_repetitions_and_its_last_smaller_version():
-    findings = [finding(tried=3), finding(tried=4), finding(is_final=True), finding(tried=4, smaller=Version(entry={}))]
+    findings = [
+        finding(tried=3),
+        finding(tried=4),
+        finding(is_final=True),
+        finding(tried=4, reduction=Reduction(smaller=Version(choice=CHOICE))),
+    ]
     assert [item.is_repeated for item in findings] == [False, True, True, True]
     assert [item.is_reduced for item in findings] == [False, True, True, False]
 
@@ -173,8 +180,8 @@ def test_a_tally_has_the_runs_findings_and_expectation_of_its_system():
     ("mild", "worst", "reason"),
     [
         ({}, {}, "run 3: worst"),
-        ({"isolation": StepIsolation()}, {}, "run 3: worst"),
-        ({"isolation": StepIsolation(is_confirmed=True)}, {}, "run 2: mild"),
+        ({"isolation": StepEvidence()}, {}, "run 3: worst"),
+        ({"isolation": StepEvidence(is_confirmed=True)}, {}, "run 2: mild"),
         ({}, {"is_final": True}, "run 1: first"),
     ],
 )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -12,11 +13,10 @@ from inline_snapshot import snapshot
 from rashomon.harness.campaign.load import load_campaign, parse_campaign
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.errors import BadInput
-from rashomon.harness.explore.real.entries import faults_of
+from rashomon.harness.explore.real.earlier_formats import read_state
 from rashomon.harness.explore.real.findings import count_attempt
 from rashomon.harness.explore.real.resume import campaign_path, new_state, save_state
 from rashomon.harness.explore.real.search import Search
-from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.subject import subjects_of
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.request_steps import Exchange, TriedStep, describe_step, watched_request
@@ -58,7 +58,7 @@ SELECT = {"reset": {"from": "n1", "to": "n2", "trigger": {"step": "request", "me
 
 def outcome_of(trial, anomalies, suspect=None):
     """Return the outcome of a run with these anomalies, whose timing suggests the fault `suspect`."""
-    faults = faults_of(trial.entry)
+    faults = trial.choice.faults
     step = TriedStep(faults.index(suspect), "a step", 0, []) if suspect in faults else None
     found = {
         name: StepFinding(
@@ -74,14 +74,14 @@ def play(search, system, suspect=None, runs=30):
     done = []
     while runs and next(search.targeted_trials(), None):
         trial, runs = search.next_trial(), runs - 1
-        result = system(faults_of(trial.entry))
+        result = system(trial.choice.faults)
         search.record(trial, result if isinstance(result, RunOutcome) else outcome_of(trial, result, suspect))
-        done += [(trial.purpose, len(faults_of(trial.entry)))] * trial.examines_finding
+        done += [(trial.purpose, len(trial.choice.faults))] * trial.examines_finding
     return done
 
 
 def saved_case(search, directory, number=0):
-    save_state(directory, search.state)
+    save_state(directory, search.state, search.subjects)
     return load_campaign(campaign_path(directory, number))[0]
 
 
@@ -99,7 +99,7 @@ def test_a_step_is_confirmed_by_a_run_without_faults_and_a_run_with_only_that_st
     case = saved_case(search, tmp_path)
     assert (case.expected_anomalies, case.absent_without_faults) == ((TWICE,), [TWICE])
 
-    subjects, regressions = [search.plans[0].subject], [Trial("regression", 0, finding.best.entry)]
+    subjects, regressions = [search.plans[0].subject], [Trial("regression", 0, finding.best.choice)]
     assert Search(subjects, search.state, regressions).next_trial().absent_without_faults == (TWICE,)
     assert not Search(subjects, new_state(subjects, 1), regressions).next_trial().absent_without_faults
 
@@ -111,8 +111,8 @@ def test_a_wrong_guess_is_never_saved_and_halving_finds_the_step(tmp_path, suspe
     while next(search.targeted_trials(), None):
         play(search, duplicates_at_commit, suspect, runs=1)
         for finding in search.state.findings:  # the budget may end after any run
-            assert COMMIT in faults_of(finding.best.entry)
-            is_confirmed = faults_of(finding.best.entry) == [COMMIT]
+            assert COMMIT in finding.best.choice.faults
+            is_confirmed = finding.best.choice.faults == [COMMIT]
             assert bool(saved_case(search, tmp_path).absent_without_faults) is is_confirmed
             assert ("could not isolate the step" in finding.reproduction) is not is_confirmed
     assert search.state.findings[0].isolation.is_confirmed
@@ -181,11 +181,11 @@ def test_a_run_without_faults_that_proves_nothing_is_repeated_with_a_light_load(
     trial = search.next_trial()
     search.record(trial, replace(outcome_of(trial, [LOST]), operations=100))
     control = search.next_trial()
-    assert control.entry["clients"] == trial.entry["clients"]
+    assert control.choice.load == trial.choice.load
     search.record(control, RunOutcome("unknown", "the workers were still busy", ""))
     control = search.next_trial()
     assert control.purpose == "control"
-    assert control.entry["clients"]["rate_per_second"] * control.entry["duration_seconds"] == 300
+    assert control.choice.load.rate_per_second * control.choice.seconds == 300
 
 
 @pytest.mark.slow
@@ -193,22 +193,27 @@ def test_a_run_without_faults_that_proves_nothing_is_repeated_with_a_light_load(
 def test_the_guess_of_an_earlier_version_is_withdrawn(tmp_path):
     search = search_of(tmp_path)
     play(search, duplicates_at_commit, runs=2)
-    stored = search.state.model_dump(exclude={"findings": {0: {"isolation", "accompanying"}}})
+    stored = search.state.model_dump(
+        mode="json", exclude={"sightings": True, "findings": {0: {"isolation", "accompanying", "anchor"}}}
+    )
     (finding,) = stored["findings"]
     finding |= {"step_run": "each message of a request is lost", "sentence": "It was created twice: a guess.\nFact."}
-    finding["best"]["entry"]["faults"] = {"a guess": [SELECT]}
+    guess = search.state.findings[0].best.choice.with_faults("a guess", [SELECT])
+    finding["best"] = {"entry": search.subjects[0].campaign(guess)}
     stored["runs"][1]["reason"] = finding["sentence"]
-    search = Search([search.plans[0].subject], SearchState.model_validate(stored))
+    search = Search(
+        [search.plans[0].subject], read_state(json.dumps({**stored, "format": 1}).encode(), search.subjects)
+    )
     assert search.state.findings[0].sentence == "It was created twice.\nFact."
     assert search.state.tally(0).reason == "run 2: It was created twice."
     play(search, duplicates_at_commit)
-    assert faults_of(search.state.findings[0].best.entry) == [COMMIT]
+    assert search.state.findings[0].best.choice.faults == [COMMIT]
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("key", "resends"), [("{request_id}", True), ("request_id", False)])
 def test_a_request_is_resent_only_if_it_has_an_id(tmp_path: Path, key: str, resends: bool) -> None:
-    assert next(search_of(tmp_path, key).targeted_trials()).entry["clients"].get("resend", False) is resends
+    assert next(search_of(tmp_path, key).targeted_trials()).choice.load.resend is resends
 
 
 def violation(*findings):
@@ -310,7 +315,7 @@ def test_the_watched_request_decides_the_fault_patterns_of_an_application(
     assert plan.shapes[:3] == ["store is isolated", "store is paused", "store is killed"]
     assert Search(subjects, search.state).plans[0].shapes == plan.shapes
     assert "leader" not in " ".join(map(plan.describe, plan.shapes))
-    faults = [item for trial in search.patterns.first_pass() for item in faults_of(trial.entry)]
+    faults = [item for trial in search.patterns.first_pass() for item in trial.choice.faults]
     isolated = {item["partition"]["target"] for item in faults if "partition" in item}
     assert isolated == ({"store", "one"} if do_replicas_talk else {"store"})
 

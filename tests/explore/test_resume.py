@@ -10,7 +10,6 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
-from pydantic import RootModel
 
 from rashomon.harness.cli import explore as command
 from rashomon.harness.cli.main import main
@@ -144,5 +143,5 @@ def test_saved_searches_are_read_with_the_newest_first(tmp_path):
     for name in names:
         (tmp_path / name).mkdir()
         (tmp_path / name / "state.json").write_text("1")
-    searches, _ = read_searches(tmp_path, "state.json", RootModel[int])
+    searches, _ = read_searches(tmp_path, "state.json", int)
     assert [directory.name for directory, _ in searches] == names

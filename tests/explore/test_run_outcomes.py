@@ -12,10 +12,8 @@ from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.run.client_errors import OVERLOAD
 from rashomon.harness.checkers.run.conditions import OPERATIONS_WORKED
 from rashomon.harness.crash_points import HeldCall
-from rashomon.harness.explore.real.entries import WITHOUT_MODEL
 from rashomon.harness.explore.real.outcomes import discount_own_load, outcome_of
 from rashomon.harness.explore.real.state import RunCoverage
-from rashomon.harness.explore.real.subject import load_entry
 from rashomon.harness.explore.real.trials import RunOutcome, Trial, UnfinishedFlow
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.flow_trials import FlowEnd, FlowPlan, UnfinishedRecording, flow_event
@@ -31,9 +29,10 @@ from tests.support.search_runs import (
     PARTITION,
     POWER_LOSS,
     capable_machine,  # noqa: F401
+    choice_of,
     damage,
-    entry_of,
     kill_at,
+    subject_of,
     violation,
 )
 
@@ -41,17 +40,17 @@ SECOND = 10**9
 LOSS = Finding("linearizable", "lost write", "A write was lost.")
 STALE = Finding("linearizable", "stale read", "A read was stale.")
 MIX = {"mix": [KILL_ONE, {"pause": {}}]}
-WITH_STEPS = entry_of(LOST_RESPONSE, KILL_AT_STEP)
+WITH_STEPS = choice_of(LOST_RESPONSE, KILL_AT_STEP)
 
 
 @pytest.fixture
 def outcome_after(tmp_path):
-    def outcome_after(*faults, entry=None, purpose="shape", events=(), verdict="valid", printed=(), **fields):
-        entry = entry or entry_of(*faults)
+    def outcome_after(*faults, choice=None, purpose="shape", events=(), verdict="valid", printed=(), **fields):
+        choice = choice or choice_of(*faults)
         numbered = ({"index": index, "time": 0, **event} for index, event in enumerate(events))
         (tmp_path / "history.jsonl").write_text("".join(json.dumps(event) + "\n" for event in numbered))
         result = RunResult(tmp_path, verdict=verdict, reason="reason", **fields)
-        return outcome_of(Trial(purpose, 0, entry), load_entry(entry)[0], result, printed)
+        return outcome_of(Trial(purpose, 0, choice), subject_of().case(choice), result, printed)
 
     return outcome_after
 
@@ -129,24 +128,24 @@ def test_a_violation_says_what_limits_its_meaning(outcome_after, fields, reason)
 
 
 @pytest.mark.parametrize(
-    ("entry", "injections", "ineffective"),
+    ("choice", "injections", "ineffective"),
     [
-        (entry_of(), [], []),
-        (entry_of(KILL_ONE), [injection("kill", "ineffective"), injection("kill")], []),
-        (entry_of(KILL_ONE), [], ["crash"]),
-        (entry_of(KILL_ONE), [injection("kill", "ineffective")], ["crash"]),
-        (entry_of(POWER_LOSS), [injection("kill", "unverified")], ["power loss"]),
-        (entry_of(KILL_ONE, PARTITION), [injection("kill"), injection("kill")], ["network"]),
-        (entry_of(KILL_ONE, PARTITION), [injection("kill"), injection("partition")], []),
-        (entry_of(MIX), [injection("pause")], []),
-        (entry_of(MIX, PARTITION), [injection("partition")], ["pause", "crash"]),
-        (entry_of(MIX, PARTITION), [], ["network", "pause", "crash"]),
+        (choice_of(), [], []),
+        (choice_of(KILL_ONE), [injection("kill", "ineffective"), injection("kill")], []),
+        (choice_of(KILL_ONE), [], ["crash"]),
+        (choice_of(KILL_ONE), [injection("kill", "ineffective")], ["crash"]),
+        (choice_of(POWER_LOSS), [injection("kill", "unverified")], ["power loss"]),
+        (choice_of(KILL_ONE, PARTITION), [injection("kill"), injection("kill")], ["network"]),
+        (choice_of(KILL_ONE, PARTITION), [injection("kill"), injection("partition")], []),
+        (choice_of(MIX), [injection("pause")], []),
+        (choice_of(MIX, PARTITION), [injection("partition")], ["pause", "crash"]),
+        (choice_of(MIX, PARTITION), [], ["network", "pause", "crash"]),
         (WITH_STEPS, [injection("kill")], []),  # a request need not reach every step
         (WITH_STEPS, [injection("kill", "ineffective")], ["network", "crash"]),
     ],
 )
-def test_each_fault_needs_a_measured_effect(outcome_after, entry, injections, ineffective):
-    outcome = outcome_after(entry=entry, injections=injections)
+def test_each_fault_needs_a_measured_effect(outcome_after, choice, injections, ineffective):
+    outcome = outcome_after(choice=choice, injections=injections)
     assert (outcome.ineffective_kinds, outcome.faults_took_effect) == (ineffective, not ineffective)
 
 
@@ -200,23 +199,23 @@ def test_a_test_of_values_learns_how_they_are_treated(outcome_after, anomalies, 
 
 
 def test_a_run_without_a_model_covers_nothing(outcome_after):
-    entry = entry_of(checks=WITHOUT_MODEL)
-    assert outcome_after(entry=entry, injections=[injection("kill")]).coverage == RunCoverage()
-    assert outcome_after(entry=entry, verdict="unknown").coverage is None
+    choice = choice_of(is_value_test=True)
+    assert outcome_after(choice=choice, injections=[injection("kill")]).coverage == RunCoverage()
+    assert outcome_after(choice=choice, verdict="unknown").coverage is None
 
 
 def test_a_run_with_steps_says_how_many_no_request_reached(outcome_after):
     exchanges = [Exchange("client", "n1", "PUT /x", 1)]
     step = TriedStep(0, "a response was lost", 0, []).as_event()
-    outcome = outcome_after(entry=WITH_STEPS, events=[watched_request(exchanges), step])
+    outcome = outcome_after(choice=WITH_STEPS, events=[watched_request(exchanges), step])
     assert (outcome.exchanges, outcome.overhead_seconds) == (exchanges, None)
     assert outcome.reason == snapshot("reason; no request reached 1 of the steps")
-    assert outcome_after(entry=WITH_STEPS, events=[step, step]).reason == "reason"
+    assert outcome_after(choice=WITH_STEPS, events=[step, step]).reason == "reason"
 
 
 def test_a_violation_with_steps_is_attributed_to_a_step(outcome_after):
     step = TriedStep(0, "a response was lost", 0, []).as_event()
-    outcome = outcome_after(entry=WITH_STEPS, events=[step], **found(LOSS))
+    outcome = outcome_after(choice=WITH_STEPS, events=[step], **found(LOSS))
     assert (outcome.reason, outcome.step_findings["lost write"].finding) == ("reason", LOSS)
 
 

@@ -17,6 +17,7 @@ from rashomon.harness.explore.real.resume import save_state
 from rashomon.harness.explore.real.state import RealFinding, Run, SearchState, Version
 from rashomon.harness.home import catalog
 from rashomon.harness.home.catalog import CACHE_FILE, Catalog
+from tests.support.search_runs import choice_of, subject_of
 from tests.support.stored_results import backdate
 
 
@@ -59,13 +60,14 @@ def test_an_exploration_and_a_selftest_are_listed_with_their_saved_runs(tmp_path
 def test_a_search_on_real_replicas(stored, expect):
     folder = f"elsewhere/nightly/{stored.run('lost write').name}"
     run = Run(subject=0, purpose="shape", case="db(a=1, b=2), set, kill", verdict="violation", reason="", folder=folder)
-    best = Version(entry={"name": "db", "systems": "raft", "seeds": 1})
+    best = Version(choice=choice_of())
     finding = RealFinding(subject=0, anomalies=["lost write"], sentence="x was lost", folder=folder, best=best)
     directory = stored.root / "nightly" / "20260101T000000-explore"
     directory.mkdir()
     save_state(
         directory,
         SearchState(fingerprint="", seed=1, runs=[run], findings=[finding], expectations=[Expectation(expect)]),
+        [subject_of()],
     )
     saved, search = entries(stored.root)
     assert (search.status, search.system) == ("violation", "db(a=1, b=2)")

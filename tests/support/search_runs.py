@@ -1,6 +1,8 @@
-"""Campaign entries and outcomes for unit tests of the search in real systems. They need no `Search` and no cluster."""
+"""Runs and outcomes for unit tests of the search in real systems. They need no `Search` and no cluster."""
 
 from __future__ import annotations
+
+from functools import cache
 
 import pytest
 
@@ -8,6 +10,8 @@ from rashomon.harness.checkers.guarantees import guarantee_of
 from rashomon.harness.clusters import capabilities
 from rashomon.harness.crash_points import ANY
 from rashomon.harness.explore.real import subject
+from rashomon.harness.explore.real.choice import RunChoice
+from rashomon.harness.explore.real.subject import Subject, load_entry
 from rashomon.harness.explore.real.trials import RunOutcome
 from rashomon.harness.run_result import Damage, RunGuarantees
 from tests.support import ROOT
@@ -37,10 +41,17 @@ def kill_at(*points, power=False):
     return {"kill": {"target": "all", "power": power, "for_seconds": 0.05, "trigger": {"call": list(points or [ANY])}}}
 
 
-def entry_of(*faults, **keys):
-    """Return a run of the store with these faults, in the form that a search generates."""
-    plain = {"systems": str(STORE), "workloads": "register", "replicas": 3, "seeds": 1, "duration_seconds": 10}
-    return {**plain, "faults": {"faults": list(faults)} if faults else "none", **keys}
+@cache
+def subject_of(**keys):
+    """Return the store, in a campaign with these keys."""
+    entry = {"name": "store", "systems": str(STORE), **keys}
+    return Subject(entry, load_entry(entry))
+
+
+def choice_of(*faults, **fields):
+    """Return a run of the store with these faults."""
+    plain = {"workload": "register", "replicas": 3, "seed": 1, "seconds": 10}
+    return RunChoice(**{**plain, **fields}).with_faults("faults", faults)
 
 
 def damage(anomaly, *faults, **fields):

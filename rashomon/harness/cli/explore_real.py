@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from itertools import chain, count, islice
 from pathlib import Path
+from typing import Any
 
 import click
 import yaml
@@ -36,15 +37,9 @@ from rashomon.harness.explore.exploration import ExplorationBudget
 from rashomon.harness.explore.real.consistency import table_of_search
 from rashomon.harness.explore.real.coverage import describe_changed_values, describe_coverage
 from rashomon.harness.explore.real.rechecks import describe_recheck
-from rashomon.harness.explore.real.resume import (
-    STATE,
-    Resumption,
-    find_resumption,
-    new_state,
-    start_search,
-)
+from rashomon.harness.explore.real.resume import STATE, Resumption, find_resumption, new_state, start_search
 from rashomon.harness.explore.real.search import Search
-from rashomon.harness.explore.real.subject import Subject, load_entry, subjects_of
+from rashomon.harness.explore.real.subject import Subject, subjects_of
 from rashomon.harness.explore.real.trials import Trial
 from rashomon.harness.explore.saved_searches import describe_retried_seeds
 from rashomon.harness.files import locked
@@ -87,7 +82,9 @@ def explore_real(
             search.patterns.first_pass(),
             map(search.patterns.shape, count() if search.patterns.workloads() else ()),
         )
-        for number, entry in enumerate(trial.entry for trial in islice(trials, budget.runs or _PLANNED_RUNS)):
+        for number, entry in enumerate(
+            search.campaign_of(trial) for trial in islice(trials, budget.runs or _PLANNED_RUNS)
+        ):
             fields["planned"].append(entry)
             text = yaml.safe_dump(entry, explicit_start=number > 0, sort_keys=False, default_flow_style=None, width=120)
             click.echo(text, nl=False)
@@ -115,7 +112,7 @@ def explore_real(
                 failures = runner.run()
             finally:
                 outcome = search.outcome(interrupt.is_set(), EXIT_RUN_FAILED if failures else 0)
-                fields.update(search.state.model_dump(mode="json"), campaign=first.campaign, verdict=outcome.verdict)
+                fields.update(_json_fields(search), campaign=first.campaign, verdict=outcome.verdict)
                 fields.update(directory=str(directory), resume_notes=notes, interrupted=interrupt.is_set())
                 tables = _consistency_tables(search)
                 fields["consistency"] = consistency_as_json(tables)
@@ -192,7 +189,7 @@ def _describe_start(resumption: Resumption) -> list[str]:
     if pending := sum(earlier.is_pending for earlier in resumption.state.earlier_findings):
         notes.append(f"first repeating {counted(pending, 'finding')} from before the change")
     if resumption.regressions:
-        notes.append(describe_retried_seeds(trial.entry["seeds"] for trial in resumption.regressions))
+        notes.append(describe_retried_seeds(trial.choice.seed for trial in resumption.regressions))
     return notes
 
 
@@ -213,11 +210,20 @@ def _describe_regressions(search: Search, runs_before: int) -> Iterator[str]:
         )
 
 
+def _json_fields(search: Search) -> dict[str, Any]:
+    """Return the state for `--json`, which has its own format number, and gives the run of each finding as a campaign."""
+    fields = search.state.model_dump(mode="json", exclude={"format"})
+    for finding, dumped in zip(search.state.findings, fields["findings"], strict=True):
+        dumped["best"]["entry"] = search.subjects[finding.subject].campaign(finding.best.choice)
+    return fields
+
+
 def _suggest_promise(search: Search) -> list[str]:
     """Return the advice to promise less, once, if a system has stale reads that this would allow."""
     findings = (finding for finding in search.state.findings if finding.guarantee == READS_CURRENT)
     advice = (
-        suggest_eventual_consistency(load_entry(finding.best.entry)[0], finding.anomalies) for finding in findings
+        suggest_eventual_consistency(search.subjects[finding.subject].case(finding.best.choice), finding.anomalies)
+        for finding in findings
     )
     return list(islice(filter(None, advice), 1))
 
@@ -322,7 +328,7 @@ def _summarize(title: str, search: Search, tallies: Sequence[Tally], directory: 
     for number in state.worst_first():
         finding = state.findings[number]
         lines = [
-            f"in {describe_trial(Trial('shape', finding.subject, finding.best.entry))}",
+            f"in {describe_trial(search, Trial('shape', finding.subject, finding.best.choice))}",
             *stored_proof(finding.folder, finding.sentence, None if finding.is_final else finding.proof),
         ]
         if not finding.is_final:

@@ -44,9 +44,7 @@ from rashomon.harness.explore.real.loaded_files import (
 )
 from rashomon.harness.explore.real.outcomes import discount_own_load, outcome_of
 from rashomon.harness.explore.real.pattern_search import with_verdict
-from rashomon.harness.explore.real.resume import (
-    save_state,
-)
+from rashomon.harness.explore.real.resume import save_state
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.subject import load_entry
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
@@ -113,7 +111,7 @@ class SearchRunner:
         A run that is in progress at the time limit is allowed to finish. The runs of flows share the time, and end with it.
         """
         state = self.search.state
-        save_state(self.directory, state)
+        save_state(self.directory, state, self.search.subjects)
         while trial := self._next_trial([]):
             if self.jobs > 1 and trial.may_share_machine:
                 self._run_together(trial)
@@ -123,7 +121,7 @@ class SearchRunner:
                 self._print_title(trial)
                 self._record(trial, self._execute(trial, is_alone=True))
         self.search.patterns.give_back([*self._interrupted, *self.search.confirmations])
-        save_state(self.directory, state)
+        save_state(self.directory, state, self.search.subjects)
         if self._failures >= _MAX_CONSECUTIVE_FAILURES or (0 < self._failures == self._new_runs < len(state.runs)):
             self.out.print(
                 f"[bold red]{describe_failures(self._failures)}[/]: fix that first. If the system is a single server, use "
@@ -160,7 +158,7 @@ class SearchRunner:
         running: dict[Future[RunOutcome], Trial] = {}
 
         def view() -> Text:
-            lines = [f"  running: {describe_trial(trial)}" for trial in list(running.values())]
+            lines = [f"  running: {describe_trial(self.search, trial)}" for trial in list(running.values())]
             return Text("\n".join(lines), style="dim", no_wrap=True, overflow="ellipsis")
 
         with LiveDisplay(self.out, view), ThreadPoolExecutor(self.jobs) as pool, self._cancelling_checks():
@@ -198,7 +196,7 @@ class SearchRunner:
         outcome = self._execute(trial, is_alone=True)
         if not self.interrupt.is_set():
             self.search.record(trial, outcome)
-            save_state(self.directory, self.search.state)
+            save_state(self.directory, self.search.state, self.search.subjects)
             print_acceptance(self.out, outcome)
             if CRASHED in outcome.anomalies:  # unlike a stall, it cannot be due to the short recovery time
                 crashed = with_verdict(trial)
@@ -209,11 +207,13 @@ class SearchRunner:
         if self._has_printed_finding:
             self.out.print()
         number = len(self.search.state.runs) + 1
-        print_indented(self.out, f"[bold]run {number}[/]  {escape(describe_trial(trial))}", "  ")
+        print_indented(self.out, f"[bold]run {number}[/]  {escape(describe_trial(self.search, trial))}", "  ")
 
     def _execute(self, trial: Trial, is_alone: bool) -> RunOutcome:
         self._observe_files(trial, is_alone)
-        (case,) = load_entry({**trial.entry, "absent_without_faults": list(trial.absent_without_faults)})
+        (case,) = load_entry(
+            {**self.search.campaign_of(trial), "absent_without_faults": list(trial.absent_without_faults)}
+        )
         if trial.purpose == "values":  # not among the runs with a verdict
             directory = make_results_directory(self.directory, "values", trial.words)
         else:
@@ -277,7 +277,7 @@ class SearchRunner:
                 return
         began = time.monotonic()
         with RunProgress(self._progress_console(is_alone), OBSERVED_SECONDS, self.interrupt) as progress:
-            used = observe_files(plan, trial.entry, progress, self.interrupt)
+            used = observe_files(plan, trial.choice, progress, self.interrupt)
         if used is not None:
             self.search.state.loaded_files[trial.subject] = select_loaded_files(used, here, self.results)
         if is_alone:  # like the check of the client, it does not count toward the budget
@@ -296,7 +296,7 @@ class SearchRunner:
             announced.set()
             with self._output_lock:
                 if not is_alone:
-                    print_indented(self.out, f"[bold]running[/]  {escape(describe_trial(trial))}", "  ")
+                    print_indented(self.out, f"[bold]running[/]  {escape(describe_trial(self.search, trial))}", "  ")
                 known = {name for finding in self.search.state.findings for name in finding.anomalies}
                 print_early_violation(self.out, result, known)
 
@@ -316,7 +316,7 @@ class SearchRunner:
         anomalies_before = [list(finding.anomalies) for finding in search.state.findings]
         search.record(trial, outcome)
         search.state.seconds = round(self._seconds_before + time.monotonic() - self._began, 3)
-        save_state(self.directory, search.state)
+        save_state(self.directory, search.state, self.search.subjects)
         print_outcome(self.out, search.state, trial, outcome, anomalies_before)
         if (fewer := plan.learned.max_clients) != max_clients:
             self.out.print(f"    The load was too high, so later runs have at most {fewer} clients.")

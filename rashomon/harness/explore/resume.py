@@ -61,7 +61,7 @@ class _SavedExploration(BaseModel):
 def find_starts(cases: Sequence[RunSpec], results: Path) -> tuple[list[CaseStart], list[str]]:
     """Return where each case starts, and sentences that explain this to the user."""
     directory = campaign_directory(results, cases[0].campaign)
-    explorations, notes = read_searches(directory, "explore.json", _SavedExploration)
+    explorations, notes = read_searches(directory, "explore.json", _SavedExploration.model_validate_json)
     saved_by_name: dict[str, list[_SavedCase]] = {}
     for _, exploration in explorations:
         for saved in exploration.cases:

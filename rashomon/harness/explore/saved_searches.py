@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Any, TypeVar
 
-from pydantic import BaseModel, ValidationError
+from pydantic import ValidationError
 
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.files import exists_or_raise, write_atomically
@@ -23,7 +23,7 @@ Digests = dict[str, str]
 """The SHA-256 of everything that a search depends on, by file name. The campaign's settings are under `SETTINGS`."""
 SETTINGS = "the campaign"
 
-_State = TypeVar("_State", bound=BaseModel)
+_State = TypeVar("_State")
 
 
 def write_search_file(path: Path, text: str) -> Path:
@@ -36,7 +36,9 @@ def write_search_file(path: Path, text: str) -> Path:
         raise RunFailed(f"cannot write {path} ({error.strerror}): {advice}") from error
 
 
-def read_searches(campaign: Path, name: str, model: type[_State]) -> tuple[list[tuple[Path, _State]], list[str]]:
+def read_searches(
+    campaign: Path, name: str, parse: Callable[[bytes], _State]
+) -> tuple[list[tuple[Path, _State]], list[str]]:
     """Read the state files called `name` in a campaign's results directory.
 
     Returns the directory and state of each readable search, newest first, and a sentence about each unreadable search
@@ -48,8 +50,8 @@ def read_searches(campaign: Path, name: str, model: type[_State]) -> tuple[list[
         try:
             if exists_or_raise(path) and not path.is_file():  # reading a pipe would block
                 raise OSError(0, "it is not a regular file")
-            searches.append((path.parent, model.model_validate_json(path.read_bytes())))
-        except (OSError, ValidationError) as error:
+            searches.append((path.parent, parse(path.read_bytes())))
+        except (OSError, ValueError) as error:
             if not searches:
                 problems.append(f"cannot resume from {path}: {_describe_unreadable(error)}")
     return searches, problems
@@ -60,10 +62,10 @@ def _age_order(name: str) -> tuple[str, int, str]:
     return name.partition("-")[0], len(name), name
 
 
-def _describe_unreadable(error: OSError | ValidationError) -> str:
+def _describe_unreadable(error: OSError | ValueError) -> str:
     if isinstance(error, OSError):
         return f"it cannot be read ({error.strerror})"
-    if any(problem["loc"] == ("format",) for problem in error.errors()):
+    if isinstance(error, ValidationError) and any(problem["loc"] == ("format",) for problem in error.errors()):
         return "another version of Rashomon saved it, in a format that this version cannot read"
     return "the file is damaged"
 

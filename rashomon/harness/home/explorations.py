@@ -18,6 +18,7 @@ from rashomon.harness.checkers.result import Verdict, worst
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.errors import EXIT_AS_EXPECTED
 from rashomon.harness.explore.real.consistency import table_of_search
+from rashomon.harness.explore.real.earlier_formats import read_state
 from rashomon.harness.explore.real.resume import STATE
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.selftest import table as selftest
@@ -87,7 +88,7 @@ def _simulated_case(case: Mapping[str, Any]) -> ExploredCase:
 
 
 def _read_real(file: Path, path: str) -> ResultEntry:
-    state = SearchState.model_validate_json(file.read_bytes())
+    state = read_state(file.read_bytes())
     subjects = sorted({run.subject for run in state.runs})
     cases = tuple(_real_case(state, subject) for subject in subjects)
     tables = (table_of_search(state, subject, case.case) for subject, case in zip(subjects, cases, strict=True))

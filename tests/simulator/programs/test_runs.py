@@ -13,7 +13,7 @@ import yaml
 import rashomon
 from rashomon.harness.explore.real.resume import new_state
 from rashomon.harness.explore.real.search import Search
-from rashomon.harness.explore.real.subject import load_entry, subjects_of
+from rashomon.harness.explore.real.subject import subjects_of
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.report.trace_file import read_step_file
 from rashomon.harness.simulator.programs import node_log
@@ -150,5 +150,5 @@ def test_kills_and_duplicates_are_explored_only_if_the_campaign_names_them(
     )
     subjects = subjects_of(tmp_path / "echo.yaml")
     search = Search(subjects, new_state(subjects, 1))
-    cases = [load_entry(search.patterns.shape(number).entry)[0] for number in range(20)]
+    cases = [search.case_of(search.patterns.shape(number)) for number in range(20)]
     assert {fault for case in cases for fault in case.allowed_faults} == expected

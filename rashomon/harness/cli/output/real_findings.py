@@ -18,8 +18,7 @@ from rashomon.harness.explore.real.rechecks import name_earlier_finding
 from rashomon.harness.explore.real.resume import campaign_path
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import RealFinding
-from rashomon.harness.explore.real.subject import load_entry
-from rashomon.harness.explore.real.trials import RunOutcome, Trial
+from rashomon.harness.explore.real.trials import ISOLATING, RunOutcome, Trial
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.sources import source_of
 from rashomon.harness.systems.by_name import make_system
@@ -127,7 +126,9 @@ class FindingPrinter:
             out.print()
             print_cause(out, _title(number).strip(), finding, with_proof=True)
             print_indented(
-                out, f"  in {escape(describe_trial(Trial('shape', finding.subject, finding.best.entry)))}", "    "
+                out,
+                f"  in {escape(describe_trial(self._search, Trial('shape', finding.subject, finding.best.choice)))}",
+                "    ",
             )
             parts = [finding.reproduction]
             parts += [f"reduced: {', '.join(finding.changes)}"] if finding.changes else []
@@ -157,15 +158,16 @@ def _title(number: int) -> str:
 def repeat_command(search: Search, number: int, directory: Path, campaign: Path) -> str:
     """Return the command that runs the saved campaign of the finding with index `number`."""
     command = shlex.join(["rashomon", "run", str(campaign_path(directory, number))])
-    (case,) = load_entry(search.state.findings[number].best.entry)
+    finding = search.state.findings[number]
+    case = search.subjects[finding.subject].case(finding.best.choice)
     if any(source_of(name).is_python_class for name in case.external_code_names()):
         # The user's classes are in the directory of the original campaign.
         return f"PYTHONPATH={shlex.quote(str(campaign.parent))} {command}"
     return command
 
 
-def describe_trial(trial: Trial) -> str:
-    (case,) = load_entry(trial.entry)
+def describe_trial(search: Search, trial: Trial) -> str:
+    case = search.case_of(trial)
     if WORKLOADS[case.workload.name].runs_flows:
         faults = " with faults at each step" if case.nemesis.streams else ""
         rest = "" if trial.settled is None else "the rest of "
@@ -185,7 +187,7 @@ def describe_trial(trial: Trial) -> str:
         return f"{case.case}, to see whether the earlier finding ({trial.words}) recurs {size}"
     if trial.purpose == "regression":
         return f"{case.case}, which showed {trial.words} before {size}"
-    if trial.purpose in ("control", "isolation", "point isolation"):
+    if trial.purpose in ISOLATING:
         faults = "without faults" if trial.purpose == "control" else f"with {case.nemesis.name}"
         return f"finding {trial.number + 1} again, {faults} {size}"
     if trial.purpose == "repetition":

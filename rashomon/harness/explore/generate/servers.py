@@ -16,9 +16,10 @@ from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.campaign.load import campaign_entries
 from rashomon.harness.explore.generate.option_values import run_rng
+from rashomon.harness.explore.real.choice import split_named
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import SHAPES
-from rashomon.harness.explore.real.subject import Entry, Subject, load_entry, named, split_named
+from rashomon.harness.explore.real.subject import Entry, Subject, load_entry, named
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.text import counted
 from rashomon.harness.workloads import WORKLOADS
@@ -74,14 +75,15 @@ class _VirtualPlan(Plan):
         """Return the run for a seed. Every fourth run has the first fault pattern, and the others take turns."""
         subject, rng = self.subject, run_rng(seed, "servers")
         if subject.require and seed % 2:
-            return subject.as_written(subject.cases[seed // 2 % len(subject.cases)], seed)
+            return subject.campaign(subject.as_written(subject.cases[seed // 2 % len(subject.cases)], seed))
         number = (seed // 2 if subject.require else seed) - 1
         turn, position = divmod(number, _FIRST_SHAPE_EVERY)
         others = self.shapes[1:] or self.shapes
         shape = others[(number - turn - 1) % len(others)] if position else self.shapes[0]
-        entry = self._run_of_shape(workload, shape, "light" if rng.random() < _TWO_FAULTS_SHARE else "short", rng).entry
+        run = self._run_of_shape(workload, shape, "light" if rng.random() < _TWO_FAULTS_SHARE else "short", rng)
+        entry = subject.campaign(run.choice)
         clients = _FEW_CLIENTS if position else _MANY_CLIENTS
-        entry["clients"] |= {**clients, **subject.fixed_keys.get("clients", {})}
+        entry["clients"] |= {**clients, **subject.stated_clients}
         if subject.networks:
             entry["simulation"] = rng.choice(_NETWORKS)
         if (number + 1) % _TWO_CPUS_EVERY:

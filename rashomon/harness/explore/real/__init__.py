@@ -2,22 +2,23 @@
 carefully.
 
     search = Search(subjects, new_state(subjects, seed=1))
-    trial = search.next_trial()          # a single-case campaign, and the purpose of running it
+    trial = search.next_trial()          # a `RunChoice`, and the purpose of running it
     search.record(trial, outcome)
 
 The modules:
 
     subject          a system, with the workloads and faults that its campaign allows
+    choice           what a search chooses about a run
     playbook         the fault patterns ("shapes"), and the faults that follow trigger events
     plan             the runs that are generated from the playbook
     races            the runs that search the flows of an application
     steps            the runs that try every step of an application's request
-    step_search      tries those runs, and isolates the step behind each finding
     point_runs       the runs that crash replicas at their crash points
-    point_search     tries those runs, and isolates the points behind each finding
+    point_search     tries those runs
     point_suspects   the points that the timing of a finding suggests
     trigger_events   patterns of log lines and file changes, learned while replicas run
-    reduce           smaller versions of a run
+    candidates       smaller versions of a finding's run
+    reduce           tries them in turn, and keeps those that show the finding
     trials           a requested run, and its outcome
     sightings        the damage of one run, with the key by which it is grouped
     grouping         groups all sightings, whatever their order
@@ -33,7 +34,8 @@ The modules:
     loaded_files     observes which files the replicas execute and load
     programs         the digests of declared programs and images
     rechecks         repeats earlier findings after a change
-    stored_entries   rebuilds the runs of a saved search for the current checkout
+    saved_choices    fits the runs of a saved search to the current campaign
+    earlier_formats  reads saved searches, and translates those of earlier versions
 
 Design decisions:
 
@@ -47,5 +49,5 @@ needs. One cluster runs at a time by default, because a description may use file
 holds the chosen message back until the fault is in effect (`engine/request_steps.py`). It recognizes the message by its
 statement if it can, so that background traffic does not shift the count, and no other content leaves the forwarder. One
 run tries many steps, because a start takes much longer than a step. Timing only suggests the step behind a finding. It
-is named after a run without faults and a run with that step alone have confirmed it (`explore/real/step_search.py`).
+is named after a run without faults and a run with that step alone have confirmed it (`explore/real/reduce.py`).
 """

@@ -12,7 +12,6 @@ from rashomon.harness.checkers.guarantees import REPLICAS_RECOVER
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import CATCH_UP_RUNS, FaultPattern, Faults, longest_seconds
 from rashomon.harness.explore.real.state import SearchState
-from rashomon.harness.explore.real.subject import load_entry
 from rashomon.harness.explore.real.trials import Trial
 from rashomon.harness.report.held_rules import MISSED_WRITES, REACHED_DATA
 from rashomon.harness.run_result import RunGuarantees
@@ -27,8 +26,8 @@ def catch_up_trials(plan: Plan, state: SearchState, subject: int) -> Iterator[Tr
         has_leader = plan.subject.system.leader_role is not None
         stages = run.stages if has_leader else _in_turn(run.stages[-1], _replicas_of(plan))
         name = run.name if has_leader else run.name_without_leader
-        if entry := plan.with_pattern(name, _as_pattern(stages)):
-            yield Trial("shape", subject, entry, run.name, is_first_pass=True, is_opening=True)
+        if choice := plan.with_pattern(name, _as_pattern(stages)):
+            yield Trial("shape", subject, choice, run.name, is_first_pass=True, is_opening=True)
 
 
 def _needs_follower(results: Sequence[RunGuarantees], kind: str) -> bool:
@@ -44,7 +43,7 @@ def _needs_follower(results: Sequence[RunGuarantees], kind: str) -> bool:
 
 
 def _replicas_of(plan: Plan) -> Sequence[str]:
-    (case,) = load_entry(plan.without_faults(next(iter(plan.subject.workloads))))
+    case = plan.subject.case(plan.without_faults(next(iter(plan.subject.workloads))))
     return case.initial_members
 
 

@@ -7,11 +7,10 @@ from statistics import median
 from typing import NamedTuple
 
 from rashomon.harness.explore.exploration import ExplorationBudget
-from rashomon.harness.explore.real.entries import points_in
+from rashomon.harness.explore.real.choice import RunChoice, schedule_of
 from rashomon.harness.explore.real.schedule import RUNS_BEFORE_TRIGGER
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import SearchState
-from rashomon.harness.explore.real.subject import Entry, load_entry
 
 _ASSUMED_OVERHEAD_SECONDS = 4.0
 _SECONDS_PER_INJECTION = 6.0
@@ -27,13 +26,12 @@ class FirstPassEstimate(NamedTuple):
     minutes: int
 
 
-def expected_seconds(entry: Entry) -> float:
+def expected_seconds(choice: RunChoice) -> float:
     """Return how long the clients of a run work, if the system reacts quickly."""
-    if not entry.get("skip_idle_time") or points_in(entry):
-        return float(entry["duration_seconds"])
-    (case,) = load_entry(entry)
-    injections = sum(len(stream.at_seconds or ()) for stream in case.nemesis.streams)
-    return float(min(entry["duration_seconds"], _SECONDS_PER_INJECTION * max(1, injections)))
+    if not choice.skips_idle_time or choice.points:
+        return float(choice.seconds)
+    injections = sum(len(schedule_of(item).get("at_seconds", ())) for item in choice.faults)
+    return float(min(choice.seconds, _SECONDS_PER_INJECTION * max(1, injections)))
 
 
 def measured_overhead(state: SearchState, subject: int) -> float | None:
@@ -57,7 +55,7 @@ def estimate_first_pass(search: Search, budget: ExplorationBudget, jobs: int = 1
         trials += [trial] * (2 if has_triggers and number + done == RUNS_BEFORE_TRIGGER - 1 else 1)
     # A pattern has no run if it needs a workload that the search has dropped.
     untried = set(search.patterns.untried_shapes()) & {(trial.subject, trial.words) for trial in trials}
-    seconds = sum(expected_seconds(trial.entry) + _ASSUMED_OVERHEAD_SECONDS for trial in search.patterns.value_tests())
+    seconds = sum(expected_seconds(trial.choice) + _ASSUMED_OVERHEAD_SECONDS for trial in search.patterns.value_tests())
     has_point_runs = search.points.has_runs_left()
 
     def with_point_runs(seconds: float) -> float:
@@ -69,7 +67,7 @@ def estimate_first_pass(search: Search, budget: ExplorationBudget, jobs: int = 1
         if trial.purpose == "shape" and has_time and (budget.runs is None or number < budget.runs):
             reached.add((trial.subject, trial.words))
         overhead = measured_overhead(search.state, trial.subject)
-        run_seconds = expected_seconds(trial.entry) + (_ASSUMED_OVERHEAD_SECONDS if overhead is None else overhead)
+        run_seconds = expected_seconds(trial.choice) + (_ASSUMED_OVERHEAD_SECONDS if overhead is None else overhead)
         seconds += run_seconds / jobs if trial.may_share_machine else run_seconds
     return FirstPassEstimate(
         len(untried), len(untried & reached), len(trials), math.ceil(with_point_runs(seconds) / 60)

@@ -13,14 +13,12 @@ from dataclasses import replace
 from rashomon.harness.checkers.guarantees import DELETES_KEPT, LOSSES, READS_CURRENT, guarantee_of
 from rashomon.harness.checkers.run.conditions import REPLICA_BEHIND
 from rashomon.harness.engine.phase_inputs import KnownDamage
-from rashomon.harness.explore.real.entries import has_steps
+from rashomon.harness.explore.real.choice import RunChoice
 from rashomon.harness.explore.real.grouping import Sightings, acts_alike, find_group, group, is_same_loss
 from rashomon.harness.explore.real.sightings import DamageSighting, SightingKey, effects_of, key_of, kind_of, rank_of
-from rashomon.harness.explore.real.state import RealFinding, SearchState, StepIsolation, Version
-from rashomon.harness.explore.real.subject import Entry, load_entry
+from rashomon.harness.explore.real.state import RealFinding, SearchState, StepEvidence, Version
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.fault_catalog import fault_traits
-from rashomon.harness.report.fault_kinds import planned_kinds
 from rashomon.harness.run_result import Damage
 from rashomon.harness.workloads import WORKLOADS
 
@@ -29,22 +27,20 @@ def damage_of(trial: Trial, outcome: RunOutcome) -> list[Damage]:
     """Return the damage of a run, the worst first. Within a guarantee, the best explained damage comes first."""
     measured = outcome.guarantees.damage if outcome.guarantees else []
     damage = [item for item in measured if item.anomaly in outcome.anomalies or not item.is_confirmed]
-    damage = damage or planned_damage(trial.entry, outcome.anomalies)
+    damage = damage or planned_damage(trial.choice, outcome.anomalies)
     return sorted(damage, key=lambda item: (rank_of(item), not item.cause, len(item.faults)))
 
 
-def planned_damage(entry: Entry, anomalies: Sequence[str]) -> list[Damage]:
+def planned_damage(choice: RunChoice, anomalies: Sequence[str]) -> list[Damage]:
     """Return the damage that these anomalies stand for if they depend on all the faults of a run."""
-    (case,) = load_entry(entry)
-    choices = [choice for stream in case.nemesis.streams for choice in stream.choices]
-    stops = [choice for choice in choices if fault_traits(choice.fault).target_state == "down"]
-    were_all_down = any(choice.options.get("target") == "all" or case.replicas == 1 for choice in stops)
-    has_transactions = WORKLOADS[case.workload.name].has_transactions()
+    stops = [options for fault, options in choice.named_faults if fault_traits(fault).target_state == "down"]
+    were_all_down = any(choice.replicas == 1 or options.get("target") == "all" for options in stops)
+    has_transactions = WORKLOADS[choice.workload].has_transactions()
     return [
         Damage(
             guarantee=guarantee_of(anomaly, has_transactions),
             anomaly=anomaly,
-            faults=planned_kinds(case),
+            faults=choice.fault_kinds,
             were_all_down=were_all_down,
         )
         for anomaly in anomalies
@@ -54,7 +50,7 @@ def planned_damage(entry: Entry, anomalies: Sequence[str]) -> list[Damage]:
 def known_damage(state: SearchState, trial: Trial) -> KnownDamage:
     """Return what a run need not spend its time on. It waits in full under faults that no confirmed loss explains."""
     findings = [finding for finding in state.findings if finding.subject == trial.subject]
-    (planned,) = planned_damage(trial.entry, [""])
+    (planned,) = planned_damage(trial.choice, [""])
     needs_verdict = trial.purpose in ("confirmation", "control", "isolation")  # these establish a finding or its cause
     awaited = {
         sighting.anomaly
@@ -72,11 +68,11 @@ def _is_examined(state: SearchState, trial: Trial, finding: RealFinding) -> bool
 
 
 def _acts_alike(finding: RealFinding, trial: Trial, planned: Damage) -> bool:
-    def key_with_effects(entry: Entry, damage: Damage) -> SightingKey:  # also for a run with steps
-        return replace(key_of(trial.subject, entry, damage), effects=tuple(effects_of(damage)))
+    def key_with_effects(choice: RunChoice, damage: Damage) -> SightingKey:  # also for a run with steps
+        return replace(key_of(trial.subject, choice, damage), effects=tuple(effects_of(damage)))
 
-    known = {key_with_effects(finding.best.entry, damage) for damage in finding.sightings}
-    return acts_alike(known, key_with_effects(trial.entry, planned))
+    known = {key_with_effects(finding.best.choice, damage) for damage in finding.sightings}
+    return acts_alike(known, key_with_effects(trial.choice, planned))
 
 
 def add_findings(state: SearchState, trial: Trial, outcome: RunOutcome) -> list[Damage]:
@@ -110,14 +106,14 @@ def _anchor_saved_findings(state: SearchState) -> None:
 
 def _settled_sightings(finding: RealFinding, number: int) -> list[DamageSighting]:
     """Return sightings that stand for all runs of a finding, the worst first."""
-    entry = finding.best.entry
-    damage = finding.sightings or planned_damage(entry, finding.anomalies)
+    choice = finding.best.choice
+    damage = finding.sightings or planned_damage(choice, finding.anomalies)
     return [
         DamageSighting(
-            key=key_of(finding.subject, entry, item),
+            key=key_of(finding.subject, choice, item),
             damage=item,
             run=-1 - number,
-            entry=entry,
+            choice=choice,
             search_runs=finding.runs,
             was_awaited=finding.was_awaited,
         )
@@ -126,12 +122,12 @@ def _settled_sightings(finding: RealFinding, number: int) -> list[DamageSighting
 
 
 def _new_sighting(state: SearchState, trial: Trial, outcome: RunOutcome, damage: Damage) -> DamageSighting:
-    key = key_of(trial.subject, trial.entry, damage)
+    key = key_of(trial.subject, trial.choice, damage)
     return DamageSighting(
         key=_key_in_repetition(state, trial, damage, key) if trial.examines_finding else key,
         damage=damage,
         run=len(state.runs) - 1,
-        entry=trial.entry,
+        choice=trial.choice,
         folder=outcome.folder,
         sentence=outcome.sentences.get(damage.finding, outcome.reason),
         operations=outcome.operations,
@@ -205,8 +201,8 @@ def _add_finding(state: SearchState, anchor: int, trial: Trial) -> int:
         anomalies=[damage.anomaly],
         sentence=sighting.sentence,
         folder=sighting.folder,
-        best=Version(entry=sighting.entry),
-        isolation=StepIsolation() if has_steps(sighting.entry) else None,
+        best=Version(choice=sighting.choice),
+        isolation=StepEvidence() if sighting.choice.has_steps else None,
         anchor=anchor,
     )
     state.findings.append(finding)
@@ -243,7 +239,7 @@ def _improve_anchor(state: SearchState, finding: RealFinding, index: int, outcom
     is_untried = not (finding.best.tried or finding.isolation or is_repetition)
     if is_worse or (adds_cause and is_untried):
         if not (finding.points and is_repetition):
-            finding.start_over(sighting.entry)
+            finding.start_over(sighting.choice)
         _show_example(state, finding, outcome)
 
 
@@ -277,17 +273,16 @@ def _may_be_same(finding: RealFinding, damage: Damage) -> bool:
 def _is_same_loss(finding: RealFinding, trial: Trial, damage: Damage) -> bool:
     """Return whether a version of a finding at crash points has lost data too. An isolation may use a timer instead."""
 
-    def key_in(entry: Entry, item: Damage) -> SightingKey:
-        key = key_of(finding.subject, entry, item)
+    def key_in(choice: RunChoice, item: Damage) -> SightingKey:
+        key = key_of(finding.subject, choice, item)
         if trial.purpose != "point isolation":
             return key
-        (case,) = load_entry(entry)
-        return replace(key, has_points=True, loses_power=case.loses_power, is_alone=case.replicas == 1)
+        return replace(key, has_points=True, loses_power=choice.loses_power, is_alone=choice.replicas == 1)
 
     if finding.points is None:
         return False
-    known = key_in(finding.best.entry, replace(damage, guarantee=finding.guarantee))
-    return is_same_loss(known, key_in(trial.entry, damage))
+    known = key_in(finding.best.choice, replace(damage, guarantee=finding.guarantee))
+    return is_same_loss(known, key_in(trial.choice, damage))
 
 
 def sighting_in(finding: RealFinding, trial: Trial, outcome: RunOutcome) -> Damage | None:
@@ -306,7 +301,7 @@ def count_attempt(version: Version, finding: RealFinding, trial: Trial, outcome:
     version.tried += 1
     damage = sighting_in(finding, trial, outcome)
     if damage is not None:
-        version.showed.append(trial.entry["seeds"])
+        version.showed.append(trial.choice.seed)
         _note_accompanying(finding, outcome)
     return damage
 

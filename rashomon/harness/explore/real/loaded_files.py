@@ -17,6 +17,7 @@ import threading
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -28,12 +29,12 @@ from rashomon.harness.clusters.hosts.processes import Processes
 from rashomon.harness.clusters.tracing.used_files import FileUseTracer, UsedFiles
 from rashomon.harness.engine.phases import ProgressDisplay
 from rashomon.harness.errors import RashomonError
-from rashomon.harness.explore.real.entries import WITHOUT_MODEL, with_faults
+from rashomon.harness.explore.real.choice import RunChoice
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import SHAPES
 from rashomon.harness.explore.real.programs import is_code, is_skipped
 from rashomon.harness.explore.real.state import LoadedFiles
-from rashomon.harness.explore.real.subject import Entry, Subject, load_entry, why_impossible
+from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.explore.saved_searches import digest_file
 from rashomon.harness.runs.real import create_cluster
 from rashomon.harness.runs.run import run
@@ -42,7 +43,7 @@ from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.systems.system import System
 
 OBSERVED_SECONDS = 2
-_SHORT_RUN = {"duration_seconds": OBSERVED_SECONDS, "recovery_seconds": 2}
+_RECOVERY_SECONDS = 2
 _RESTART = "all are restarted"
 _RESTART_SECONDS = 1.25
 _MAX_FILES = 5000
@@ -62,19 +63,21 @@ def directory_to_observe(subject: Subject) -> Path | None:
     return None if description.parent == BUILTIN_SYSTEMS_DIRECTORY.resolve() else description.parent
 
 
-def observe_files(plan: Plan, entry: Entry, progress: ProgressDisplay, interrupt: threading.Event) -> UsedFiles | None:
-    """Execute the short run, and return None if it fails. `entry` is the model for a system that has only flows."""
+def observe_files(
+    plan: Plan, choice: RunChoice, progress: ProgressDisplay, interrupt: threading.Event
+) -> UsedFiles | None:
+    """Execute the short run, and return None if it fails. `choice` is the model for a system that has only flows."""
     subject = plan.subject
     if subject.workloads:
-        entry = {**plan.without_faults(next(iter(subject.workloads))), **subject.maintenance_keys}
-        entry["checks"] = WITHOUT_MODEL
-    entry = {**entry, **_SHORT_RUN}
+        choice = plan.without_faults(next(iter(subject.workloads)))
+        choice = replace(choice, has_maintenance=subject.allows_maintenance, is_value_test=True)
+    choice = replace(choice, seconds=OBSERVED_SECONDS, recovery_seconds=_RECOVERY_SECONDS)
     ((fault, options),) = SHAPES[_RESTART].faults.items()
-    restarting = with_faults(entry, _RESTART, [{fault: {**options, "at_seconds": [_RESTART_SECONDS]}}])
-    may_restart = subject.allowed(fault, {}) is not None and not why_impossible(restarting)
+    restarting = choice.with_faults(_RESTART, [{fault: {**options, "at_seconds": [_RESTART_SECONDS]}}])
+    may_restart = subject.allowed(fault, {}) is not None and not subject.why_impossible(restarting)
     with TemporaryDirectory(prefix="rashomon-files-") as directory, suppress(RashomonError, ClusterError):
         tracer = FileUseTracer(Path(directory))
-        (case,) = load_entry(restarting if may_restart else entry)
+        case = subject.case(restarting if may_restart else choice)
         run(case, Path(directory, "run"), progress, interrupt, create=partial(_create_traced_cluster, tracer))
         return None if interrupt.is_set() else tracer.used_files()
     return None

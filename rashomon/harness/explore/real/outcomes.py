@@ -15,7 +15,6 @@ from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.run.client_errors import OVERLOAD
 from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
 from rashomon.harness.explore.real.coverage import measure_coverage
-from rashomon.harness.explore.real.entries import is_value_test
 from rashomon.harness.explore.real.estimate import expected_seconds
 from rashomon.harness.explore.real.load import is_overwhelmed
 from rashomon.harness.explore.real.point_suspects import suspects_of
@@ -70,7 +69,7 @@ def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence
         if not outcome.points.tried:
             outcome = replace(outcome, faults_took_effect=False)
     if trial.purpose != "flow" and not case.has_request_steps:  # other runs have only an estimated duration
-        overhead = (result.seconds.total or 0.0) - expected_seconds(trial.entry)
+        overhead = (result.seconds.total or 0.0) - expected_seconds(trial.choice)
         outcome = replace(outcome, overhead_seconds=round(max(0.0, overhead), 1))
         return outcome if result.audit else _with_measurements(outcome, trial, case, result, history)
     if trial.purpose == "flow":
@@ -99,7 +98,7 @@ def _with_measurements(
     if trial.purpose == "values":
         has_failed = not {CRASHED, NO_PROGRESS}.isdisjoint(result.anomalies)
         return replace(outcome, acceptance=learn_acceptance(operations, has_failed))
-    if is_value_test(trial.entry):  # nothing has checked its values
+    if trial.choice.is_value_test:  # nothing has checked its values
         return replace(outcome, coverage=outcome.coverage and RunCoverage())
     is_read = WORKLOADS[case.workload.name].is_read
     writes = [

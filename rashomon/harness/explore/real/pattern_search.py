@@ -13,16 +13,10 @@ from itertools import chain, takewhile, zip_longest
 
 from rashomon.harness.checkers.guarantees import READS_CURRENT
 from rashomon.harness.explore.real.catch_up import catch_up_trials
-from rashomon.harness.explore.real.findings import (
-    damage_of,
-)
+from rashomon.harness.explore.real.findings import damage_of
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import SHAPES
-from rashomon.harness.explore.real.state import (
-    Purpose,
-    SearchState,
-)
-from rashomon.harness.explore.real.subject import why_impossible
+from rashomon.harness.explore.real.state import Purpose, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 
 _MAX_VALUE_TESTS = 2
@@ -55,7 +49,7 @@ class PatternSearch:
         workloads = self.workloads()
         subject, workload = workloads[number % len(workloads)]
         run = self._plans[subject].generate(workload, number // len(workloads))
-        return Trial("shape", subject, run.entry, run.shape, number)
+        return Trial("shape", subject, run.choice, run.shape, number)
 
     def first_pass(self) -> list[Trial]:
         """Return the runs that remain until every fault pattern has been tried. The systems take turns."""
@@ -72,9 +66,11 @@ class PatternSearch:
             elif self._state.runs_by_shape.get(key, 0) != 1 or total[key] != 1:
                 continue
             elif key in self._state.misses_by_shape:
-                remaining.append(replace(trial, entry={**trial.entry, "seeds": trial.entry["seeds"] + 1}))
-            elif key in self._state.undecided_shapes and "require" not in trial.entry:
-                remaining.append(replace(trial, entry=self._plans[trial.subject].second_try(trial.words, trial.entry)))
+                remaining.append(replace(trial, choice=replace(trial.choice, seed=trial.choice.seed + 1)))
+            elif key in self._state.undecided_shapes and not trial.choice.has_limits:
+                remaining.append(
+                    replace(trial, choice=self._plans[trial.subject].second_try(trial.words, trial.choice))
+                )
         waiting = {trial.subject for trial in remaining if trial.is_opening and not _is_long_outage(trial)}
         for number, plan in enumerate(self._plans):
             if number not in waiting:
@@ -88,7 +84,7 @@ class PatternSearch:
         key = (plan, workloads, plan.learned.model_dump_json())
         if key not in self._first_passes:
             self._first_passes[key] = [
-                Trial("shape", subject, run.entry, run.shape, is_first_pass=True, is_opening=run.is_opening)
+                Trial("shape", subject, run.choice, run.shape, is_first_pass=True, is_opening=run.is_opening)
                 for run in plan.first_pass(workloads)
             ]
         return self._first_passes[key]
@@ -124,15 +120,15 @@ class PatternSearch:
                 if trial.shape_key not in self._state.runs_by_shape:
                     yield trial
             elif tests < _MAX_VALUE_TESTS and (not results or "undecided" in results):
-                entry = plan.with_all_values(workload, is_long=tests > 0)
-                yield Trial("values", number, {**entry, "recovery_seconds": plan.quiet_seconds}, workload)
+                choice = plan.with_all_values(workload, is_long=tests > 0)
+                yield Trial("values", number, replace(choice, recovery_seconds=plan.quiet_seconds), workload)
 
     def trials(self) -> Iterator[Trial]:
         """Yield the next randomized runs."""
         numbers = range(self._state.draws, self._state.draws + _MAX_SKIPPED)
         for trial in map(self.shape, numbers if self.workloads() else ()):
             is_known = trial.shape_key in self._state.shapes_with_findings
-            if not is_known and not why_impossible(trial.entry):
+            if not is_known and not self._plans[trial.subject].subject.why_impossible(trial.choice):
                 yield trial
 
     def give_back(self, trials: Sequence[Trial]) -> None:

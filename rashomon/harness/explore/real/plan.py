@@ -1,4 +1,4 @@
-"""Generates runs on real replicas, each as a single-case campaign.
+"""Generates runs on real replicas.
 
 A run has either a fault pattern from `playbook.yaml`, called a shape, or a fault that waits for a trigger event. The
 first pass tries each shape once. After that, each shape is run under two loads, which find different bugs. A power loss
@@ -10,19 +10,14 @@ from __future__ import annotations
 
 import random
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from itertools import islice
 from typing import Any, NamedTuple
 
 from rashomon.faults.cluster import CLIENT
 from rashomon.faults.randomness import rng_for
 from rashomon.harness.clusters.capabilities import why_not_on_this_processor
-from rashomon.harness.explore.real.entries import (
-    WITHOUT_MODEL,
-    describe_trigger,
-    faults_of,
-    with_faults,
-    with_value_kinds,
-)
+from rashomon.harness.explore.real.choice import FaultItem, Load, RunChoice
 from rashomon.harness.explore.real.playbook import (
     CLUSTER_SHAPES,
     FAULTS_BETWEEN_REPLICAS,
@@ -38,22 +33,15 @@ from rashomon.harness.explore.real.playbook import (
     service_patterns,
 )
 from rashomon.harness.explore.real.state import Learned
-from rashomon.harness.explore.real.subject import (
-    Entry,
-    FaultItem,
-    Subject,
-    named,
-    split_named,
-    why_impossible,
-)
+from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.explore.real.values import SHARES_FOR_LEARNING, shares_of
 from rashomon.harness.explore.real.variants import (
     INJECTIONS_BY_VARIANT,
     SHORT_SECONDS,
     Variant,
-    add_readers,
     clients_of,
     fault_seconds,
+    with_readers,
 )
 from rashomon.harness.fault_catalog import FAULTS, fault_traits
 from rashomon.harness.history.request_steps import Exchange
@@ -76,10 +64,10 @@ _SECONDS_TO_LEARN_VALUES = (3, 12)
 
 
 class GeneratedRun(NamedTuple):
-    """A generated run as a campaign entry, with the name of its fault pattern."""
+    """A generated run, with the name of its fault pattern."""
 
     shape: str
-    entry: Entry
+    choice: RunChoice
     is_opening: bool = False
     """Whether the run is so likely to find a bug that it precedes the tests of values."""
 
@@ -121,8 +109,8 @@ class Plan:
         for shape in self._patterns:
             reason = None
             for workload in subject.workloads:  # a fault may need a particular workload
-                entry = self._with_shape(workload, shape, "light", rng_for(seed, "possible"))
-                if entry is not None and not (reason := why_impossible(entry)):
+                choice = self._with_shape(workload, shape, "light", rng_for(seed, "possible"))
+                if choice is not None and not (reason := self.subject.why_impossible(choice)):
                     self.shapes.append(shape)
                     break
             if reason and (common := why_not_on_this_processor(subject.system, self._patterns[shape].faults)):
@@ -139,11 +127,14 @@ class Plan:
 
     def possible_faults(self) -> list[str]:
         """Return the faults that work with this system on this machine, whether or not the search may use them."""
-        entries = [self.without_faults(workload) for workload in self.subject.workloads]
+        choices = [self.without_faults(workload) for workload in self.subject.workloads]
         return [
             fault
             for fault in FAULTS
-            if not all(why_impossible(with_faults(entry, fault, [{fault: {"at_seconds": [1]}}])) for entry in entries)
+            if not all(
+                self.subject.why_impossible(choice.with_faults(fault, [{fault: {"at_seconds": [1]}}]))
+                for choice in choices
+            )
         ]
 
     def workloads_with_varied_values(self) -> list[str]:
@@ -209,11 +200,11 @@ class Plan:
                 (postponed if pattern.is_heavy else runs).extend(run for name, run in possible if name in varied)
         return runs + postponed
 
-    def with_pattern(self, name: str, pattern: FaultPattern) -> Entry | None:
+    def with_pattern(self, name: str, pattern: FaultPattern) -> RunChoice | None:
         """Return a short run of the first workload with a pattern that is not in `shapes`, or None if it is impossible."""
         rng = rng_for(self._seed, self.subject.name, name)
-        entry = self._with_pattern(next(iter(self.subject.workloads)), name, pattern, "short", rng)
-        return None if entry is None or why_impossible(entry) else entry
+        choice = self._with_pattern(next(iter(self.subject.workloads)), name, pattern, "short", rng)
+        return None if choice is None or self.subject.why_impossible(choice) else choice
 
     def kinds_of(self, shape: str) -> set[str]:
         """Return the kinds of the faults with which a pattern begins."""
@@ -234,24 +225,23 @@ class Plan:
                     covered |= kinds
         return chosen
 
-    def second_try(self, shape: str, first: Entry) -> Entry:
+    def second_try(self, shape: str, first: RunChoice) -> RunChoice:
         """Return a run to follow one without a verdict. It has the first workload if possible, without `cas`.
 
         Any result of a plain read or write can be checked, and such a history is the cheapest to check.
         """
         rng = rng_for(self._seed, self.subject.name, "second try", shape)
         runs = self._possible_runs(list(self.subject.workloads)[:1], shape, "short", rng)
-        entry = next((run.entry for _, run in runs), {**first, "seeds": first["seeds"] + 1})
-        workload, options = split_named(entry["workloads"])
-        simpler = {**entry, "workloads": named(workload, {"cas": 0, **options})}
-        return entry if why_impossible(simpler) else simpler
+        choice = next((run.choice for _, run in runs), replace(first, seed=first.seed + 1))
+        simpler = replace(choice, workload_options={"cas": 0, **choice.workload_options})
+        return choice if self.subject.why_impossible(simpler) else simpler
 
     def _possible_runs(
         self, workloads: Sequence[str], shape: str, variant: Variant, rng: random.Random
     ) -> Iterator[tuple[str, GeneratedRun]]:
         for workload in workloads:
             run = self._run_of_shape(workload, shape, variant, rng)
-            if not why_impossible(run.entry):
+            if not self.subject.why_impossible(run.choice):
                 yield workload, run
 
     def _has_time_for_failovers(self, shape: str) -> bool:
@@ -294,38 +284,36 @@ class Plan:
         return self._with_maintenance(run) if rng.random() < _MAINTENANCE_SHARE else run
 
     def _with_maintenance(self, run: GeneratedRun) -> GeneratedRun:
-        return run._replace(entry={**run.entry, **self.subject.maintenance_keys})
+        return run._replace(choice=replace(run.choice, has_maintenance=self.subject.allows_maintenance))
 
     def _run_of_shape(self, workload: str, shape: str, variant: Variant, rng: random.Random) -> GeneratedRun:
-        entry = self._with_shape(workload, shape, variant, rng)
-        if entry is None or shape in self.subject.campaign_faults:
+        choice = self._with_shape(workload, shape, variant, rng)
+        if choice is None or shape in self.subject.campaign_faults:
             faults = self.subject.campaign_faults.get(shape, [])
             load = "light" if any(case.needs_sync_tracing for case in self.subject.cases) else variant
-            entry = self._entry(workload, load, rng, self.subject.cases[0].duration_seconds, shape, faults)
-        return GeneratedRun(shape, entry)
+            choice = self._choice(workload, load, rng, self.subject.cases[0].duration_seconds, shape, faults)
+        return GeneratedRun(shape, choice)
 
-    def without_faults(self, workload: str) -> Entry:
+    def without_faults(self, workload: str) -> RunChoice:
         """Return a short run without faults, which tests whether the system's client works correctly with this workload."""
-        return self._entry(workload, "light", rng_for(self._seed, self.subject.name, workload), _QUIET_SECONDS, "", [])
+        return self._choice(workload, "light", rng_for(self._seed, self.subject.name, workload), _QUIET_SECONDS, "", [])
 
-    def with_all_values(self, workload: str, is_long: bool = False) -> Entry:
+    def with_all_values(self, workload: str, is_long: bool = False) -> RunChoice:
         """Return a run without faults that writes every kind of value. It checks no model, since values may be changed."""
         rng = rng_for(self._seed, self.subject.name, workload, "values")
-        entry = self._entry(workload, "light", rng, _SECONDS_TO_LEARN_VALUES[is_long], "", [])
-        return {**with_value_kinds(entry, SHARES_FOR_LEARNING), "checks": WITHOUT_MODEL}
+        choice = self._choice(workload, "light", rng, _SECONDS_TO_LEARN_VALUES[is_long], "", [])
+        return replace(choice.with_value_kinds(SHARES_FOR_LEARNING), is_value_test=True)
 
-    def with_steps(self, workload: str, name: str, faults: list[FaultItem]) -> Entry:
+    def with_steps(self, workload: str, name: str, faults: list[FaultItem]) -> RunChoice:
         """Return a run whose faults are triggered by the steps of a request. Its duration is only an estimate."""
         seconds = estimate_seconds(faults)
-        entry = self._entry(workload, "light", rng_for(self._seed, self.subject.name, name), seconds, name, faults)
-        clients = {"concurrency": self.subject.cases[0].replicas} | (
-            {"resend": True} if self.subject.has_request_ids else {}
-        )
-        return {**entry, "clients": {**clients, **self.subject.fixed_keys.get("clients", {})}}
+        choice = self._choice(workload, "light", rng_for(self._seed, self.subject.name, name), seconds, name, faults)
+        load = Load(self.subject.cases[0].replicas, resend=self.subject.has_request_ids)
+        return replace(choice, load=load.updated(self.subject.stated_clients))
 
     def with_triggered_fault(
-        self, trigger: Mapping[str, Any], reaction: Reaction, seen_in: Entry, keep: bool
-    ) -> Entry | None:
+        self, trigger: Mapping[str, Any], reaction: Reaction, seen_in: RunChoice, keep: bool
+    ) -> RunChoice | None:
         """Return the run `seen_in` with a fault added that waits for `trigger`, or None if such a run is impossible.
 
         The run's original faults are kept only if `reaction.keeps_faults` and `keep` are true and the campaign allows
@@ -337,26 +325,28 @@ class Plan:
         if self.has_independent_replicas and reaction.fault in FAULTS_BETWEEN_REPLICAS:
             return None
         item[reaction.fault]["trigger"] = {**trigger, "cooldown_seconds": _QUIET_SECONDS}
-        faults = [*faults_of(seen_in), item]
+        faults = [*seen_in.faults, item]
         if not (reaction.keeps_faults and keep and self.subject.can_overlap([next(iter(fault)) for fault in faults])):
             faults = [item]
-        entry = with_faults(seen_in, f"{reaction.words} when {describe_trigger(trigger)}", faults)
-        entry["clients"] = self._capped(entry["clients"])
-        entry.pop("require", None)  # the limits describe only the campaign's own faults
-        if len(faults) == 1 and entry.pop("skip_idle_time", False):
-            entry["duration_seconds"] = min(entry["duration_seconds"], _TRIGGER_ONLY_SECONDS)
-        if reaction.is_alone:
-            entry["replicas"] = 1
-        return None if why_impossible(entry) else entry
+        event = f"{trigger['file']} is {trigger['is']}" if "file" in trigger else f'a replica logs "{trigger["log"]}"'
+        choice = replace(
+            seen_in.with_faults(f"{reaction.words} when {event}", faults),
+            replicas=1 if reaction.is_alone else seen_in.replicas,
+            load=self._capped(seen_in.load),
+            has_limits=False,  # the limits describe only the campaign's own faults
+        )
+        if len(faults) == 1 and choice.skips_idle_time:
+            choice = replace(choice, skips_idle_time=False).lasting_at_most(_TRIGGER_ONLY_SECONDS)
+        return None if self.subject.why_impossible(choice) else choice
 
-    def _with_shape(self, workload: str, shape: str, variant: Variant, rng: random.Random) -> Entry | None:
+    def _with_shape(self, workload: str, shape: str, variant: Variant, rng: random.Random) -> RunChoice | None:
         """Return a run with the given fault pattern, or None if the campaign does not allow that pattern."""
         pattern = self._patterns.get(shape)
         return None if pattern is None else self._with_pattern(workload, shape, pattern, variant, rng)
 
     def _with_pattern(
         self, workload: str, shape: str, pattern: FaultPattern, variant: Variant, rng: random.Random
-    ) -> Entry | None:
+    ) -> RunChoice | None:
         if not self.subject.can_overlap(list(pattern.faults)):
             return None
         tried = self._allowed_items(pattern.faults)
@@ -372,13 +362,13 @@ class Plan:
         stages = self._possible_stages(workload, pattern)
         items, duration = self._schedule(pattern, variant, stages, rng)
         name = self.describe(shape) + (", then a restart" if pattern.is_heavy and stages else "")
-        entry = self._entry(workload, variant, rng, duration, name, items)
+        choice = self._choice(workload, variant, rng, duration, name, items)
         if variant != "heavy" and not self.subject.cases[0].cluster_kind.is_simulated:
-            entry.setdefault("skip_idle_time", True)
+            choice = replace(choice, skips_idle_time=self.subject.may_skip_idle_time)
         if pattern.varies_values and workload in self.workloads_with_varied_values():
             accepted = [kind for kind, result in self.learned.values.get(workload, {}).items() if result == "accepted"]
-            entry = with_value_kinds(entry, shares_of(accepted, pattern.is_heavy))
-        return entry
+            choice = choice.with_value_kinds(shares_of(accepted, pattern.is_heavy))
+        return choice
 
     def _possible_stages(self, workload: str, pattern: FaultPattern) -> list[Faults]:
         """Return the later stages of a pattern that the campaign allows, and that work with this system."""
@@ -388,7 +378,9 @@ class Plan:
             items = list(self._items(stage, [1], 0, random.Random(0)))
             with_stage = list(dict.fromkeys([*kinds, *stage]))
             is_allowed = bool(items) and self.subject.can_overlap(with_stage)
-            if is_allowed and not why_impossible(with_faults(self.without_faults(workload), "stage", items)):
+            if is_allowed and not self.subject.why_impossible(
+                self.without_faults(workload).with_faults("stage", items)
+            ):
                 stages.append(stage)
                 kinds = with_stage
         return stages
@@ -407,7 +399,7 @@ class Plan:
         for stage in stages:
             later_starts.append(duration)
             duration += int(longest_seconds(stage)) + quiet  # a brief restart fits into the quiet time
-        scale = min(1.0, self.subject.fixed_keys.get("duration_seconds", duration) / duration)
+        scale = min(1.0, self.subject.max_seconds / duration)
         items = list(self._items(pattern.faults, [start * scale for start in starts], seconds * scale, rng))
         for stage, start in zip(stages, later_starts, strict=True):
             items += self._items(scaled(stage, scale), [start * scale], 0, rng)
@@ -438,9 +430,9 @@ class Plan:
                     item[fault].setdefault(option, value)
             yield item
 
-    def _entry(
+    def _choice(
         self, workload: str, variant: Variant, rng: random.Random, seconds: float, name: str, faults: list[FaultItem]
-    ) -> Entry:
+    ) -> RunChoice:
         subject = self.subject
         randomized = {option: rng.choice(values) for option, values in subject.explore.options.items()}
         stated = rng.choice(subject.workloads[workload])
@@ -448,26 +440,22 @@ class Plan:
         mixes_keys = chooses_keys and "mixed_keys" in WORKLOADS[workload].Options.model_fields
         if variant != "repeated":  # races during a failover need as many operations on busy keys as possible
             stated = {**subject.added_options(workload, stated), **stated}
-        entry = {
-            "systems": named(
-                subject.cases[0].system.name, {**subject.search_options, **randomized, **subject.system_options}
-            ),
-            "workloads": named(workload, {"mixed_keys": True, **stated} if mixes_keys else stated),
-            "replicas": rng.choice(subject.replicas),
-            **subject.fixed_keys,
-            "duration_seconds": round(min(seconds, subject.fixed_keys.get("duration_seconds", seconds)), 2),
-            "clients": {**self._capped(clients_of(subject, variant)), **subject.fixed_keys.get("clients", {})},
-            "seeds": rng.randrange(1, 1_000_000),
-        }
-        if subject.networks:
-            entry["simulation"] = dict(rng.choice(subject.networks))
+        replicas = rng.choice(subject.replicas)
+        seed = rng.randrange(1, 1_000_000)
+        choice = replace(
+            subject.new_choice(workload, {"mixed_keys": True, **stated} if mixes_keys else stated, seed),
+            system_options={**subject.search_options, **randomized, **subject.system_options},
+            replicas=replicas,
+            seconds=round(min(seconds, subject.max_seconds), 2),
+            load=self._capped(Load(**clients_of(subject, variant))).updated(subject.stated_clients),
+            network=rng.choice(subject.networks) if subject.networks else None,
+        )
         if chooses_keys:
-            add_readers(subject, entry, named(workload, stated))
-        return with_faults(entry, name, faults)
+            choice = with_readers(subject, choice, stated)
+        return choice.with_faults(name, faults)
 
-    def _capped(self, clients: Mapping[str, Any]) -> dict[str, Any]:
-        limit = self.learned.max_clients
-        return {**clients, "concurrency": min(clients["concurrency"], limit)} if limit else dict(clients)
+    def _capped(self, load: Load) -> Load:
+        return replace(load, concurrency=min(load.concurrency, self.learned.max_clients or load.concurrency))
 
 
 def estimate_seconds(steps: Sequence[FaultItem]) -> int:

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
+from dataclasses import replace
 
 from rashomon.harness.crash_points import ANY, MAX_POINTS
-from rashomon.harness.explore.real.entries import faults_of, points_in, points_of, with_faults
+from rashomon.harness.explore.real.choice import FaultItem, RunChoice, points_of, split_named
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import POINT_RUNS
-from rashomon.harness.explore.real.subject import SINGLE_WRITE, Entry, FaultItem, Subject, named, split_named
+from rashomon.harness.explore.real.subject import SINGLE_WRITE
 from rashomon.harness.spec.trigger import MAX_CALL_PATTERNS
 
 RUN_SECONDS = 28
@@ -18,7 +18,7 @@ MANY_SINGLE_WRITES = 10
 _PLAIN_KILLS = {"first_seconds": 1.5, "every_seconds": 2}
 
 
-def point_run(plan: Plan, name: str, seconds: float, seed: int, postponed: Sequence[str] = ()) -> Entry | None:
+def point_run(plan: Plan, name: str, seconds: float, seed: int, postponed: Sequence[str] = ()) -> RunChoice | None:
     """Return a run of `POINT_RUNS`, or None if the campaign or the system rules it out."""
     subject = plan.subject
     run = POINT_RUNS[name]
@@ -34,56 +34,61 @@ def point_run(plan: Plan, name: str, seconds: float, seed: int, postponed: Seque
     if (run.is_alone and not subject.can_be_alone) or (hits_only_replicas and plan.has_independent_replicas):
         return None
     options["trigger"] = {"call": [ANY], "postponed": list(postponed[:MAX_POINTS])} if postponed else {"call": [ANY]}
-    entry = {"skip_idle_time": True, **plan.without_faults(next(iter(subject.workloads))), **subject.maintenance_keys}
-    entry["workloads"] = _with_single_writes(subject, entry["workloads"])
-    entry["duration_seconds"] = min(seconds, subject.fixed_keys.get("duration_seconds", seconds))
-    entry["seeds"] = seed
-    if "dedicated_readers" not in subject.fixed_keys.get("clients", {}):
-        entry["clients"].pop("dedicated_readers", None)
-    if run.avoids_transfers and entry.get("maintenance"):
-        system, chosen = split_named(entry["systems"])
+    choice = _without_faults(plan, seconds, seed)
+    if run.avoids_transfers and choice.has_maintenance:
         lowered = subject.search_options.keys() - subject.system_options.keys() - subject.explore.options.keys()
-        entry["systems"] = named(system, {option: value for option, value in chosen.items() if option not in lowered})
+        usual = {option: value for option, value in choice.system_options.items() if option not in lowered}
+        choice = replace(choice, system_options=usual)
     if run.is_alone:
-        entry["replicas"] = 1
-    elif entry["replicas"] == 1 and hits_only_replicas:
+        choice = replace(choice, replicas=1)
+    elif choice.replicas == 1 and hits_only_replicas:
         return None  # the same as the run that is alone
     faults = [item]
-    has_followers = entry["replicas"] != 1 and not plan.has_independent_replicas
+    has_followers = choice.replicas != 1 and not plan.has_independent_replicas
     if run.outage and has_followers and subject.can_overlap([run.fault, run.fault]):
         target = "leader" if subject.system.leader_role else "one"
         faults += filter(None, [subject.allowed(run.fault, {**run.outage, "target": target})])
-    return with_faults(entry, name, faults)
+    return choice.with_faults(name, faults)
 
 
-def _with_single_writes(subject: Subject, workload: Any) -> Any:
-    name, options = split_named(workload)
+def _without_faults(plan: Plan, seconds: float, seed: int) -> RunChoice:
+    subject = plan.subject
+    name = next(iter(subject.workloads))
+    choice = plan.without_faults(name)
+    options = dict(choice.workload_options)
     if all(SINGLE_WRITE not in stated and subject.added_options(name, stated) for stated in subject.workloads[name]):
         options[SINGLE_WRITE] = MANY_SINGLE_WRITES
-    return named(name, options)
+    return replace(
+        choice,
+        workload_options=options,
+        load=replace(choice.load, dedicated_readers=False).updated(subject.stated_clients),
+        seconds=min(seconds, subject.max_seconds),
+        seed=seed,
+        skips_idle_time=subject.may_skip_idle_time,
+        has_maintenance=subject.allows_maintenance,
+    )
 
 
-def with_more_points(entry: Entry, points: Sequence[str]) -> Entry:
+def with_more_points(choice: RunChoice, points: Sequence[str]) -> RunChoice:
     """Return a run of the full length that uses these crash points in addition to its own."""
-    return {**with_points(entry, [*points_in(entry), *points][:MAX_CALL_PATTERNS]), "duration_seconds": RUN_SECONDS}
+    return replace(with_points(choice, [*choice.points, *points][:MAX_CALL_PATTERNS]), seconds=RUN_SECONDS)
 
 
-def with_points(entry: Entry, points: Sequence[str], needs_restarts: bool = False, service: str = "") -> Entry:
+def with_points(choice: RunChoice, points: Sequence[str], needs_restarts: bool = False, service: str = "") -> RunChoice:
     """Return a run that uses only these crash points. If it has none, or `needs_restarts`, its fault follows a timer.
 
     The timer hits the replicas, unless another `service` is given.
     """
-    faults = faults_of(entry)
-    triggered = next(item for item in faults if points_of(item))
-    others = [item for item in faults if item is not triggered]
+    triggered = next(item for item in choice.faults if points_of(item))
+    others = [item for item in choice.faults if item is not triggered]
     fault, options = split_named(triggered)
     trigger = {key: value for key, value in options.pop("trigger").items() if key != "postponed"}
     timed: FaultItem = {fault: {**options, **_PLAIN_KILLS}}
     if service:
         timed[fault]["target"] = service
     if not points:
-        return with_faults(entry, f"{fault} on a timer", others if timed in others else [timed, *others])
+        return choice.with_faults(f"{fault} on a timer", others if timed in others else [timed, *others])
     if needs_restarts and timed not in others and (service or not others):
         others.append(timed)
     name = f"{fault} at one crash point" if len(points) == 1 else f"{fault} at {len(points)} crash points"
-    return with_faults(entry, name, [{fault: {**options, "trigger": {**trigger, "call": list(points)}}}, *others])
+    return choice.with_faults(name, [{fault: {**options, "trigger": {**trigger, "call": list(points)}}}, *others])

@@ -19,7 +19,6 @@ from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.explore.real.trials import FlowFinding, RunOutcome, Trial, UnfinishedFlow
 from rashomon.harness.history.flow_trials import RecordedFlow, Schedule, UnfinishedRecording
 from rashomon.harness.run_result import RunResult
-from rashomon.harness.workloads.flows import FlowsWorkload
 
 _MAX_SECONDS = 3600
 """The limit of a flow's run if the search has no time limit."""
@@ -49,7 +48,7 @@ class RaceSearch:
             self._started &= {trial.shape_key for trial in self._all_trials() if self._is_recording(trial)}
 
     def _is_recording(self, trial: Trial) -> bool:
-        return self._subjects[trial.subject].is_recording(trial.entry["workloads"][FlowsWorkload.name])
+        return self._subjects[trial.subject].is_recording(trial.choice.workload_options)
 
     def trials(self) -> Iterator[Trial]:
         position_by_key = {key: position for position, key in enumerate(self._state.flow_runs)}
@@ -67,12 +66,13 @@ class RaceSearch:
                 faults = subject.step_faults(options) if has_faults else []
                 if has_faults and not faults:
                     continue
-                entry = {"duration_seconds": _MAX_SECONDS, **subject.with_flow(options, self._state.seed, faults)}
+                seconds = subject.entry.get("duration_seconds", _MAX_SECONDS)
+                choice = replace(subject.with_flow(options, self._state.seed, faults), seconds=seconds)
                 kind = "the recording" if subject.is_recording(options) else "the flow"
                 words = [kind, options["flow"], *options.get("pair", ())]
                 if has_faults:
                     words.append("with faults")
-                trial = Trial("flow", number, entry, " ".join(words))
+                trial = Trial("flow", number, choice, " ".join(words))
                 yield replace(trial, progress_by_pair=self._state.unfinished_recordings.get(trial.shape_key, {}))
 
     def record(self, trial: Trial, outcome: RunOutcome) -> None:
@@ -108,8 +108,8 @@ class RaceSearch:
         findings = self._state.findings
         subject = self._subjects[trial.subject]
         for found in outcome.flow_findings:
-            options = {**trial.entry["workloads"][FlowsWorkload.name], **found.options}
-            best = Version(entry={**subject.with_flow(options, self._state.seed), "faults": trial.entry["faults"]})
+            options = {**trial.choice.workload_options, **found.options}
+            best = Version(choice=subject.with_flow(options, self._state.seed, trial.choice.faults))
             finding = RealFinding(
                 subject=trial.subject,
                 anomalies=[found.anomaly],
@@ -129,7 +129,7 @@ class RaceSearch:
 
 def key_of(finding: RealFinding) -> FindingKey:
     """Return the key of a finding that the run of a flow has shown."""
-    options = finding.best.entry["workloads"][FlowsWorkload.name]
+    options = finding.best.choice.workload_options
     pair = tuple(options.get("pair", ()))
     return FindingKey(
         options["flow"], pair, options.get("hold", ""), finding.anomalies[0], options.get("checkpoint", "")

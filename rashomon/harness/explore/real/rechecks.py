@@ -13,15 +13,14 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 
 from rashomon.harness.crash_points import ANY, files_of_point
-from rashomon.harness.explore.real.entries import points_in
 from rashomon.harness.explore.real.point_runs import with_more_points
 from rashomon.harness.explore.real.state import EarlierFinding, Purpose, RealFinding, SearchState
-from rashomon.harness.explore.real.subject import load_entry
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.point_coverage import PointCoverage
-from rashomon.harness.report.fault_kinds import NO_FAULT, planned_kinds
+from rashomon.harness.report.fault_kinds import NO_FAULT
 from rashomon.harness.report.held_rules import RULE_BY_NAME, explain_shortfall
 from rashomon.harness.text import counted, join_names
 
@@ -43,10 +42,10 @@ class Rechecks:
         for index, earlier in enumerate(self._state.earlier_findings):
             if earlier.is_pending and self._attempts[index] < _ATTEMPTS_PER_REPEAT * earlier.needed:
                 finding = earlier.finding
-                entry = {**finding.best.entry, "seeds": _next_seed(earlier)}
-                if earlier.new_points and ANY not in points_in(entry):
-                    entry = with_more_points(entry, earlier.new_points)
-                yield Trial("recheck", finding.subject, entry, ", ".join(finding.anomalies), index)
+                choice = replace(finding.best.choice, seed=_next_seed(earlier))
+                if earlier.new_points and ANY not in choice.points:
+                    choice = with_more_points(choice, earlier.new_points)
+                yield Trial("recheck", finding.subject, choice, ", ".join(finding.anomalies), index)
 
     def record(self, trial: Trial, outcome: RunOutcome) -> None:
         earlier = self._state.earlier_findings[trial.number]
@@ -65,13 +64,13 @@ class Rechecks:
 def _next_seed(earlier: EarlierFinding) -> int:
     """Return the seeds that have shown the finding, and then new ones."""
     best = earlier.finding.best
-    seeds = best.showed or [best.entry["seeds"]]
-    return int(seeds[earlier.attempts] if earlier.attempts < len(seeds) else max(seeds) + earlier.attempts)
+    seeds = best.showed or [best.choice.seed]
+    return seeds[earlier.attempts] if earlier.attempts < len(seeds) else max(seeds) + earlier.attempts
 
 
 def _suspected_points(finding: RealFinding) -> list[str]:
     """Return the crash points that cause a finding, or the likeliest ones if they have not been isolated."""
-    if finding.points is None or not points_in(finding.best.entry):
+    if finding.points is None or not finding.best.choice.points:
         return []
     return [held.point for held in finding.confirmed_crashes or finding.points.suspects[0]]
 
@@ -104,8 +103,7 @@ def _why_points_were_missed(earlier: EarlierFinding, coverage: PointCoverage) ->
 
 def _own_kinds(finding: RealFinding) -> list[str]:
     """Return the kinds of fault in a finding's run on which its worst damage has depended."""
-    (case,) = load_entry(finding.best.entry)
-    planned = planned_kinds(case)
+    planned = finding.best.choice.fault_kinds
     sightings = [sighting for sighting in finding.sightings if sighting.guarantee == finding.guarantee]
     if own := [kind for kind in planned if any(kind in sighting.faults for sighting in sightings)]:
         return own

@@ -1,78 +1,121 @@
-"""Generates smaller versions of a run on real replicas, with fewer faults, fewer clients or a shorter duration.
+"""Reduces a finding by trying one candidate after another. `candidates.py` generates them, and `Reduction` has the progress.
 
-Real runs are not deterministic, so it takes several runs to decide whether a version still shows a finding.
+    control     without the steps or crash points; if the finding recurs, none of them is its cause
+    isolation   with fewer steps or points; a candidate is kept as soon as it shows the finding
+    repetition  unchanged, to measure in how many of `REPETITIONS` runs the finding occurs
+    reduction   smaller in any other way; a candidate is kept if it shows the finding as often
+
+Only a finding at steps or points has the first two. A finding always keeps a run that has shown it, so a wrong guess is
+never saved.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import Any
+from itertools import islice
 
-from rashomon.harness.explore.real.entries import faults_of, has_steps, with_faults, with_value_kinds
-from rashomon.harness.explore.real.subject import Entry, FaultItem
-from rashomon.harness.text import join_names
-
-_MIN_CLIENTS = 2
-_MIN_SECONDS = 4
-_SECONDS_AFTER_FAULT = 4
-_SCALED = ("duration_seconds", "at_seconds", "for_seconds", "every_seconds", "first_seconds")
+from rashomon.harness.explore.real.candidates import Candidate, point_candidates, smaller_versions, step_candidates
+from rashomon.harness.explore.real.findings import count_attempt, use_as_example
+from rashomon.harness.explore.real.state import REPETITIONS, RealFinding, Version
+from rashomon.harness.explore.real.subject import Subject
+from rashomon.harness.explore.real.trials import ISOLATING, RunOutcome, Trial
+from rashomon.harness.run_result import Damage
 
 
-def smaller_versions(entry: Entry) -> Iterator[tuple[str, Entry]]:
-    """Yield each smaller version of a run with a description of the change, starting with the largest reductions."""
-    faults = faults_of(entry)
-    name = next(iter(entry["faults"])) if faults else ""
-    if has_steps(entry):  # only the number of steps matters
-        middle = len(faults) // 2
-        for which, half in (("first", faults[:middle]), ("last", faults[middle:])) if middle else ():
-            yield f"the {which} {len(half)} of {len(faults)} steps", with_faults(entry, "steps of a request", half)
-        return
-    kinds = [_describe(item) for item in faults]
-    for number, item in enumerate(faults):
-        others = faults[:number] + faults[number + 1 :]
-        starts = _options(item).get("at_seconds") if kinds.count(kinds[number]) > 1 else None
-        removed = f"{kinds[number]} at {starts[0]:g} s" if starts else kinds[number]
-        yield f"without {removed}", with_faults(entry, join_names([*dict.fromkeys(map(_describe, others))]), others)
-    if entry.get("maintenance"):
-        yield "without maintenance", {key: value for key, value in entry.items() if key != "maintenance"}
-    if (plain := with_value_kinds(entry, {})) != entry:
-        yield "only small integers", plain
-    schedules = [_options(item) for item in faults]
-    if schedules and all(len(schedule.get("at_seconds", ())) > 1 for schedule in schedules):
-        first = [_with_options(item, at_seconds=_options(item)["at_seconds"][:1]) for item in faults]
-        end = max(schedule["at_seconds"][0] + schedule.get("for_seconds", 0) for schedule in schedules)
-        seconds = min(entry["duration_seconds"], end + _SECONDS_AFTER_FAULT)
-        yield "each fault once", {**with_faults(entry, name, first), "duration_seconds": seconds}
-    if entry["duration_seconds"] >= 2 * _MIN_SECONDS:
-        yield "half as long", {**entry, **_halved({key: entry[key] for key in ("duration_seconds", "faults")})}
-    if smaller := with_fewer_clients(entry):
-        yield f"{smaller['clients']['concurrency']} clients", smaller
+def next_candidate(finding: RealFinding, subject: Subject) -> Candidate | None:
+    """Return the version of a finding to run next, or None if nothing is left to try."""
+    if candidate := _next_isolation(finding, subject):
+        return candidate
+    if not finding.is_repeated:
+        return Candidate("repetition", finding.best, finding.best.next_choice)
+    smaller = finding.reduction.smaller
+    return Candidate("reduction", smaller, smaller.next_choice) if smaller else None
 
 
-def with_fewer_clients(entry: Entry, minimum: int = _MIN_CLIENTS) -> Entry | None:
-    """Return the run with a third of its clients, but at least `minimum`. Returns None if it has no more than that."""
-    clients = entry.get("clients", {}).get("concurrency", 0)
-    if clients <= minimum:
+def _next_isolation(finding: RealFinding, subject: Subject) -> Candidate | None:
+    if finding.reduction.stage not in ("control", "isolation"):
         return None
-    return {**entry, "clients": {**entry["clients"], "concurrency": max(minimum, clients // 3)}}
+    if finding.isolation:
+        candidates = step_candidates(finding, finding.isolation, subject)
+    elif finding.points and finding.best.choice.points:
+        candidates = point_candidates(finding, finding.points, subject)
+    else:
+        return None
+    candidate = next(islice(candidates, finding.reduction.tried, None), None)
+    return None if candidate is None or subject.why_impossible(candidate.choice) else candidate
 
 
-def _options(item: FaultItem) -> dict[str, Any]:
-    return item if "mix" in item else next(iter(item.values()))
+def record_attempt(finding: RealFinding, subject: Subject, trial: Trial, outcome: RunOutcome) -> None:
+    """Count the run of the next candidate, and keep or reject the candidate if that is decided."""
+    candidate = next_candidate(finding, subject)
+    if candidate is None or candidate.choice != trial.choice:  # another run has made the finding start over
+        return
+    version = candidate.version
+    progress = finding.reduction
+    is_isolating = candidate.purpose in ISOLATING
+    sighting = count_attempt(version, finding, trial, outcome)
+    if is_isolating:
+        progress.tried += 1
+        if sighting and version is not finding.best:
+            finding.keep(version)
+    elif candidate.purpose == "reduction":
+        if _is_rarer(version, finding.best):
+            progress.rejected.append(version.change)
+        elif version.tried < REPETITIONS:
+            return
+        else:
+            finding.keep(version)
+    if sighting and version is finding.best:
+        use_as_example(finding, outcome, sighting)
+    if is_isolating:
+        _update_suspects(finding, trial, outcome, sighting)
+        _update_stage(finding, subject, outcome, sighting)
+    progress.smaller = _next_smaller(finding, subject) if finding.is_repeated and finding.best.showed else None
 
 
-def _with_options(item: FaultItem, **options: Any) -> FaultItem:
-    return {**item, **options} if "mix" in item else {fault: {**old, **options} for fault, old in item.items()}
+def _is_rarer(version: Version, best: Version) -> bool:
+    # Few findings need no fault at all, so one run is enough to reject that version.
+    if not version.showed and best.choice.faults and not version.choice.faults:
+        return True
+    missed = version.tried - len(version.showed)
+    return REPETITIONS - missed < len(best.showed)
 
 
-def _describe(item: FaultItem) -> str:
-    """Return a short name for a fault, such as `kill` or `triggered kill`."""
-    return "triggered " * ("trigger" in _options(item)) + next(iter(item))
+def _next_smaller(finding: RealFinding, subject: Subject) -> Version | None:
+    for change, choice in smaller_versions(finding.best.choice):
+        if change not in finding.reduction.rejected and not subject.why_impossible(choice):
+            return Version(choice=choice, change=change)
+    return None
 
 
-def _halved(value: Any, is_time: bool = False) -> Any:
-    if isinstance(value, dict):
-        return {key: _halved(inner, key in _SCALED) for key, inner in value.items()}
-    if isinstance(value, list):
-        return [_halved(inner, is_time) for inner in value]
-    return max(0.1, round(value / 2, 2)) if is_time and value else value
+def _update_suspects(finding: RealFinding, trial: Trial, outcome: RunOutcome, sighting: Damage | None) -> None:
+    if (evidence := finding.points) is None:
+        return
+    if sighting:
+        finding.changes = [trial.choice.faults_name]
+        suspects = outcome.suspects.get(sighting.finding, [[]])
+        evidence.crashes = suspects[-1]
+        evidence.suspects = sorted(suspects, key=evidence.were_harmless)
+    elif finding.reduction.stage == "isolation" and _is_conclusive(finding, outcome):
+        evidence.harmless.append(trial.choice.points)
+
+
+def _update_stage(finding: RealFinding, subject: Subject, outcome: RunOutcome, sighting: Damage | None) -> None:
+    progress = finding.reduction
+    is_exhausted = _next_isolation(finding, subject) is None
+    if progress.stage == "isolation":
+        if is_exhausted or (finding.isolation and finding.isolation.is_confirmed):
+            progress.stage = "finished"
+    elif sighting:
+        progress.stage = "shown by control"
+    elif _is_conclusive(finding, outcome):
+        progress.stage = "isolation"
+        progress.tried = 0
+    elif is_exhausted:
+        progress.stage = "inconclusive"
+
+
+def _is_conclusive(finding: RealFinding, outcome: RunOutcome) -> bool:
+    """Return whether the absence of the finding from a run means anything."""
+    if finding.isolation:
+        return outcome.verdict == "valid" or (outcome.verdict == "violation" and not outcome.has_doubts)
+    return outcome.verdict != "unknown" and outcome.faults_took_effect

@@ -1,52 +1,53 @@
 """Proposes the runs that repeat and reduce findings.
 
-- `regression`: repeats a run that failed in an earlier invocation, with the same seed.
-- `repetition`: repeats a new finding with another seed, to measure in how many of `REPETITIONS` runs it occurs.
-- `reduction`: tries a smaller version of a finding. The version is kept if it reproduces the finding as often.
+A `regression` repeats a run that failed in an earlier invocation, with the same seed. `reduce.py` describes the other purposes.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 
-from rashomon.harness.explore.real.entries import faults_of
-from rashomon.harness.explore.real.findings import (
-    count_attempt,
-    sighting_in,
-    use_as_example,
-)
-from rashomon.harness.explore.real.reduce import smaller_versions
-from rashomon.harness.explore.real.state import (
-    REPETITIONS,
-    Purpose,
-    RealFinding,
-    SearchState,
-    Version,
-)
-from rashomon.harness.explore.real.subject import why_impossible
-from rashomon.harness.explore.real.trials import RunOutcome, Trial
+from rashomon.harness.explore.real.findings import sighting_in, use_as_example
+from rashomon.harness.explore.real.reduce import next_candidate, record_attempt
+from rashomon.harness.explore.real.state import PointEvidence, Purpose, RealFinding, SearchState
+from rashomon.harness.explore.real.subject import Subject
+from rashomon.harness.explore.real.trials import ISOLATING, RunOutcome, Trial
+
+_REPETITIONS_AT_ONCE = 3
 
 
 class Repeats:
     """The `TargetedSearch` for the rate and the smallest run of each finding. The worst finding comes first."""
 
-    purposes: tuple[Purpose, ...] = ("regression", "repetition", "reduction")
+    purposes: tuple[Purpose, ...] = ("regression", *ISOLATING, "repetition", "reduction")
 
-    def __init__(self, state: SearchState, regressions: Sequence[Trial]) -> None:
+    def __init__(self, subjects: Sequence[Subject], state: SearchState, regressions: Sequence[Trial]) -> None:
+        self._subjects = subjects
         self._state = state
         self.regressions = list(regressions)
         """The runs that failed before, and that this invocation has not repeated yet."""
 
+    def isolations(self) -> Iterator[Trial]:
+        """Yield the runs that isolate a step or crash points, and the first repetitions at isolated points."""
+        for trial in self._next_runs(self._state.distinct_findings()):
+            finding = self._state.findings[trial.number]
+            is_at_points = finding.points and finding.points.crashes and finding.best.choice.points
+            if trial.purpose in ISOLATING or (is_at_points and finding.best.tried < _REPETITIONS_AT_ONCE):
+                yield trial
+
     def trials(self) -> Iterator[Trial]:
-        for number in self._state.worst_first():
-            if not (finding := self._state.findings[number]).is_repeated:
-                yield Trial("repetition", finding.subject, finding.best.next_entry, number=number)
+        return (trial for trial in self._next_runs(self._state.worst_first()) if trial.purpose == "repetition")
 
     def reductions(self) -> Iterator[Trial]:
-        for number in self._state.worst_first():
+        return (trial for trial in self._next_runs(self._state.worst_first()) if trial.purpose == "reduction")
+
+    def _next_runs(self, numbers: Iterable[int]) -> Iterator[Trial]:
+        for number in numbers:
             finding = self._state.findings[number]
-            if finding.smaller is not None:
-                yield Trial("reduction", finding.subject, finding.smaller.next_entry, finding.smaller.change, number)
+            if candidate := next_candidate(finding, self._subjects[finding.subject]):
+                change = candidate.version.change if candidate.purpose == "reduction" else ""
+                yield Trial(candidate.purpose, finding.subject, candidate.choice, change, number)
 
     def findings_of(self, trial: Trial) -> list[RealFinding]:
         """Return the findings that a run repeats."""
@@ -58,7 +59,7 @@ class Repeats:
         if trial.purpose == "regression":
             self._count_regression(trial, outcome)
         else:
-            self._count_version(self._state.findings[trial.number], trial, outcome)
+            record_attempt(self._state.findings[trial.number], self._subjects[trial.subject], trial, outcome)
 
     def _count_regression(self, trial: Trial, outcome: RunOutcome) -> None:
         """Record the repetition of a run that failed before."""
@@ -70,31 +71,14 @@ class Repeats:
             if sighting := sighting_in(known, trial, outcome):
                 use_as_example(known, outcome, sighting)  # the earlier directory may be gone
 
-    def _count_version(self, finding: RealFinding, trial: Trial, outcome: RunOutcome) -> None:
-        version = finding.smaller or finding.best
-        sighting = count_attempt(version, finding, trial, outcome)
-        if version is finding.smaller:
-            missed = version.tried - len(version.showed)
-            # Few findings need no fault at all, so one run is enough to reject that version.
-            needs_fault = not version.showed and faults_of(finding.best.entry) and not faults_of(version.entry)
-            if needs_fault or REPETITIONS - missed < len(finding.best.showed):
-                finding.refused.append(version.change)
-            elif version.tried < REPETITIONS:
-                return
-            else:
-                finding.best = version
-                finding.changes.append(version.change)
-        if sighting and version is finding.best:
-            use_as_example(finding, outcome, sighting)
-        finding.smaller = _next_version(finding) if finding.is_repeated and finding.best.showed else None
+    def note_suspects(self, trial: Trial, outcome: RunOutcome) -> None:
+        """Begin the isolation of the findings that this run has discovered at crash points."""
+        for finding in self._state.findings:
+            is_new = finding.points is None and finding.best.choice == trial.choice and trial.choice.points
+            sighting = sighting_in(finding, trial, outcome) if is_new else None
+            if sighting and (suspects := outcome.suspects.get(sighting.finding)):
+                finding.points = PointEvidence(suspects=suspects)
 
 
 def _is_run_of(finding: RealFinding, trial: Trial) -> bool:
-    return {**finding.best.entry, "seeds": trial.entry["seeds"]} == trial.entry
-
-
-def _next_version(finding: RealFinding) -> Version | None:
-    for change, entry in smaller_versions(finding.best.entry):
-        if change not in finding.refused and not why_impossible(entry):
-            return Version(entry=entry, change=change)
-    return None
+    return replace(finding.best.choice, seed=trial.choice.seed) == trial.choice

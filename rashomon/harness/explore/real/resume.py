@@ -6,24 +6,26 @@ results/<campaign>/<time>-explore/finding-1.yaml        a campaign that reproduc
 
 from __future__ import annotations
 
-import hashlib
 import json
 import os
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import yaml
 
 from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.harness.explore.real.choice import RunChoice, split_named
+from rashomon.harness.explore.real.earlier_formats import add_missing_damage, read_state
 from rashomon.harness.explore.real.loaded_files import changed_files, directory_to_observe
 from rashomon.harness.explore.real.programs import digest_programs, has_guessed_program_changed
 from rashomon.harness.explore.real.relative_paths import relative_system
+from rashomon.harness.explore.real.saved_choices import fit_choice
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import EarlierFinding, RealFinding, SearchState
-from rashomon.harness.explore.real.stored_entries import rebuild_entry, system_of
-from rashomon.harness.explore.real.subject import Entry, Subject, why_impossible
+from rashomon.harness.explore.real.subject import Subject, why_impossible
 from rashomon.harness.explore.real.trials import Trial
 from rashomon.harness.explore.saved_searches import (
     SETTINGS,
@@ -37,7 +39,7 @@ from rashomon.harness.explore.saved_searches import (
 )
 from rashomon.harness.files import is_locked
 from rashomon.harness.runs.directories import campaign_directory, recordings_of, referenced_files
-from rashomon.harness.sources import files_of_system, hash_command, short_name, source_of
+from rashomon.harness.sources import files_of_system, hash_command, short_name
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 
 MAX_REGRESSIONS = 5
@@ -64,22 +66,25 @@ def campaign_path(directory: Path, number: int) -> Path:
     return directory / f"finding-{number + 1}.yaml"
 
 
-def save_state(directory: Path, state: SearchState) -> None:
+def save_state(directory: Path, state: SearchState, subjects: Sequence[Subject]) -> None:
     """Write the search state and a campaign file for each finding. Raises `RunFailed` if a file cannot be written."""
     for number, finding in enumerate(state.findings):
-        write_search_file(campaign_path(directory, number), _campaign_text(finding, directory))
+        write_search_file(
+            campaign_path(directory, number), _campaign_text(finding, subjects[finding.subject], directory)
+        )
     write_search_file(directory / STATE, state.model_dump_json(indent=1) + "\n")
 
 
-def _campaign_text(finding: RealFinding, directory: Path) -> str:
+def _campaign_text(finding: RealFinding, subject: Subject, directory: Path) -> str:
     best = finding.best
+    entry = subject.campaign(best.choice)
     tolerated = sorted({*finding.anomalies, *finding.accompanying} - {*finding.main_anomalies})
     campaign = {
-        "name": best.entry["name"],
+        "name": entry["name"],
         "description": f"{', '.join(finding.anomalies)}: {finding.reproduction}",
-        **best.entry,
-        "systems": relative_system(best.entry["systems"], directory),
-        "seeds": best.showed or best.entry["seeds"],
+        **entry,
+        "systems": relative_system(entry["systems"], directory),
+        "seeds": best.showed or best.choice.seed,
         "expect": {"violation": finding.main_anomalies} | ({"tolerate": tolerated} if tolerated else {}),
         "until_violation": True,
     }
@@ -88,9 +93,8 @@ def _campaign_text(finding: RealFinding, directory: Path) -> str:
         del campaign["until_violation"]
         if campaign["faults"] == "none":
             del campaign["faults"]
-    if why_impossible(
-        {**best.entry, "expect": campaign["expect"]}
-    ):  # a violation without findings has no anomaly's name
+    # A violation without findings has no anomaly's name.
+    if why_impossible({**entry, "expect": campaign["expect"]}):
         campaign["expect"] = "violation"
     if finding.isolation and finding.isolation.is_confirmed:
         campaign["absent_without_faults"] = finding.anomalies
@@ -108,11 +112,11 @@ def new_state(subjects: Sequence[Subject], seed: int) -> SearchState:
 def _digests(subjects: Sequence[Subject]) -> Digests:
     """Return the digests of the cases, their systems' files and recordings, and files such as `$HERE/server`."""
     settings = [
-        [{**subject.entry, "systems": system_of(subject.entry)}, [case.case for case in subject.cases]]
+        [{**subject.entry, "systems": _portable_system(subject)}, [case.case for case in subject.cases]]
         for subject in subjects
     ]
     digests = {SETTINGS: digest_settings(settings)}
-    for description in _descriptions(subjects):
+    for description in filter(None, (subject.description_file for subject in subjects)):
         for file in dict.fromkeys(
             [
                 *files_of_system(description),
@@ -132,20 +136,13 @@ def _digests(subjects: Sequence[Subject]) -> Digests:
     return digests | digest_classes(case for subject in subjects for case in subject.cases)
 
 
-def _descriptions(subjects: Sequence[Subject]) -> list[Path]:
-    return [*filter(None, (source_of(subject.cases[0].system.name).copied_file for subject in subjects))]
-
-
-def fingerprint_by_path(subjects: Sequence[Subject]) -> str:
-    """Return the fingerprint that earlier versions stored. It depends on paths and modification times."""
-    cases = [[subject.entry, [case.case for case in subject.cases]] for subject in subjects]
-    digest = hashlib.sha256(json.dumps(cases, default=str).encode())
-    for description in _descriptions(subjects):
-        for file in files_of_system(description):
-            digest.update(file.read_bytes())
-        for file in filter(Path.is_file, referenced_files(description)):
-            digest.update(f"{file.stat().st_size} {file.stat().st_mtime_ns}".encode())
-    return digest.hexdigest()
+def _portable_system(subject: Subject) -> tuple[str, dict[str, Any]]:
+    """Return the system as the campaign names it, but without its directory."""
+    try:
+        name, options = split_named(subject.entry["systems"])
+    except (AttributeError, LookupError, TypeError, ValueError):  # such as `{etcd: null}`
+        return "", {}
+    return short_name(name), options
 
 
 def start_search(subjects: Sequence[Subject], seed: int, results: Path) -> Resumption:
@@ -161,14 +158,14 @@ def find_resumption(subjects: Sequence[Subject], results: Path, *, is_selection:
     `is_selection` is true if the subjects are only some of the campaign's. The findings of others then do not count.
     """
     first = subjects[0].cases[0]
-    searches, notes = read_searches(campaign_directory(results, first.campaign), STATE, SearchState)
     fresh = start_search(subjects, first.seed, results).state
+    read = partial(read_state, subjects=subjects, fingerprint=fresh.fingerprint)
+    searches, notes = read_searches(campaign_directory(results, first.campaign), STATE, read)
     for _, earlier in searches:
         _disregard_other_files(earlier, fresh)
     resumption = Resumption(fresh, notes=notes)
-    fingerprints = (fresh.fingerprint, fingerprint_by_path(subjects))
     changed_programs = partial(_changed_programs, current=fresh, subjects=subjects, results=results)
-    same_files = (search for search in searches if search[1].fingerprint in fingerprints)
+    same_files = (search for search in searches if search[1].fingerprint == fresh.fingerprint)
     matching = next((search for search in same_files if not changed_programs(search[1])), None)
     if searches:
         directory, saved = matching or searches[0]
@@ -187,7 +184,8 @@ def find_resumption(subjects: Sequence[Subject], results: Path, *, is_selection:
             resumption.state, resumption.directory, reason = state, directory, ""
         if reason:
             notes.append(f"not resuming {directory / STATE}: {reason}")
-    _add_regressions(resumption, [state for _, state in searches], subjects, fingerprints)
+    add_missing_damage(resumption.state)
+    _add_regressions(resumption, [state for _, state in searches], subjects)
     if resumption.directory and not resumption.regressions and Search.is_finished(subjects, resumption.state):
         return Resumption(fresh, notes=[*notes, f"the search in {resumption.directory} is finished"])
     return resumption
@@ -237,8 +235,8 @@ def _carry_over(
         rebuilt = None if finding.is_final else next(_rebuild_finding(finding, subjects, has_campaign_changed), None)
         if rebuilt is not None:
             copy = finding.model_copy(deep=True)
-            copy.subject, copy.best.entry = rebuilt
-            copy.smaller = None
+            copy.subject, copy.best.choice = rebuilt
+            copy.reduction.smaller = None
             copy.folder = str(directory.parent / Path(finding.folder).name)
             known_points = earlier.known_points if finding.points else []
             carried.append(
@@ -266,16 +264,17 @@ def _rebuild_state(saved: SearchState, subjects: Sequence[Subject], directory: P
     for run in state.runs:
         run.folder = str(directory.parent / Path(run.folder).name)
     for event in state.moments:
-        entry = rebuild_entry(event.seen_in, subjects[event.subject])
-        if entry is None or event.trigger.keys() not in ({"log"}, {"file", "is"}):
+        choice = fit_choice(event.seen_in, subjects[event.subject])
+        if choice is None or event.trigger.keys() not in ({"log"}, {"file", "is"}):
             return None
-        event.seen_in = entry
+        event.seen_in = choice
     for finding in findings:
         finding.folder = str(directory.parent / Path(finding.folder).name)
-        for version in filter(None, (finding.best, finding.smaller)):
-            if (entry := rebuild_entry(version.entry, subjects[finding.subject])) is None or why_impossible(entry):
+        for version in filter(None, (finding.best, finding.reduction.smaller)):
+            choice = fit_choice(version.choice, subjects[finding.subject])
+            if choice is None or subjects[finding.subject].why_impossible(choice):
                 return None
-            version.entry = entry
+            version.choice = choice
     return state if _rebuild_sightings(state, subjects, directory) else None
 
 
@@ -283,36 +282,35 @@ def _rebuild_sightings(state: SearchState, subjects: Sequence[Subject], director
     """Make the sightings refer to this checkout, since each may become a finding. Return whether they fit the subjects."""
     for sighting in state.sightings:
         number = sighting.key.subject
-        entry = rebuild_entry(sighting.entry, subjects[number]) if 0 <= number < len(subjects) else None
-        if entry is None or why_impossible(entry):
+        choice = fit_choice(sighting.choice, subjects[number]) if 0 <= number < len(subjects) else None
+        if choice is None or subjects[number].why_impossible(choice):
             return False
-        sighting.entry = entry
+        sighting.choice = choice
         sighting.folder = str(directory.parent / Path(sighting.folder).name)
     return all(finding.anchor is None or finding.anchor < len(state.sightings) for finding in state.findings)
 
 
-def _add_regressions(
-    resumption: Resumption, searches: Sequence[SearchState], subjects: Sequence[Subject], fingerprints: Sequence[str]
-) -> None:
+def _add_regressions(resumption: Resumption, searches: Sequence[SearchState], subjects: Sequence[Subject]) -> None:
     """Add runs that repeat the most recent findings of the searches, which are listed newest first."""
-    rechecked = [earlier.finding.best.entry for earlier in resumption.state.earlier_findings if earlier.is_pending]
-    seen: list[Entry] = []
+    current = resumption.state
+    rechecked = [earlier.finding.best.choice for earlier in current.earlier_findings if earlier.is_pending]
+    seen: list[RunChoice] = []
     skipped = 0
     for state in searches:
-        is_same = state.fingerprint in fingerprints or state.digests.get(SETTINGS) == resumption.state.digests[SETTINGS]
+        is_same = state.fingerprint == current.fingerprint or state.digests.get(SETTINGS) == current.digests[SETTINGS]
         # Every new search runs all flows first, so their findings need no runs of their own.
         for finding in (finding for finding in reversed(state.distinct_findings().values()) if not finding.is_final):
             if len(seen) == MAX_REGRESSIONS:
                 break
-            number, entry = next(_rebuild_finding(finding, subjects, not is_same), (0, None))
-            if entry is None:
+            number, choice = next(_rebuild_finding(finding, subjects, not is_same), (0, None))
+            if choice is None:
                 skipped += 1
-            elif entry not in seen and entry not in rechecked:
-                seen.append(entry)
+            elif choice not in seen and choice not in rechecked:
+                seen.append(choice)
                 anomalies = ", ".join(finding.anomalies)
                 resumption.regressions += [
-                    Trial("regression", number, {**entry, "seeds": seed}, anomalies, len(seen))
-                    for seed in _seeds_to_repeat(finding, entry["seeds"])
+                    Trial("regression", number, replace(choice, seed=seed), anomalies, len(seen))
+                    for seed in _seeds_to_repeat(finding, choice.seed)
                 ]
     if skipped:
         findings = "1 earlier finding is" if skipped == 1 else f"{skipped} earlier findings are"
@@ -321,19 +319,19 @@ def _add_regressions(
 
 def _rebuild_finding(
     finding: RealFinding, subjects: Sequence[Subject], has_campaign_changed: bool
-) -> Iterator[tuple[int, Entry]]:
+) -> Iterator[tuple[int, RunChoice]]:
     """Yield the index of each subject that can repeat a finding, with the run. Subjects with the same options come first."""
-    name, options = system_of(finding.best.entry)
+    options = finding.best.choice.system_options
 
     def distance(number: int) -> tuple[bool, bool]:
         stated = subjects[number].system_options
         return any(options.get(key) != value for key, value in stated.items()), number != finding.subject
 
     for number in sorted(range(len(subjects)), key=distance):
-        if short_name(subjects[number].cases[0].system.name) == name:
-            entry = rebuild_entry(finding.best.entry, subjects[number], has_campaign_changed)
-            if entry is not None and not why_impossible(entry):
-                yield number, entry
+        if subjects[number].short_name == finding.best.choice.system:
+            choice = fit_choice(finding.best.choice, subjects[number], has_campaign_changed)
+            if choice is not None and not subjects[number].why_impossible(choice):
+                yield number, choice
 
 
 def _seeds_to_repeat(finding: RealFinding, first_seed: int) -> list[int]:

@@ -13,10 +13,8 @@ from rashomon.harness.explore.real.point_search import PointSearch
 from rashomon.harness.explore.real.races import RaceSearch
 from rashomon.harness.explore.real.rechecks import Rechecks
 from rashomon.harness.explore.real.repeats import Repeats
-from rashomon.harness.explore.real.state import (
-    SearchState,
-)
-from rashomon.harness.explore.real.step_search import StepSearch
+from rashomon.harness.explore.real.state import SearchState
+from rashomon.harness.explore.real.steps import StepSearch
 from rashomon.harness.explore.real.trials import TargetedSearch, Trial
 from rashomon.harness.explore.real.trigger_search import TriggerSearch
 
@@ -35,12 +33,13 @@ class Scheduler:
 
     def __init__(self, plans: list[Plan], state: SearchState, regressions: Sequence[Trial]) -> None:
         self.plans = plans
+        self.subjects = [plan.subject for plan in plans]
         self.state = state
         self.confirmations: list[Trial] = []
         """The runs that have to be repeated alone or with the full wait, even if the budget is used up."""
         self.rechecks = Rechecks(state)
-        self.repeats = Repeats(state, regressions)
-        self.races = RaceSearch([plan.subject for plan in plans], state)
+        self.repeats = Repeats(self.subjects, state, regressions)
+        self.races = RaceSearch(self.subjects, state)
         self.steps = StepSearch(plans, state)
         self.points = PointSearch(plans, state)
         self.patterns = PatternSearch(plans, state)
@@ -60,7 +59,7 @@ class Scheduler:
             Row(self.patterns.short_openings),
             Row(self.repeats.trials, when=is_budget_ending and is_open),
             Row(self.patterns.first_tries),
-            Row(lambda: filter(None, [self.points.due_trial()]), when=self.points.is_head_start_over or is_open),
+            Row(self.points.trials, when=self.points.is_head_start_over or is_open),
             Row(self.patterns.openings),
             Row(self.patterns.value_tests),
             Row(self.triggers.trials, when=is_trigger_due and bool(self.patterns.first_pass())),
@@ -89,7 +88,7 @@ class Scheduler:
 
     def targeted_trials(self) -> Iterator[Trial]:
         """Yield the remaining runs of flows and steps, and those that isolate the step or the point of a finding."""
-        return chain(self.races.trials(), self.steps.trials(), self.points.trials())
+        return chain(self.races.trials(), self.repeats.isolations(), self.steps.trials())
 
     def source_of(self, trial: Trial) -> TargetedSearch | None:
         """Return the source that counts a run, or None for a `confirmation`."""

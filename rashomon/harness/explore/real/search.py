@@ -6,23 +6,17 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from rashomon.harness.campaign.expectation import Expectation
-from rashomon.harness.checkers.guarantees import READS_CURRENT
+from rashomon.harness.explore.real.candidates import with_fewer_clients
+from rashomon.harness.explore.real.choice import RunChoice
 from rashomon.harness.explore.real.consistency import columns_of, excluded_kinds
-from rashomon.harness.explore.real.findings import (
-    add_findings,
-    planned_damage,
-)
+from rashomon.harness.explore.real.findings import add_findings
 from rashomon.harness.explore.real.plan import Plan
-from rashomon.harness.explore.real.reduce import with_fewer_clients
 from rashomon.harness.explore.real.schedule import Scheduler
-from rashomon.harness.explore.real.state import (
-    Learned,
-    Run,
-    SearchState,
-)
-from rashomon.harness.explore.real.subject import Entry, Subject, load_entry
+from rashomon.harness.explore.real.state import Learned, Run, SearchState
+from rashomon.harness.explore.real.subject import Entry, Subject
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.outcome import CommandOutcome, conclude, settings_of
+from rashomon.harness.spec.run import RunSpec
 
 
 class Search(Scheduler):
@@ -36,11 +30,6 @@ class Search(Scheduler):
         state.expectations = [Expectation.from_spec(subject.cases[0]) for subject in subjects]
         state.fault_kinds = {number: columns_of(plan) for number, plan in enumerate(plans)}
         state.excluded_kinds = {number: excluded_kinds(plan) for number, plan in enumerate(plans)}
-        for finding in (*state.findings, *(earlier.finding for earlier in state.earlier_findings)):
-            if not (finding.sightings or finding.is_final):  # an earlier version has saved it
-                finding.sightings = planned_damage(finding.best.entry, finding.anomalies)
-                if finding.guarantee == READS_CURRENT:  # it ended its pattern, which may still reveal a loss
-                    state.shapes_with_findings.clear()
         super().__init__(plans, state, regressions)
 
     @classmethod
@@ -49,6 +38,12 @@ class Search(Scheduler):
         search = cls(subjects, state.model_copy(deep=True))
         search.races.skip_earlier_runs()
         return search.next_trial() is None
+
+    def campaign_of(self, trial: Trial) -> Entry:
+        return self.subjects[trial.subject].campaign(trial.choice)
+
+    def case_of(self, trial: Trial) -> RunSpec:
+        return self.subjects[trial.subject].case(trial.choice)
 
     def record(self, trial: Trial, outcome: RunOutcome) -> None:
         """Record the outcome of a run."""
@@ -62,16 +57,16 @@ class Search(Scheduler):
         names = ("verdict", "reason", "folder", "overhead_seconds", "coverage", "guarantees")
         outcome_fields = {name: getattr(outcome, name) for name in names}
         outcome_fields["anomalies"] = outcome.confirmed_anomalies
-        outcome_fields["has_limits"] = "require" in trial.entry
+        outcome_fields["has_limits"] = trial.choice.has_limits
         outcome_fields["set_aside"] = "failed" if outcome.verdict == "failed" else outcome.set_aside
-        (case,) = load_entry(trial.entry)
-        settings = [*settings_of(case, self.plans[trial.subject].subject.explore.options)]
+        case = self.case_of(trial)
+        settings = [*settings_of(case, self.subjects[trial.subject].explore.options)]
         state.runs.append(
             Run(subject=trial.subject, purpose=trial.purpose, case=case.case, settings=settings, **outcome_fields)
         )
-        repeated = trial.entry if outcome.set_aside == "load" else None
+        repeated = trial.choice if outcome.set_aside == "load" else None
         if smaller := self.with_fewer_clients(trial, outcome):
-            fewer = smaller["clients"]["concurrency"]
+            fewer = smaller.load.concurrency
             if not case.needs_sync_tracing:  # tracing slows the replicas down
                 learned.max_clients = min(fewer, learned.max_clients or fewer)
             repeated = smaller if outcome.verdict == "unknown" else repeated
@@ -83,12 +78,12 @@ class Search(Scheduler):
             del self.confirmations[0]
         if repeated is not None:
             state.runs[-1].set_aside = None  # the doubt stands until the run has been repeated
-            self.confirmations.append(replace(trial, entry=repeated, confirms=len(state.runs) - 1))
+            self.confirmations.append(replace(trial, choice=repeated, confirms=len(state.runs) - 1))
         elif outcome.verdict != "failed" or trial.purpose in ("shape", "moment", "points", "regression"):
             self._count(trial, outcome)  # otherwise the run says nothing about the workload or finding, and is repeated
         if trial.purpose != "flow" and add_findings(state, trial, outcome):
-            self.confirmations.append(Trial("confirmation", trial.subject, trial.entry))
-        self.points.begin_isolations(trial, outcome)
+            self.confirmations.append(Trial("confirmation", trial.subject, trial.choice))
+        self.repeats.note_suspects(trial, outcome)
 
     def _count(self, trial: Trial, outcome: RunOutcome) -> None:
         """Count a run toward its purpose."""
@@ -97,15 +92,15 @@ class Search(Scheduler):
         if trial.purpose == "shape":
             self.triggers.learn(trial, outcome)
 
-    def with_fewer_clients(self, trial: Trial, outcome: RunOutcome) -> Entry | None:
+    def with_fewer_clients(self, trial: Trial, outcome: RunOutcome) -> RunChoice | None:
         """Return the run with fewer clients if it had too many, and if the search may choose their number."""
-        stated = self.plans[trial.subject].subject.fixed_keys.get("clients", {})
+        stated = self.subjects[trial.subject].stated_clients
         may_change = (
-            trial.purpose in ("shape", "moment") and "concurrency" not in stated and "require" not in trial.entry
+            trial.purpose in ("shape", "moment") and "concurrency" not in stated and not trial.choice.has_limits
         )
         if not (outcome.is_overloaded and may_change):
             return None
-        return with_fewer_clients(trial.entry, 2 * load_entry(trial.entry)[0].replicas)
+        return with_fewer_clients(trial.choice, 2 * self.case_of(trial).replicas)
 
     def outcome(self, interrupted: bool = False, error_code: int = 0) -> CommandOutcome:
         """Return the outcome of the runs so far, with a tally for each system."""

@@ -7,8 +7,7 @@ from dataclasses import dataclass
 from pydantic import BaseModel, Field
 
 from rashomon.harness.checkers.guarantees import LOSSES, REPLICAS_RECOVER, severity_rank
-from rashomon.harness.explore.real.entries import has_steps, points_in
-from rashomon.harness.explore.real.subject import Entry, load_entry
+from rashomon.harness.explore.real.choice import RunChoice
 from rashomon.harness.report.fault_kinds import CRASH, MEMBERSHIP, NETWORK, PAUSE, RESTART
 from rashomon.harness.run_result import Damage
 
@@ -42,7 +41,7 @@ class DamageSighting(BaseModel):
     damage: Damage
     run: int
     """The index of the run. It is negative if `is_settled`."""
-    entry: Entry
+    choice: RunChoice
     folder: str = ""
     sentence: str = ""
     operations: int = Field(default=0, ge=0, le=10**9)
@@ -56,14 +55,13 @@ class DamageSighting(BaseModel):
         return self.run < 0
 
 
-def key_of(subject: int, entry: Entry, damage: Damage) -> SightingKey:
-    (case,) = load_entry(entry)
-    workload = case.workload.name
-    if has_steps(entry):
-        names = {choice.fault for stream in case.nemesis.streams for choice in stream.choices}
-        effects = tuple(sorted(names | {"power"} if case.loses_power else names))
+def key_of(subject: int, choice: RunChoice, damage: Damage) -> SightingKey:
+    workload = choice.workload
+    if choice.has_steps:
+        names = {fault for fault, _ in choice.named_faults}
+        effects = tuple(sorted(names | {"power"} if choice.loses_power else names))
         return SightingKey(subject, damage.guarantee, damage.anomaly, workload, effects=effects, has_steps=True)
-    has_points = bool(points_in(entry))
+    has_points = bool(choice.points)
     return SightingKey(
         subject,
         damage.guarantee,
@@ -72,8 +70,8 @@ def key_of(subject: int, entry: Entry, damage: Damage) -> SightingKey:
         damage.cause,
         tuple(sorted(effects_of(damage))),
         has_points=has_points,
-        loses_power=has_points and case.loses_power,
-        is_alone=has_points and case.replicas == 1,
+        loses_power=has_points and choice.loses_power,
+        is_alone=has_points and choice.replicas == 1,
     )
 
 

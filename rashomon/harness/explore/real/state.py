@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from dataclasses import replace
 from typing import Literal
 
 from pydantic import BaseModel, Field
@@ -11,9 +12,8 @@ from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.checkers.guarantees import LOSSES, guarantee_of, severity_rank
 from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.crash_points import HeldCall
-from rashomon.harness.explore.real.entries import points_in
+from rashomon.harness.explore.real.choice import RunChoice
 from rashomon.harness.explore.real.sightings import DamageSighting
-from rashomon.harness.explore.real.subject import Entry
 from rashomon.harness.explore.real.values import Acceptance
 from rashomon.harness.history.flow_trials import PairProgress
 from rashomon.harness.history.point_coverage import PointCoverage
@@ -107,7 +107,7 @@ class SavedTrigger(BaseModel):
     subject: int
     trigger: dict[str, str]
     count: int
-    seen_in: Entry
+    seen_in: RunChoice
     """The first run in which the event occurred. A run without a finding is preferred."""
     keeps_faults: bool
     """Whether runs that wait for this event may also inject the faults of `seen_in`. False if `seen_in` had a finding,
@@ -120,37 +120,38 @@ class SavedTrigger(BaseModel):
 class Version(BaseModel):
     """A candidate run for reproducing a finding, with the number of attempts and the seeds that reproduced the finding."""
 
-    entry: Entry
+    choice: RunChoice
     change: str = ""
     tried: int = 0
     showed: list[int] = []
 
     @property
-    def next_entry(self) -> Entry:
-        return {**self.entry, "seeds": self.entry["seeds"] + self.tried + 1}
+    def next_choice(self) -> RunChoice:
+        return replace(self.choice, seed=self.choice.seed + self.tried + 1)
 
 
-class StepIsolation(BaseModel):
-    """The progress of isolating the step of a request that causes a finding (see `step_search.py`)."""
+class Reduction(BaseModel):
+    """The progress of reducing a finding (see `reduce.py`)."""
 
-    stage: Literal["control", "steps", "finished", "needs no fault", "inconclusive"] = "control"
-    """The last two stages end the isolation, because the run without faults showed the finding or proved nothing."""
+    stage: Literal["control", "isolation", "finished", "shown by control", "inconclusive"] = "control"
+    """How far the isolation of a step or of crash points has come. In the last two stages, the control has ended it."""
     tried: int = Field(default=0, ge=0)
-    """The number of runs since the stage or the finding's best version changed."""
+    """The number of isolating runs since the stage or the finding's best version changed."""
+    smaller: Version | None = None
+    """The smaller version that is being tried after the repetitions."""
+    rejected: list[str] = []
+    """The changes that have made the finding rarer."""
+
+
+class StepEvidence(BaseModel):
+    """What is known about the step of a request that causes a finding."""
+
     suspect: int | None = None
     """The index of the fault that the timing suggests."""
     operations: int = Field(default=0, ge=0, le=10**9)
     """The number of operations in the run that showed the finding."""
     is_confirmed: bool = False
     """Whether the finding's sentence names the step."""
-
-    def __str__(self) -> str:
-        reason = {
-            "finished": ": no single step reproduced the finding",
-            "needs no fault": ": the finding also occurs without any fault",
-            "inconclusive": ": the run without faults proved nothing",
-        }.get(self.stage, " yet, which takes more runs")
-        return "a run without faults did not show it" if self.is_confirmed else f"could not isolate the step{reason}"
 
 
 class PointProgress(BaseModel):
@@ -168,19 +169,19 @@ class PointProgress(BaseModel):
     """Whether such runs have no points, or only repeat a finding."""
 
 
-class PointIsolation(BaseModel):
-    """The progress of isolating the crash points that cause a finding."""
+class PointEvidence(BaseModel):
+    """What is known about the crash points that cause a finding."""
 
     suspects: list[list[HeldCall]]
     """The result of `suspects_of` for the latest run that showed the finding."""
-    has_survived_timer: bool = False
-    """Whether kills on a timer have taken effect without showing the finding."""
-    misses: int = Field(default=0, ge=0)
-    """The number of runs that have not advanced the isolation since it last did."""
     harmless: list[list[str]] = []
     """The points of each run that did not show the finding."""
     crashes: list[HeldCall] = []
     """One crash for each point of the smallest run that has shown the finding again."""
+
+    def were_harmless(self, suspects: list[HeldCall]) -> bool:
+        points = {held.point for held in suspects}
+        return any(points.issubset(harmless) for harmless in self.harmless)
 
 
 class RealFinding(BaseModel):
@@ -194,20 +195,15 @@ class RealFinding(BaseModel):
     runs: int = 1
     """The number of search runs that showed this finding, not counting repetitions and reductions."""
     best: Version
-    smaller: Version | None = None
-    """The smaller version that is currently being tested, or None."""
     changes: list[str] = []
-    refused: list[str] = []
-    step_run: str = ""
-    """Set only by earlier versions: the name of the run that showed the finding, if `best` is a guess that has not."""
-    isolation: StepIsolation | None = None
+    """The reductions that have led to `best`."""
+    reduction: Reduction = Reduction()
+    isolation: StepEvidence | None = None
     """None unless a run with steps discovered the finding."""
-    points: PointIsolation | None = None
+    points: PointEvidence | None = None
     """None unless a run at crash points discovered the finding."""
     accompanying: list[str] = []
     """The other anomalies of the runs that showed the finding."""
-    before_faults: list[str] = []
-    """Set only by earlier versions: the anomalies that a run with this finding has shown before its first fault."""
     sightings: list[Damage] = []
     """The distinct damage with which runs have shown the finding. Empty for a flow."""
     anchor: int | None = Field(default=None, ge=0)
@@ -233,18 +229,24 @@ class RealFinding(BaseModel):
         guarantees = [sighting.guarantee for sighting in self.sightings] or map(guarantee_of, self.anomalies or [""])
         return min(guarantees, key=severity_rank)
 
-    def start_over(self, entry: Entry) -> None:
+    def start_over(self, choice: RunChoice) -> None:
         """Make another run the one that is repeated and reduced."""
-        self.best = Version(entry=entry)
-        self.smaller = None
+        self.best = Version(choice=choice)
+        self.reduction = Reduction()
         self.points = None
         self.changes = []
-        self.refused = []
+
+    def keep(self, version: Version) -> None:
+        """Continue with a smaller version that has shown the finding."""
+        self.best = version
+        self.reduction.tried = 0
+        if version.change:
+            self.changes.append(version.change)
 
     @property
     def confirmed_crashes(self) -> list[HeldCall]:
         """The few crashes that have sufficed to show the finding again, although kills on a timer did not."""
-        is_isolated = 0 < len(points_in(self.best.entry)) <= _MAX_NAMED_POINTS
+        is_isolated = 0 < len(self.best.choice.points) <= _MAX_NAMED_POINTS
         return self.points.crashes if self.points and is_isolated else []
 
     @property
@@ -255,7 +257,7 @@ class RealFinding(BaseModel):
     @property
     def absent_without_faults(self) -> list[str]:
         """The finding's anomalies if a run without faults has not shown them, and otherwise none."""
-        return self.anomalies if self.isolation and self.isolation.stage in ("steps", "finished") else []
+        return self.anomalies if self.isolation and self.reduction.stage in ("isolation", "finished") else []
 
     @property
     def is_repeated(self) -> bool:
@@ -266,13 +268,22 @@ class RealFinding(BaseModel):
         """A phrase that says how often the finding has recurred, and whether its step is known."""
         showed, tried = len(self.best.showed), self.best.tried
         phrase = f"reproduced in {showed} of {counted(tried, 'run')}" if tried else "not repeated yet"
-        if self.points and points_in(self.best.entry) and not self.confirmed_crashes:
+        if self.points and self.best.choice.points and not self.confirmed_crashes:
             return f"{phrase}; its crash point has not been isolated"
-        return f"{phrase}; {self.isolation}" if self.isolation else phrase
+        if self.isolation is None:
+            return phrase
+        if self.isolation.is_confirmed:
+            return f"{phrase}; a run without faults did not show it"
+        reason = {
+            "finished": ": no single step reproduced the finding",
+            "shown by control": ": the finding also occurs without any fault",
+            "inconclusive": ": the run without faults proved nothing",
+        }.get(self.reduction.stage, " yet, which takes more runs")
+        return f"{phrase}; could not isolate the step{reason}"
 
     @property
     def is_reduced(self) -> bool:
-        return self.is_repeated and self.smaller is None
+        return self.is_repeated and self.reduction.smaller is None
 
 
 class EarlierFinding(BaseModel):
@@ -324,7 +335,7 @@ class LoadedFiles(BaseModel):
 class SearchState(BaseModel):
     """The content of `explore-real.json`."""
 
-    format: Literal[1] = 1
+    format: Literal[2] = 2
     fingerprint: str
     """A hash of the campaign and the files of its systems. A search is resumed only if the hash is unchanged."""
     digests: dict[str, str] = {}

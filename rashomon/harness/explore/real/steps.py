@@ -1,4 +1,4 @@
-"""Generates the runs that try every step of a request.
+"""Tries every step of an application's request.
 
 The first run watches a request. Each later run tries many steps in turn, because starting a cluster takes much longer
 than a step. `rashomon.harness.engine.request_steps` executes the steps.
@@ -12,9 +12,12 @@ from typing import Any
 
 from rashomon.faults.cluster import CLIENT
 from rashomon.harness.engine.step_faults import steps_at_message
+from rashomon.harness.explore.real.choice import FaultItem, RunChoice
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import FAULT_BY_STEP
-from rashomon.harness.explore.real.subject import Entry, FaultItem, Subject, why_impossible
+from rashomon.harness.explore.real.state import Purpose, SearchState
+from rashomon.harness.explore.real.subject import Subject
+from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.request_steps import Exchange
 from rashomon.harness.workloads import WORKLOADS
 
@@ -22,7 +25,32 @@ _DOWN_SECONDS = 0.5
 _MAX_EXCHANGES = 40
 
 
-def step_runs(plan: Plan, exchanges: Sequence[Exchange]) -> dict[str, Entry]:
+class StepSearch:
+    """The `TargetedSearch` for bugs at the steps of a request."""
+
+    purposes: tuple[Purpose, ...] = ("step",)
+
+    def __init__(self, plans: list[Plan], state: SearchState) -> None:
+        """Create the search. It replaces a system's item of `plans` when it has watched a request of that system."""
+        self._plans = plans
+        self._state = state
+
+    def trials(self) -> Iterator[Trial]:
+        for number, plan in enumerate(self._plans):
+            for name, choice in step_runs(plan, self._state.exchanges.get(number, ())).items():
+                if f"{number} {name}" not in self._state.step_runs:
+                    yield Trial("step", number, choice, name)
+
+    def record(self, trial: Trial, outcome: RunOutcome) -> None:
+        state, plans = self._state, self._plans
+        state.step_runs.append(trial.shape_key)
+        if outcome.exchanges and trial.subject not in state.exchanges:
+            state.exchanges[trial.subject] = list(outcome.exchanges)
+            old = plans[trial.subject]
+            plans[trial.subject] = Plan(old.subject, state.seed, outcome.exchanges, old.learned)
+
+
+def step_runs(plan: Plan, exchanges: Sequence[Exchange]) -> dict[str, RunChoice]:
     """Return the runs that try the steps of a request, by name. Only the first needs no `exchanges`.
 
     There are none unless the system is an application: it keeps records, or has services other than its replicas.
@@ -41,7 +69,7 @@ def step_runs(plan: Plan, exchanges: Sequence[Exchange]) -> dict[str, Entry]:
     callees += dict.fromkeys(exchange.target for exchange in exchanges if exchange.target not in callees)
     losses = list(_losses(subject, exchanges))
     power = [*_kills(subject, callees, True)]
-    if power and why_impossible(_entry(plan, "power", power)):
+    if power and subject.why_impossible(_choice(plan, "power", power)):
         power = []
     faults_by_name = {
         "a request is watched": first,
@@ -49,11 +77,11 @@ def step_runs(plan: Plan, exchanges: Sequence[Exchange]) -> dict[str, Entry]:
         "each service is killed after the acknowledgment": [*_kills(subject, callees, False), *power],
         "the caller is killed at each message": [*_kills_of_callers(subject, exchanges)],
     }
-    entries = {name: _entry(plan, name, faults) for name, faults in faults_by_name.items() if faults}
-    return {name: entry for name, entry in entries.items() if not why_impossible(entry)}
+    choices = {name: _choice(plan, name, faults) for name, faults in faults_by_name.items() if faults}
+    return {name: choice for name, choice in choices.items() if not subject.why_impossible(choice)}
 
 
-def _entry(plan: Plan, name: str, faults: list[FaultItem]) -> Entry:
+def _choice(plan: Plan, name: str, faults: list[FaultItem]) -> RunChoice:
     return plan.with_steps([*_application_workloads(plan.subject), *plan.subject.workloads][0], name, faults)
 
 

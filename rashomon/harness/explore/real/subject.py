@@ -7,6 +7,7 @@ import logging
 import math
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from functools import cached_property, lru_cache
 from pathlib import Path
 from typing import Any
@@ -18,9 +19,11 @@ from rashomon.harness.campaign.requirements import check_upgrades
 from rashomon.harness.campaign.validate import fault_context
 from rashomon.harness.clusters.power import why_no_tracing
 from rashomon.harness.errors import BadInput, MissingAbility
+from rashomon.harness.explore.real.choice import FaultItem, Load, RunChoice
 from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS
 from rashomon.harness.fault_catalog import FAULTS, fault_traits, ignored_options
 from rashomon.harness.history.operations import TRANSACTION
+from rashomon.harness.sources import short_name, source_of
 from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream, RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.maintenance import problem_of_maintenance
@@ -34,9 +37,6 @@ _log = logging.getLogger(__name__)
 
 Entry = dict[str, Any]
 """A campaign as a plain mapping, with the same structure as its YAML file."""
-
-FaultItem = dict[str, Any]
-"""One item of a campaign's list of faults, such as `{"kill": {"target": "leader", "at_seconds": [2]}}`, or a `mix`."""
 
 _NOT_KEPT = (
     "systems",
@@ -52,6 +52,8 @@ _NOT_KEPT = (
     "require",
 )
 SINGLE_WRITE = "single_write"
+WITHOUT_MODEL = {"checkers": ["availability"]}
+"""The `checks` of a test of values."""
 _DEFAULT_REPLICAS = 3
 _DOWN_SECONDS = 0.2
 _NETWORKS = tuple({"delay_ms": 0, "jitter_ms": mean_ms, "overtaking": 1} for mean_ms in (0.3, 5, 50))
@@ -71,9 +73,13 @@ class Subject:
         first = cases[0]
         self.name = str(first.system.model_copy(update={"options": _stated(first.system)}))
         self.system = make_system(first.system.name)
+        self.short_name = short_name(first.system.name)
+        self.description_file = source_of(first.system.name).copied_file
         self.explore = first.explore or ExploreSpec()
         self.fixed_keys = {key: value for key, value in entry.items() if key not in _NOT_KEPT}
         """The campaign keys that are copied into every generated run."""
+        self.stated_clients: Mapping[str, Any] = entry.get("clients", {})
+        self.max_seconds: float = entry.get("duration_seconds", math.inf)
         self.require = entry.get("require")
         """The campaign's limits. They apply only to the runs of `as_written`."""
         self.system_options = _stated(first.system)
@@ -117,15 +123,66 @@ class Subject:
         except BadInput:
             return self.cases[0].replicas
 
+    def new_choice(self, workload: str, options: Mapping[str, Any], seed: int) -> RunChoice:
+        """Return a run without faults that leaves as much as possible to the campaign."""
+        return RunChoice(
+            system=self.short_name,
+            system_options={**self.search_options, **self.system_options},
+            workload=workload,
+            workload_options=dict(options),
+            replicas=self.replicas[0],
+            seed=seed,
+            skips_idle_time=bool(self.entry.get("skip_idle_time")),
+            has_maintenance=bool(self.entry.get("maintenance")),
+        )
+
+    def campaign(self, choice: RunChoice) -> Entry:
+        """Return the campaign whose only case is this run."""
+        campaign = {
+            "systems": named(self.cases[0].system.name, choice.system_options),
+            "workloads": named(choice.workload, choice.workload_options),
+            "replicas": choice.replicas,
+            **self.fixed_keys,
+        }
+        chosen = {
+            "duration_seconds": choice.seconds,
+            "clients": {**self.stated_clients, **_without_unset(vars(choice.load))},
+            "simulation": choice.network,
+            "recovery_seconds": choice.recovery_seconds,
+            "checks": choice.is_value_test and WITHOUT_MODEL,
+            "require": choice.has_limits and self.require,
+        }
+        campaign |= _without_unset(chosen)
+        campaign["seeds"] = choice.seed
+        campaign["faults"] = {choice.faults_name: choice.faults} if choice.faults else "none"
+        for key, is_on in (("skip_idle_time", choice.skips_idle_time), ("maintenance", choice.has_maintenance)):
+            if is_on:
+                campaign.setdefault(key, True)
+            elif campaign.get(key):
+                del campaign[key]
+        return campaign
+
+    def case(self, choice: RunChoice) -> RunSpec:
+        """Return the specification of a run. Raises `BadInput` if the run is invalid."""
+        (case,) = load_entry(self.campaign(choice))
+        return case
+
+    def why_impossible(self, choice: RunChoice) -> str | None:
+        return why_impossible(self.campaign(choice))
+
+    @property
+    def may_skip_idle_time(self) -> bool:
+        return bool(self.entry.get("skip_idle_time", True))
+
     @cached_property
-    def maintenance_keys(self) -> Entry:
-        """The keys that switch on the system's maintenance in a run. Empty if it has none, or if the campaign decides."""
+    def allows_maintenance(self) -> bool:
+        """Whether a run may have maintenance. Raises `BadInput` if the system's maintenance cannot work."""
         if "maintenance" in self.entry or self.cases[0].cluster_kind.is_simulated or not self.system.maintenance:
-            return {}
+            return bool(self.entry.get("maintenance"))
         case = self.case_for_client_check.model_copy(update={"maintenance": True})
         if problem := problem_of_maintenance(case, self.system):
             raise BadInput(problem)
-        return {"maintenance": True}
+        return True
 
     @property
     def search_options(self) -> Mapping[str, Any]:
@@ -151,16 +208,9 @@ class Subject:
         writes_once = {SINGLE_WRITE: 1} if has_option and case.workload.options.get("write") else {}
         return options_for_search(case) or writes_once
 
-    def with_flow(self, options: Mapping[str, Any], seed: int, faults: Sequence[FaultItem] = ()) -> Entry:
+    def with_flow(self, options: Mapping[str, Any], seed: int, faults: Sequence[FaultItem] = ()) -> RunChoice:
         """Return a run of the workload `flows` with these options."""
-        return {
-            "systems": named(self.cases[0].system.name, {**self.search_options, **self.system_options}),
-            "workloads": named(FlowsWorkload.name, options),
-            "replicas": self.replicas[0],
-            **self.fixed_keys,
-            "seeds": seed,
-            "faults": {"at each step": list(faults)} if faults else "none",
-        }
+        return self.new_choice(FlowsWorkload.name, options, seed).with_faults("at each step", faults)
 
     def is_recording(self, flow_options: Mapping[str, Any]) -> bool:
         return self.system.http is not None and flow_options["flow"] not in self.system.http.flows
@@ -175,22 +225,20 @@ class Subject:
             if not variants and self.allowed(fault, {}):
                 variants = [{}]
             items += [{fault: {"for_seconds": _DOWN_SECONDS, **options}} for options in variants]
-        return [item for item in items if not why_impossible(self.with_flow(flow_options, 1, [item]))]
+        return [item for item in items if not self.why_impossible(self.with_flow(flow_options, 1, [item]))]
 
-    def as_written(self, case: RunSpec, seed: int) -> Entry:
+    def as_written(self, case: RunSpec, seed: int) -> RunChoice:
         """Return a case as `rashomon run` would run it, with the campaign's limits and with nothing randomized."""
         faults = [_as_item(stream) for stream in case.nemesis.streams]
-        return {
-            "systems": named(case.system.name, _stated(case.system)),
-            "workloads": named(case.workload.name, stated_options(case.workload)),
-            "replicas": self.entry.get("replicas") or case.replicas,
-            **self.fixed_keys,
-            "duration_seconds": case.duration_seconds,
-            "clients": {"concurrency": case.clients.concurrency, **self.fixed_keys.get("clients", {})},
-            "seeds": seed,
-            "require": self.require,
-            "faults": {f"{case.nemesis.name} with limits": faults} if faults else "none",
-        }
+        choice = replace(
+            self.new_choice(case.workload.name, stated_options(case.workload), seed),
+            system_options=_stated(case.system),
+            replicas=self.entry.get("replicas") or case.replicas,
+            seconds=case.duration_seconds,
+            load=Load(case.clients.concurrency).updated(self.stated_clients),
+            has_limits=True,
+        )
+        return choice.with_faults(f"{case.nemesis.name} with limits", faults)
 
     @cached_property
     def has_request_ids(self) -> bool:
@@ -325,15 +373,13 @@ def why_impossible(entry: Entry) -> str | None:
     return why_no_tracing() if case.needs_sync_tracing and not case.cluster_kind.is_simulated else None
 
 
-def split_named(item: Any) -> tuple[str, dict[str, Any]]:
-    """Return the name and the options of a campaign's `name` or `{name: options}`."""
-    ((name, options),) = {item: {}}.items() if isinstance(item, str) else item.items()
-    return name, dict(options)
-
-
 def named(name: str, options: Mapping[str, Any]) -> Any:
     """Return a system or workload with its options, in the form that a campaign uses."""
     return {name: dict(options)} if options else name
+
+
+def _without_unset(values: Mapping[str, Any]) -> dict[str, Any]:
+    return {key: value for key, value in values.items() if value}
 
 
 def _stated(chosen: Any) -> dict[str, Any]:

@@ -8,9 +8,9 @@ from typing import Any, Literal, NamedTuple, Protocol
 
 from rashomon.harness.checkers.guarantees import MISSING_DELETE, MISSING_WRITE
 from rashomon.harness.checkers.result import Verdict
+from rashomon.harness.explore.real.choice import RunChoice
 from rashomon.harness.explore.real.point_suspects import Suspects
 from rashomon.harness.explore.real.state import Purpose, RunCoverage
-from rashomon.harness.explore.real.subject import Entry
 from rashomon.harness.explore.real.trigger_events import TriggerKey
 from rashomon.harness.explore.real.values import Acceptance
 from rashomon.harness.history.flow_trials import PairProgress, Schedule, UnfinishedRecording
@@ -21,6 +21,8 @@ from rashomon.harness.report.explanation.request_steps import StepFinding
 from rashomon.harness.run_result import RunGuarantees
 from rashomon.harness.workloads.value_kinds import ValueKind
 
+ISOLATING: tuple[Purpose, ...] = ("control", "isolation", "point isolation")
+
 
 @dataclass(frozen=True)
 class Trial:
@@ -28,7 +30,7 @@ class Trial:
 
     purpose: Purpose
     subject: int
-    entry: Entry
+    choice: RunChoice
     words: str = ""
     """The name of the fault pattern, the workload of a first try or of a test of values, the change that a reduction
     makes, or the anomalies that a regression run showed before.
@@ -51,12 +53,12 @@ class Trial:
 
     @property
     def may_share_machine(self) -> bool:
-        return self.purpose in ("shape", "moment") and self.confirms is None and "require" not in self.entry
+        return self.purpose in ("shape", "moment") and self.confirms is None and not self.choice.has_limits
 
     @property
     def examines_finding(self) -> bool:
         """Whether the run is a version of the known finding with the index `number`."""
-        return self.purpose in ("control", "isolation", "point isolation", "repetition", "reduction")
+        return self.purpose in (*ISOLATING, "repetition", "reduction")
 
     @property
     def series(self) -> Hashable:

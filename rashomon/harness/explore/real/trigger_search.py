@@ -4,16 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from rashomon.harness.explore.real.entries import is_value_test
 from rashomon.harness.explore.real.pattern_search import has_only_stale_reads
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import REACTIONS
 from rashomon.harness.explore.real.point_search import PointSearch
-from rashomon.harness.explore.real.state import (
-    Purpose,
-    SavedTrigger,
-    SearchState,
-)
+from rashomon.harness.explore.real.state import Purpose, SavedTrigger, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.real.trigger_events import has_room_for, is_from_harness
 
@@ -55,10 +50,10 @@ class TriggerSearch:
             reactions = REACTIONS[_event_kind(event)] if may_occur and event.count >= _MIN_SIGHTINGS else ()
             for index in range(event.next_reaction, len(reactions)):
                 plan = self._plans[event.subject]
-                if entry := plan.with_triggered_fault(
+                if choice := plan.with_triggered_fault(
                     event.trigger, reactions[index], event.seen_in, event.keeps_faults
                 ):
-                    yield Trial("moment", event.subject, entry, number=number, reaction=index)
+                    yield Trial("moment", event.subject, choice, number=number, reaction=index)
 
     def record(self, trial: Trial, outcome: RunOutcome) -> None:
         event = self._state.moments[trial.number]
@@ -68,7 +63,7 @@ class TriggerSearch:
 
     def learn(self, trial: Trial, outcome: RunOutcome) -> None:
         """Add the events that the run of a fault pattern has seen."""
-        if self._plans[trial.subject].subject.explore.triggers == {} or is_value_test(trial.entry):
+        if self._plans[trial.subject].subject.explore.triggers == {} or trial.choice.is_value_test:
             return
         known = {tuple(event.trigger.items()): event for event in self._state.moments if event.subject == trial.subject}
         keeps = outcome.verdict != "violation" or has_only_stale_reads(trial, outcome)
@@ -76,10 +71,10 @@ class TriggerSearch:
             if key in known:
                 known[key].count += count
                 if keeps and not known[key].keeps_faults:
-                    known[key].seen_in, known[key].keeps_faults = trial.entry, True
+                    known[key].seen_in, known[key].keeps_faults = trial.choice, True
             elif has_room_for(key, known):
                 known[key] = SavedTrigger(
-                    subject=trial.subject, trigger=dict(key), count=count, seen_in=trial.entry, keeps_faults=keeps
+                    subject=trial.subject, trigger=dict(key), count=count, seen_in=trial.choice, keeps_faults=keeps
                 )
                 self._state.moments.append(known[key])
 

@@ -14,11 +14,13 @@ from __future__ import annotations
 
 import random
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any, Literal
 
 from rashomon.harness.campaign.stale_reads import looks_for_stale_reads
+from rashomon.harness.explore.real.choice import RunChoice
 from rashomon.harness.explore.real.playbook import FaultPattern
-from rashomon.harness.explore.real.subject import Entry, Subject, load_entry, why_impossible
+from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.spec.clients import ClientsSpec
 
@@ -46,20 +48,22 @@ def clients_of(subject: Subject, variant: Variant) -> Mapping[str, Any]:
     return {**clients, **client.fitted_load({**ClientsSpec().model_dump(), **clients}, subject.cases[0].replicas)}
 
 
-def add_readers(subject: Subject, entry: Entry, stated_workload: Any) -> None:
-    """Give each replica a dedicated reader and a writer, if the run can show stale reads.
+def with_readers(subject: Subject, choice: RunChoice, stated_options: dict[str, Any]) -> RunChoice:
+    """Return the run with a dedicated reader and a writer for each replica, if it can show stale reads.
 
     If the campaign's `clients` leave no room for them, the workload keeps its own readers, which `mixed_keys` turns off.
     """
-    simplest = {**entry, "faults": "none", "seeds": 1, "duration_seconds": 1}  # most runs share it, so it is cached
-    if why_impossible(simplest):
-        return
-    (case,) = load_entry(simplest)
-    if case.replicas > 1 and looks_for_stale_reads(case):
-        readers = {"concurrency": max(case.clients.concurrency, 2 * case.replicas), "dedicated_readers": True}
-        entry["clients"] |= {**readers, **subject.fixed_keys.get("clients", {})}
-        if not case.clients.model_copy(update=entry["clients"]).readers(case.replicas):
-            entry["workloads"] = stated_workload
+    simplest = replace(choice, faults=[], seed=1, seconds=1)  # most runs share it, so it is cached
+    if subject.why_impossible(simplest):
+        return choice
+    case = subject.case(simplest)
+    if case.replicas == 1 or not looks_for_stale_reads(case):
+        return choice
+    readers = {"concurrency": max(case.clients.concurrency, 2 * case.replicas), "dedicated_readers": True}
+    clients = {**readers, **subject.stated_clients}
+    if not case.clients.model_copy(update=clients).readers(case.replicas):
+        choice = replace(choice, workload_options=stated_options)
+    return replace(choice, load=choice.load.updated(clients))
 
 
 def fault_seconds(pattern: FaultPattern, variant: Variant, rng: random.Random) -> int:

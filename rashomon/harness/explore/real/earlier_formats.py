@@ -1,0 +1,129 @@
+"""Reads saved searches, and translates format 1. No other module knows that format.
+
+Format 1 stored each run as a whole campaign, and had separate records for isolating steps, isolating points, and reducing.
+The result is as untrusted as the file: its runs have to pass `fit_choice` before they are loaded.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+from pydantic_core import from_json, to_json
+
+from rashomon.harness.checkers.guarantees import READS_CURRENT
+from rashomon.harness.explore.real.choice import split_named
+from rashomon.harness.explore.real.findings import planned_damage
+from rashomon.harness.explore.real.plan import Plan
+from rashomon.harness.explore.real.state import RealFinding, SearchState, StepEvidence, Version
+from rashomon.harness.explore.real.steps import step_runs
+from rashomon.harness.explore.real.subject import WITHOUT_MODEL, Entry, Subject
+from rashomon.harness.runs.directories import referenced_files
+from rashomon.harness.sources import files_of_system, short_name
+
+_RENAMED_STAGES = {"steps": "isolation", "needs no fault": "shown by control"}
+
+
+def read_state(content: bytes, subjects: Sequence[Subject] = (), fingerprint: str = "") -> SearchState:
+    """Return the state in `explore-real.json`. Raises `ValueError` if it is damaged, or has a later format.
+
+    Only a search that may be resumed needs the current `subjects` and their `fingerprint`.
+    """
+    saved = from_json(content)
+    if not isinstance(saved, dict) or saved.get("format", 1) != 1:
+        return SearchState.model_validate_json(content)
+    try:
+        state = _translate(saved)
+        for finding, old in zip(state.findings, saved.get("findings", []), strict=True):
+            if subjects and finding.isolation is None and finding.best.choice.has_steps:
+                _forget_guess(state, finding, old.get("step_run", ""), subjects)
+    except (AttributeError, LookupError, TypeError) as error:
+        raise ValueError("the saved search has an unexpected structure") from error
+    if subjects and state.fingerprint == _fingerprint_by_path(subjects):
+        state.fingerprint = fingerprint
+    return state
+
+
+def _translate(saved: dict[str, Any]) -> SearchState:
+    for event in saved.get("moments", []):
+        event["seen_in"] = _choice_of(event["seen_in"])
+    for finding in (*saved.get("findings", []), *(earlier["finding"] for earlier in saved.get("earlier_findings", []))):
+        for version in filter(None, (finding["best"], finding.get("smaller"))):
+            version["choice"] = _choice_of(version["entry"])
+        finding["reduction"] = _reduction_of(finding)
+    return SearchState.model_validate_json(to_json({**saved, "format": 2}))
+
+
+def _choice_of(entry: Entry) -> dict[str, Any]:
+    system, system_options = split_named(entry["systems"])
+    workload, workload_options = split_named(entry["workloads"])
+    ((faults_name, faults),) = [("", [])] if entry["faults"] == "none" else entry["faults"].items()
+    return {
+        "system": short_name(system),
+        "system_options": system_options,
+        "workload": workload,
+        "workload_options": workload_options,
+        "replicas": entry["replicas"],
+        "load": entry.get("clients", {}),
+        "seconds": entry.get("duration_seconds", 0),
+        "seed": entry["seeds"],
+        "faults": faults,
+        "faults_name": faults_name,
+        "network": entry.get("simulation"),
+        "skips_idle_time": entry.get("skip_idle_time", False),
+        "has_maintenance": bool(entry.get("maintenance")),
+        "has_limits": "require" in entry,
+        "is_value_test": entry.get("checks") == WITHOUT_MODEL and not faults,
+    }
+
+
+def _reduction_of(finding: dict[str, Any]) -> dict[str, Any]:
+    reduction = {"smaller": finding.get("smaller"), "rejected": finding.get("refused", [])}
+    if steps := finding.get("isolation"):
+        reduction |= {"stage": _RENAMED_STAGES.get(steps["stage"], steps["stage"]), "tried": steps["tried"]}
+    elif points := finding.get("points"):
+        reduction |= {"stage": "isolation" if points["has_survived_timer"] else "control", "tried": points["misses"]}
+    return reduction
+
+
+def _forget_guess(state: SearchState, finding: RealFinding, step_run: str, subjects: Sequence[Subject]) -> None:
+    """Withdraw a step that was named without being confirmed. `step_run` is the run that really showed the finding."""
+    subject = dict(enumerate(subjects)).get(finding.subject)
+    if subject and subject.short_name == finding.best.choice.system:
+        exchanges = state.exchanges.get(finding.subject, ())
+        if choice := step_runs(Plan(subject, state.seed, exchanges), exchanges).get(step_run):
+            finding.best = Version(choice=choice)
+    for run in state.runs:
+        if (run.purpose, run.verdict) == ("step", "violation"):
+            run.reason = _without_cause(run.reason)
+    finding.sentence = _without_cause(finding.sentence)
+    finding.isolation = StepEvidence()
+
+
+def _without_cause(sentence: str) -> str:
+    headline, _, facts = sentence.partition("\n")
+    return f"{headline.partition(': ')[0].rstrip('.')}.\n{facts}".strip()
+
+
+def _fingerprint_by_path(subjects: Sequence[Subject]) -> str:
+    """Return the fingerprint that the first versions stored. It depends on paths and modification times."""
+    cases = [[subject.entry, [case.case for case in subject.cases]] for subject in subjects]
+    digest = hashlib.sha256(json.dumps(cases, default=str).encode())
+    for description in filter(None, (subject.description_file for subject in subjects)):
+        for file in files_of_system(description):
+            digest.update(file.read_bytes())
+        for file in filter(Path.is_file, referenced_files(description)):
+            digest.update(f"{file.stat().st_size} {file.stat().st_mtime_ns}".encode())
+    return digest.hexdigest()
+
+
+def add_missing_damage(state: SearchState) -> None:
+    """Derive the damage of the findings that were saved without it. Their runs must have passed `fit_choice`."""
+    for finding in (*state.findings, *(earlier.finding for earlier in state.earlier_findings)):
+        if not (finding.sightings or finding.is_final):
+            finding.sightings = planned_damage(finding.best.choice, finding.anomalies)
+            if finding.guarantee == READS_CURRENT:  # it ended its pattern, which may still reveal a loss
+                state.shapes_with_findings.clear()
