@@ -166,10 +166,10 @@ class TestArm64:
         with (description := tmp_path / SHOP.name).open("a") as file:
             file.write("survives: [clock, disk-full, corrupt]\n")
         plan = Plan(subjects_of(description)[0], seed=1)
-        assert set(plan.reason_by_skipped_shape.values()) == snapshot(
+        assert set(plan.reason_by_skipped_pattern.values()) == snapshot(
             {"this is Linux on aarch64: use Linux on x86-64 with a 64-bit Python"}
         )
-        assert list(plan.reason_by_skipped_shape) == snapshot(
+        assert list(plan.reason_by_skipped_pattern) == snapshot(
             [
                 "all lose power",
                 "the leader loses power",
@@ -179,4 +179,4 @@ class TestArm64:
                 "a file has flipped bits",
             ]
         )
-        assert set(plan.shapes).isdisjoint(plan.reason_by_skipped_shape)
+        assert set(plan.pattern_names).isdisjoint(plan.reason_by_skipped_pattern)

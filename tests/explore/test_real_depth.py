@@ -109,19 +109,21 @@ def test_the_long_outage_and_the_values_come_early_whichever_faults_are_allowed(
 
 def test_a_stated_fault_keeps_its_own_options(tmp_path):
     search = search_of(describe(tmp_path), faults=["partition", {"latency": {"latency_ms": 200}}])
-    assert "rising latency between replicas" not in search.plans[0].shapes
+    assert "rising latency between replicas" not in search.plans[0].pattern_names
     search = search_of(describe(tmp_path, leader="survives: [lose-response]"))
-    assert "lose-response" in search.plans[0].shapes
+    assert "lose-response" in search.plans[0].pattern_names
 
 
 def test_a_pattern_without_a_verdict_is_tried_once_more_with_the_first_workload(tmp_path):
     search = search_of(describe(tmp_path, "read write add remove role"), workloads=["register", "set"])
     planned = search.patterns.first_pass()
-    shapes = [trial.words for trial in planned]
-    shape = next(trial.words for trial in planned if trial.choice.workload == "set" and shapes.count(trial.words) == 1)
+    patterns = [trial.words for trial in planned]
+    pattern = next(
+        trial.words for trial in planned if trial.choice.workload == "set" and patterns.count(trial.words) == 1
+    )
     unknown = replace(VALID, verdict="unknown")
-    done = play(search, lambda case: unknown if case.nemesis.name.startswith(shape) else VALID, len(planned))
-    (_, first), (trial, second) = [(trial, case) for trial, case in done if trial.words == shape]
+    done = play(search, lambda case: unknown if case.nemesis.name.startswith(pattern) else VALID, len(planned))
+    (_, first), (trial, second) = [(trial, case) for trial, case in done if trial.words == pattern]
     assert (first.workload.name, second.workload.name, second.workload.options["cas"]) == ("set", "register", 0)
     assert fit_choice(trial.choice, search.plans[0].subject) == trial.choice
 

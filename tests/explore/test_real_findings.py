@@ -50,9 +50,11 @@ def search(directory):
     return search_of(directory)
 
 
-def trial_of(search, shape):
+def trial_of(search, pattern):
     return next(
-        trial for trial in search_of(search.plans[0].subject.system.path).patterns.first_pass() if trial.words == shape
+        trial
+        for trial in search_of(search.plans[0].subject.system.path).patterns.first_pass()
+        if trial.words == pattern
     )
 
 

@@ -12,7 +12,7 @@ from rich.console import Console
 from rashomon.harness.cli.output.real_progress import print_estimate
 from rashomon.harness.explore.exploration import ExplorationBudget
 from rashomon.harness.explore.real.estimate import estimate_first_pass
-from rashomon.harness.explore.real.playbook import SHAPES
+from rashomon.harness.explore.real.playbook import PATTERNS
 from rashomon.harness.explore.real.resume import STATE, find_resumption
 from rashomon.harness.explore.real.saved_choices import fit_choice
 from rashomon.harness.explore.real.subject import subjects_of
@@ -22,7 +22,7 @@ from tests.explore.test_real_search import (  # noqa: F401
     DUMP,
     LOST,
     OPENING,
-    POSSIBLE_SHAPES,
+    POSSIBLE_PATTERNS,
     VALID,
     after_first_pass,
     describe,
@@ -33,20 +33,20 @@ from tests.explore.test_real_search import (  # noqa: F401
 
 pytestmark = pytest.mark.slow
 
-PATTERNS = len(POSSIBLE_SHAPES)
+PATTERNS = len(POSSIBLE_PATTERNS)
 SURVIVES = """leader_role: leader
 survives: [restart: {signal: INT}, upgrade: {to: {size: 2}}, script: {inject: touch x, verify: test -e x}]
 """
 
 
-def test_every_shape_is_tried_before_a_finding_is_repeated(tmp_path):
-    search, outcomes = search_of(describe(tmp_path)), iter([replace(LOST, moments={DUMP: 5})])
+def test_every_pattern_is_tried_before_a_finding_is_repeated(tmp_path):
+    search, outcomes = search_of(describe(tmp_path)), iter([replace(LOST, trigger_events={DUMP: 5})])
     trials = [trial for trial, _ in play(search, lambda case: next(outcomes, VALID), PATTERNS + 4)]
     purposes = [trial.purpose for trial in trials]
     before = trials[: purposes.index("repetition")]
-    assert sorted(trial.words for trial in before if trial.purpose == "shape") == sorted(search.plans[0].shapes)
+    assert sorted(trial.words for trial in before if trial.purpose == "shape") == sorted(search.plans[0].pattern_names)
     assert [number for number, purpose in enumerate(purposes) if purpose == "moment"] == [OPENING - 1]
-    assert not search.patterns.untried_shapes()
+    assert not search.patterns.untried_patterns()
 
 
 def test_the_only_fault_of_a_rare_finding_is_removed_once(tmp_path):
@@ -75,22 +75,22 @@ def test_an_estimate_above_the_budget_is_not_said_to_fit(tmp_path):
 
 
 def test_further_faults_need_a_declaration_and_the_campaign_overrides_it(tmp_path):
-    def further_shapes(search):
-        return [shape for shape in search.plans[0].shapes if shape not in SHAPES]
+    def further_patterns(search):
+        return [pattern for pattern in search.plans[0].pattern_names if pattern not in PATTERNS]
 
-    assert further_shapes(search_of(describe(tmp_path))) == []
+    assert further_patterns(search_of(describe(tmp_path))) == []
     path = describe(tmp_path, leader=SURVIVES)
     expected = ["the leader is restarted cleanly", "a rolling restart", "an upgrade", "script"]
-    assert further_shapes(search_of(path)) == expected
+    assert further_patterns(search_of(path)) == expected
     own = {"own": [{"restart": {"rolling": True}}]}
-    assert further_shapes(search_of(path, faults=own)) == ["a rolling restart", "own"]
+    assert further_patterns(search_of(path, faults=own)) == ["a rolling restart", "own"]
 
 
 def test_an_upgrade_to_a_missing_version_is_skipped(tmp_path):
     path = describe(tmp_path, leader=SURVIVES)
     path.write_text(path.read_text().replace("sh $HERE/serve.sh", "$HERE/serve-$size"))
     (tmp_path / "serve-1").touch(mode=0o755)
-    assert "not installed" in search_of(path).plans[0].reason_by_skipped_shape["an upgrade"]
+    assert "not installed" in search_of(path).plans[0].reason_by_skipped_pattern["an upgrade"]
 
 
 @pytest.mark.parametrize(
@@ -101,9 +101,9 @@ def test_an_upgrade_to_a_missing_version_is_skipped(tmp_path):
         ("an upgrade", 'size": 2', 'size": 3'),
     ],
 )
-def test_a_saved_search_cannot_choose_a_script_or_a_version(tmp_path, shape, own, foreign):
+def test_a_saved_search_cannot_choose_a_script_or_a_version(tmp_path, pattern, own, foreign):
     search = search_of(describe(tmp_path, leader=SURVIVES))
-    (choice,) = [trial.choice for trial in search.patterns.first_pass() if trial.words == shape]
+    (choice,) = [trial.choice for trial in search.patterns.first_pass() if trial.words == pattern]
     subject = search.plans[0].subject
     assert fit_choice(choice, subject) == choice
     assert (
@@ -138,10 +138,10 @@ def test_stated_keys_and_times_keep_their_meaning(tmp_path):
 @pytest.mark.parametrize("misses", [0, 1, 2])
 def test_a_pattern_that_could_not_show_a_stale_read_is_repeated_once(tmp_path, misses):
     search = search_of(describe(tmp_path))
-    shape = "the leader is paused"
+    pattern = "the leader is paused"
     outcomes = iter([replace(VALID, missed_chance="missed")] * misses)
-    done = play(search, lambda case: next(outcomes, VALID) if case.nemesis.name == shape else VALID, 8)
-    assert len({case.seed for trial, case in done if trial.words == shape}) == (2 if misses else 1)
+    done = play(search, lambda case: next(outcomes, VALID) if case.nemesis.name == pattern else VALID, 8)
+    assert len({case.seed for trial, case in done if trial.words == pattern}) == (2 if misses else 1)
 
 
 def test_each_kind_of_fault_has_a_short_run_before_the_long_outage(tmp_path):

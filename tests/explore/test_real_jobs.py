@@ -80,7 +80,7 @@ def test_runs_that_end_in_any_order_are_not_handed_out_twice(tmp_path):
             search.record(trial, VALID)
         started += running
     assert len({repr(trial.choice) for trial in started}) == 3 * rounds
-    assert not search.patterns.untried_shapes()
+    assert not search.patterns.untried_patterns()
 
 
 def test_runs_with_limits_have_the_machine_for_themselves(tmp_path):

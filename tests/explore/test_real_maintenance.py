@@ -17,7 +17,7 @@ KEYS = "leader_role: leader\nmaintenance: {compact: {run: compact}}\nsearch_opti
 def test_maintenance_begins_after_the_opening_and_is_saved_and_reduced(tmp_path):
     (plan,) = search_of(describe(tmp_path, leader=KEYS)).plans
     runs = [run for run in plan.first_pass(["register"]) if run.choice.has_maintenance]
-    assert "a follower needs a snapshot" in [run.shape for run in runs]
+    assert "a follower needs a snapshot" in [run.pattern for run in runs]
     assert not any(run.is_opening for run in runs)
     assert {plan.generate("register", number).choice.has_maintenance for number in range(12)} == {True, False}
     choice = runs[0].choice

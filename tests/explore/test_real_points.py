@@ -45,7 +45,7 @@ def store(search, is_damaged=lambda case, points: False, points=POINTS):
         injections = [RecordedInjection(number, "kill", number, held=held) for number, held in enumerate(crashes)]
         return replace(
             LOST if is_damaged(case, {held.point for held in crashes}) else VALID,
-            moments={DUMP: 5},
+            trigger_events={DUMP: 5},
             points=PointCoverage.of([], crashes),
             suspects={0: suspects_of([Finding("linearizable", "lost write", "gone")], injections)},
         )

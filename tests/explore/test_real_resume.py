@@ -250,7 +250,7 @@ def test_a_state_from_someone_else_runs_only_the_own_campaign(explore, change):
 )
 def test_rebuilding_does_not_change_the_runs_of_a_search(tmp_path, campaign):
     search = search_of(describe(tmp_path), **campaign)
-    for choice in (search.patterns.shape(number).choice for number in range(12)):
+    for choice in (search.patterns.randomized(number).choice for number in range(12)):
         for version in (choice, *(smaller for _, smaller in smaller_versions(choice))):
             saved = Version.model_validate_json(Version(choice=version).model_dump_json()).choice
             rebuilt = fit_choice(saved, search.plans[0].subject)

@@ -18,7 +18,7 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real import point_search
 from rashomon.harness.explore.real import subject as subject_module
 from rashomon.harness.explore.real.candidates import smaller_versions
-from rashomon.harness.explore.real.playbook import SHAPES
+from rashomon.harness.explore.real.playbook import PATTERNS
 from rashomon.harness.explore.real.resume import campaign_path, find_resumption, new_state, save_state
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import REPETITIONS
@@ -37,7 +37,7 @@ JOURNAL = (("file", "journal"), ("is", "written"))
 # Two runs isolate the leader. Then come one for each other kind of fault, three outages of one replica, and a long outage.
 OPENING = 9
 NEEDS_OTHER_SYSTEM = {"replace", "message-loss", "reorder", "duplicate"}
-POSSIBLE_SHAPES = {name for name, pattern in SHAPES.items() if NEEDS_OTHER_SYSTEM.isdisjoint(pattern.faults)}
+POSSIBLE_PATTERNS = {name for name, pattern in PATTERNS.items() if NEEDS_OTHER_SYSTEM.isdisjoint(pattern.faults)}
 VALID = RunOutcome("valid", "fine", "folder", faults_took_effect=True)
 LOST = RunOutcome("violation", "gone", "folder", ["lost write"])
 
@@ -70,7 +70,7 @@ def search_of(path: Path, seed=1, **campaign):
 
 def after_first_pass(path: Path):
     search = search_of(path)
-    search.state.runs_by_shape = Counter(trial.shape_key for trial in search.patterns.first_pass())
+    search.state.runs_by_shape = Counter(trial.pattern_key for trial in search.patterns.first_pass())
     search.plans[0].learned.values = {
         workload: {"unicode": "refused"} for workload in search.plans[0].subject.workloads
     }
@@ -94,16 +94,16 @@ def faults_of(case):
     return [(stream, choice) for stream in case.nemesis.streams for choice in stream.choices]
 
 
-def test_every_shape_comes_at_both_paces_and_the_seed_repeats_the_plan(tmp_path):
+def test_every_pattern_comes_at_both_paces_and_the_seed_repeats_the_plan(tmp_path):
     path = describe(tmp_path)
-    done = play(after_first_pass(path), lambda case: VALID, 3 * len(POSSIBLE_SHAPES))
+    done = play(after_first_pass(path), lambda case: VALID, 3 * len(POSSIBLE_PATTERNS))
     paces = {(trial.words, case.clients.concurrency) for trial, case in done}
-    fixed = {shape for shape in POSSIBLE_SHAPES if SHAPES[shape].once_for_seconds} | {"all lose power"}
-    assert {shape for shape, _ in paces} == POSSIBLE_SHAPES
-    assert paces >= {(shape, clients) for shape in POSSIBLE_SHAPES - fixed for clients in (10, 100)}
-    assert len(paces) == 2 * len(POSSIBLE_SHAPES) - len(fixed)
-    assert [search_of(path).patterns.shape(draw) for draw in (1, 2)] == [trial for trial, _ in done[1:3]]
-    assert search_of(path, seed=2).patterns.shape(1) != done[1][0]
+    fixed = {pattern for pattern in POSSIBLE_PATTERNS if PATTERNS[pattern].once_for_seconds} | {"all lose power"}
+    assert {pattern for pattern, _ in paces} == POSSIBLE_PATTERNS
+    assert paces >= {(pattern, clients) for pattern in POSSIBLE_PATTERNS - fixed for clients in (10, 100)}
+    assert len(paces) == 2 * len(POSSIBLE_PATTERNS) - len(fixed)
+    assert [search_of(path).patterns.randomized(draw) for draw in (1, 2)] == [trial for trial, _ in done[1:3]]
+    assert search_of(path, seed=2).patterns.randomized(1) != done[1][0]
     for _, case in done:
         assert all(
             at + choice.for_seconds < case.duration_seconds
@@ -115,8 +115,10 @@ def test_every_shape_comes_at_both_paces_and_the_seed_repeats_the_plan(tmp_path)
 def test_without_a_leader_any_replica_is_hit_and_without_strace_no_power_fails(tmp_path, monkeypatch):
     monkeypatch.setattr(subject_module, "why_no_tracing", lambda: "strace is not installed")
     search = search_of(describe(tmp_path, "read write", leader=""))
-    assert search.plans[0].reason_by_skipped_shape["all lose power"] == snapshot("strace is not installed")
-    assert search.subjects[0].case(search.patterns.shape(0).choice).nemesis.name == snapshot("a replica is isolated")
+    assert search.plans[0].reason_by_skipped_pattern["all lose power"] == snapshot("strace is not installed")
+    assert search.subjects[0].case(search.patterns.randomized(0).choice).nemesis.name == snapshot(
+        "a replica is isolated"
+    )
 
 
 def test_settings_of_the_campaign_are_not_randomized(tmp_path):
@@ -131,7 +133,7 @@ def test_settings_of_the_campaign_are_not_randomized(tmp_path):
         "duration_seconds": 12,
         "explore": {"options": {"size": [3, 4]}},
     }
-    trigger_events = RunOutcome("valid", "", "", moments={DUMP: 5})
+    trigger_events = RunOutcome("valid", "", "", trigger_events={DUMP: 5})
     cases = [case for _, case in play(search_of(describe(tmp_path), **stated), lambda case: trigger_events, 24)]
     assert {
         (case.replicas, case.clients.concurrency, case.workload.options["processes_per_key"]) for case in cases
@@ -150,7 +152,7 @@ def test_settings_of_the_campaign_are_not_randomized(tmp_path):
 @pytest.mark.smoke
 def test_no_more_replicas_fail_and_none_for_longer_than_the_campaign_says(tmp_path):
     faults = [{"kill": {"target": "one", "for_seconds": 0.3}}, {"pause": {"for_seconds": 1}}]
-    trigger_events = RunOutcome("valid", "", "", moments={DUMP: 5})
+    trigger_events = RunOutcome("valid", "", "", trigger_events={DUMP: 5})
     done = play(search_of(describe(tmp_path), faults=faults), lambda case: trigger_events, 8)
     assert "moment" in {trial.purpose for trial, _ in done}
     for _, case in done:
@@ -186,7 +188,7 @@ def test_a_single_replica_waits_only_once_for_files_that_it_never_changes(tmp_pa
 
     def system(case):
         return RunOutcome(
-            "valid", "fine", "folder", moments=dict.fromkeys([JOURNAL, *of_several * (case.replicas > 1)], 5)
+            "valid", "fine", "folder", trigger_events=dict.fromkeys([JOURNAL, *of_several * (case.replicas > 1)], 5)
         )
 
     alone = [case for _, case in play(after_first_pass(describe(tmp_path)), system, 12) if case.replicas == 1]
@@ -302,7 +304,7 @@ def test_another_anomaly_does_not_count_as_the_same_finding(tmp_path):
 
 def test_rare_trigger_events_come_first_and_files_alternate_with_log_lines(tmp_path):
     line, once = (("log", "snapshot written"),), (("file", "tmp-xyz"), ("is", "replaced"))
-    seen = iter([RunOutcome("valid", "", "", moments={JOURNAL: 900, DUMP: 3, line: 3, once: 1})])
+    seen = iter([RunOutcome("valid", "", "", trigger_events={JOURNAL: 900, DUMP: 3, line: 3, once: 1})])
     search = after_first_pass(describe(tmp_path))
     done = play(search, lambda case: next(seen, VALID), 40)
     assert [trial.purpose for trial, _ in done[:4]] == ["shape", "moment"] * 2
@@ -321,15 +323,17 @@ def test_a_line_is_awaited_only_with_faults_that_have_no_finding(tmp_path):
     trigger_events = {(("log", "lost the lead"),): 3}
     search = after_first_pass(describe(tmp_path))
     shown = iter([RunOutcome("violation", "", "", ["lost write"], trigger_events), *[VALID] * REPETITIONS])
-    done = play(search, lambda case: next(shown, RunOutcome("valid", "", "", moments=trigger_events)), REPETITIONS + 3)
+    done = play(
+        search, lambda case: next(shown, RunOutcome("valid", "", "", trigger_events=trigger_events)), REPETITIONS + 3
+    )
     assert [trial.purpose for trial, _ in done[-2:]] == ["shape", "moment"]
-    shape, triggered = ([(stream.at_seconds, choice) for stream, choice in faults_of(case)] for _, case in done[-2:])
-    assert triggered[:-1] == shape
+    pattern, triggered = ([(stream.at_seconds, choice) for stream, choice in faults_of(case)] for _, case in done[-2:])
+    assert triggered[:-1] == pattern
 
 
 def test_the_next_call_goes_on_unless_a_file_has_changed(tmp_path):
     def system(case):
-        return LOST if case.seed % 3 else RunOutcome("valid", "", "", moments={DUMP: 2})
+        return LOST if case.seed % 3 else RunOutcome("valid", "", "", trigger_events={DUMP: 2})
 
     path, directory = describe(tmp_path), tmp_path / "results/mine/1-explore"
     whole = play(search_of(path), system, 16)
@@ -349,7 +353,7 @@ def test_the_next_call_goes_on_unless_a_file_has_changed(tmp_path):
 
 def test_all_smaller_versions_are_campaigns(tmp_path):
     search = search_of(describe(tmp_path))
-    choices = [search.patterns.shape(draw).choice for draw in range(12)]
+    choices = [search.patterns.randomized(draw).choice for draw in range(12)]
     changes = Counter()
     for choice in choices:
         for change, smaller in smaller_versions(choice):

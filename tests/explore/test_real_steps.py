@@ -154,7 +154,7 @@ def test_the_client_is_checked_with_as_many_replicas_as_the_search_uses(tmp_path
 @pytest.mark.slow
 def test_a_milder_anomaly_does_not_stand_in_for_a_lost_write(tmp_path):
     search = search_of(tmp_path)
-    trial = search.patterns.shape(0)
+    trial = search.patterns.randomized(0)
     search.record(trial, RunOutcome("violation", "lost", "run", ["stale read", "lost write"]))
     finding = search.state.findings[0]
     assert not count_attempt(finding.best, finding, trial, RunOutcome("violation", "stale", "run", ["stale read"]))
@@ -306,15 +306,17 @@ def test_the_watched_request_decides_the_fault_patterns_of_an_application(
     (tmp_path / "app.yaml").write_text(description % "")
     subjects = subjects_of(tmp_path / "app.yaml")
     search = Search(subjects, new_state(subjects, 1))
-    assert not {"the leader is replaced", "one replica connects two sides"} & {*search.plans[0].reason_by_skipped_shape}
+    assert not {"the leader is replaced", "one replica connects two sides"} & {
+        *search.plans[0].reason_by_skipped_pattern
+    }
 
     exchanges = [Exchange("client", "api", "", 1), Exchange("api", "store", "", 1)]
     exchanges += [Exchange("api", "api", "", 1)] * do_replicas_talk
     search.record(next(search.targeted_trials()), RunOutcome("valid", "", "", exchanges=exchanges))
     (plan,) = search.plans
-    assert plan.shapes[:3] == ["store is isolated", "store is paused", "store is killed"]
-    assert Search(subjects, search.state).plans[0].shapes == plan.shapes
-    assert "leader" not in " ".join(map(plan.describe, plan.shapes))
+    assert plan.pattern_names[:3] == ["store is isolated", "store is paused", "store is killed"]
+    assert Search(subjects, search.state).plans[0].pattern_names == plan.pattern_names
+    assert "leader" not in " ".join(map(plan.describe, plan.pattern_names))
     faults = [item for trial in search.patterns.first_pass() for item in trial.choice.faults]
     isolated = {item["partition"]["target"] for item in faults if "partition" in item}
     assert isolated == ({"store", "one"} if do_replicas_talk else {"store"})

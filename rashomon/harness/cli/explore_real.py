@@ -80,7 +80,7 @@ def explore_real(
         trials = chain(
             search.targeted_trials(),
             search.patterns.first_pass(),
-            map(search.patterns.shape, count() if search.patterns.workloads() else ()),
+            map(search.patterns.randomized, count() if search.patterns.workloads() else ()),
         )
         for number, entry in enumerate(
             search.campaign_of(trial) for trial in islice(trials, budget.runs or _PLANNED_RUNS)
@@ -252,17 +252,17 @@ def _print_plan(out: Console, search: Search, budget: ExplorationBudget, notes: 
     for number, plan in enumerate(search.plans):
         subject = plan.subject
         within = ", limited to the campaign's faults" if "faults" in subject.entry else ""
-        faults = f"{counted(len(plan.shapes), 'fault pattern')}{within}"
+        faults = f"{counted(len(plan.pattern_names), 'fault pattern')}{within}"
         kinds = Counter("recording" if subject.is_recording(options) else "flow" for options in subject.flow_options)
         parts = [counted(total, kind) for kind, total in kinds.items()]
         if subject.workloads:
             parts += [", ".join(subject.workloads), faults]
         out.print(f"  {subject.name}: {'; '.join(parts)}", markup=False)
-        for reason in dict.fromkeys(plan.reason_by_skipped_shape.values()):
-            shapes = ", ".join(
-                plan.describe(shape) for shape, why in plan.reason_by_skipped_shape.items() if why == reason
+        for reason in dict.fromkeys(plan.reason_by_skipped_pattern.values()):
+            patterns = ", ".join(
+                plan.describe(pattern) for pattern, why in plan.reason_by_skipped_pattern.items() if why == reason
             )
-            print_indented(out, f"  [dim]skipped: {escape(shapes)} ({escape(reason)})[/]", "    ")
+            print_indented(out, f"  [dim]skipped: {escape(patterns)} ({escape(reason)})[/]", "    ")
         if problem := search.points.why_unavailable(number):
             print_indented(out, f"  [dim]skipped: crash points ({escape(problem)})[/]", "    ")
 
@@ -273,7 +273,7 @@ def _describe_coverage(search: Search) -> Iterator[str]:
         yield f"The rest of the recording needs about {counted(minutes, 'minute')}."
     for number, plan in enumerate(search.plans):
         pending = [trial for trial in search.targeted_trials() if trial.subject == number]
-        untried_flows = (trial for trial in pending if trial.shape_key not in search.state.flow_runs)
+        untried_flows = (trial for trial in pending if trial.pattern_key not in search.state.flow_runs)
         if flows := [trial.words for trial in untried_flows if trial.purpose == "flow" and trial.settled is None]:
             yield f"Not tried yet on {plan.subject.name}: {join_names(flows)}."
         if steps := [trial.words for trial in pending if trial.purpose == "step"]:
@@ -303,13 +303,13 @@ def _print_summary(out: Console, search: Search, outcome: CommandOutcome, direct
             out.print(f"[yellow]The verdict for {escape(tally.name)} is unknown[/]: {escape(tally.reason)}")
     tried = sum(event.tried > 0 for event in state.moments)
     kinds = counted(len(state.moments), "kind")
-    if state.moments and any(plan.subject.system.can_be_watched and plan.shapes for plan in search.plans):
+    if state.moments and any(plan.subject.system.can_be_watched and plan.pattern_names for plan in search.plans):
         out.print(
             f"The search found {kinds} of log lines and file changes, and used {tried} of them to trigger faults."
         )
     has_regressions = not all(finding.is_final for finding in state.findings)
     if has_regressions or not Search.is_finished([plan.subject for plan in search.plans], state):
-        untried = len(search.patterns.untried_shapes())
+        untried = len(search.patterns.untried_patterns())
         rest = f", with {counted(untried, 'untried fault pattern')}," if untried else ""
         print_plain(out, f"The next invocation resumes{rest} from {directory / STATE}")
     else:

@@ -261,7 +261,7 @@ class SearchRunner:
         outcome = outcome_of(trial, case, result, list(self.printer.early.sentence_by_key))
         if list(outcome.anomalies) == [NO_PROGRESS] and self.search.with_fewer_clients(trial, outcome):
             outcome = replace(outcome, verdict="unknown", reason=f"{_TOO_MANY_CLIENTS}: {outcome.reason}", anomalies=())
-        return replace(outcome, moments=trigger_events.counts, was_announced=is_alone and announced.is_set())
+        return replace(outcome, trigger_events=trigger_events.counts, was_announced=is_alone and announced.is_set())
 
     def _observe_files(self, trial: Trial, is_alone: bool) -> None:
         """Find out which files a system loads, before its first run. If that fails, the next invocation tries again."""
@@ -323,7 +323,7 @@ class SearchRunner:
         if trial.purpose == "flow":
             self.printer.finish_flow(trial, outcome)
         self._has_printed_finding = bool(outcome.flow_findings)
-        if search.plans[trial.subject].shapes != plan.shapes:
+        if search.plans[trial.subject].pattern_names != plan.pattern_names:
             print_indented(self.out, f"  {escape(describe_new_plan(search.plans[trial.subject]))}", "    ")
         if not was_measured and measured_overhead(search.state, trial.subject) is not None:
             runs_left = self.budget.runs and self.budget.runs - self._new_runs

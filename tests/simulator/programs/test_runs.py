@@ -150,5 +150,5 @@ def test_kills_and_duplicates_are_explored_only_if_the_campaign_names_them(
     )
     subjects = subjects_of(tmp_path / "echo.yaml")
     search = Search(subjects, new_state(subjects, 1))
-    cases = [search.case_of(search.patterns.shape(number)) for number in range(20)]
+    cases = [search.case_of(search.patterns.randomized(number)) for number in range(20)]
     assert {fault for case in cases for fault in case.allowed_faults} == expected

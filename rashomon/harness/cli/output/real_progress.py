@@ -35,24 +35,24 @@ def describe_failures(count: int) -> str:
 def describe_new_plan(plan: Plan) -> str:
     """Say how the watched request has changed the fault patterns."""
     services = join_names([name_of(service) for service in plan.used_services])
-    text = f"now {counted(len(plan.shapes), 'fault pattern')}: the request used {services}"
+    text = f"now {counted(len(plan.pattern_names), 'fault pattern')}: the request used {services}"
     return f"{text}, and no link between replicas" if plan.has_independent_replicas else text
 
 
 def print_estimate(out: Console, search: Search, budget: ExplorationBudget, label: str, jobs: int = 1) -> None:
     """Print how many of the untried fault patterns fit into the budget."""
     estimate = estimate_first_pass(search, budget, jobs)
-    if not estimate.shapes:
+    if not estimate.patterns:
         return
     cost = f"about {estimate.minutes} min and {counted(estimate.runs, 'run')}"
     fit = "this fits into the budget"
-    if estimate.fitting_shapes < estimate.shapes:
-        fit = f"[yellow]the budget allows {estimate.fitting_shapes} of them[/], and the next invocation continues"
+    if estimate.fitting_patterns < estimate.patterns:
+        fit = f"[yellow]the budget allows {estimate.fitting_patterns} of them[/], and the next invocation continues"
     elif budget.minutes is not None and estimate.minutes > budget.minutes:
         fit = "each starts within the budget, but the last run may end after it"
     elif budget.runs is not None and estimate.runs > budget.runs:
         fit = "the budget allows each of them, but not all the runs with triggers"
-    print_indented(out, f"  {label}: {cost} for {counted(estimate.shapes, 'untried fault pattern')}; {fit}", "    ")
+    print_indented(out, f"  {label}: {cost} for {counted(estimate.patterns, 'untried fault pattern')}; {fit}", "    ")
 
 
 def print_acceptance(out: Console, outcome: RunOutcome) -> None:
@@ -80,7 +80,7 @@ def print_outcome(
         and sum(run.purpose == "step" for run in state.runs if run.subject == trial.subject) == 1
     ):
         print_indented(out, f"    {escape(describe_request(outcome.exchanges))}", "      ")
-    if trial.purpose == "first try" and state.first_tries.get(trial.shape_key):
+    if trial.purpose == "first try" and state.first_tries.get(trial.pattern_key):
         out.print(
             f"    {trial.words} gets no further runs. If the client is not meant for it, name the other workloads under "
             "`workloads` in a campaign.",

@@ -18,7 +18,7 @@ from rashomon.harness.campaign.load import campaign_entries
 from rashomon.harness.explore.generate.option_values import run_rng
 from rashomon.harness.explore.real.choice import split_named
 from rashomon.harness.explore.real.plan import Plan
-from rashomon.harness.explore.real.playbook import SHAPES
+from rashomon.harness.explore.real.playbook import PATTERNS
 from rashomon.harness.explore.real.subject import Entry, Subject, load_entry, named
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.text import counted
@@ -28,8 +28,8 @@ from rashomon.harness.workloads import WORKLOADS
 _FEW_CLIENTS = {"concurrency": 10, "rate_per_second": 20, "spread": 0.05}
 # Many patient clients leave requests pending at an isolated replica, while the others continue to make progress.
 _MANY_CLIENTS = {"concurrency": 30, "rate_per_second": 50, "timeout_seconds": 5}
-_FIRST_SHAPE_EVERY = 4
-_TWO_CPUS_EVERY = 7  # has no common factor with `_FIRST_SHAPE_EVERY`
+_FIRST_PATTERN_EVERY = 4
+_TWO_CPUS_EVERY = 7  # has no common factor with `_FIRST_PATTERN_EVERY`
 _TWO_FAULTS_SHARE = 0.2
 _NEWER_OPTION = "single_overwrite"
 """Its default would change the runs of the seeds that saved searches have to repeat."""
@@ -68,7 +68,7 @@ def explored_cases(entry: Entry, chosen: Sequence[RunSpec]) -> list[ExploredServ
 
 class _VirtualPlan(Plan):
     quiet_seconds = 2
-    default_patterns = {name: pattern for name, pattern in SHAPES.items() if pattern.once_for_seconds is None}
+    default_patterns = {name: pattern for name, pattern in PATTERNS.items() if pattern.once_for_seconds is None}
     """The longer patterns would cost minutes of CPU time each."""
 
     def entry_for(self, workload: str, seed: int) -> Entry:
@@ -77,10 +77,10 @@ class _VirtualPlan(Plan):
         if subject.require and seed % 2:
             return subject.campaign(subject.as_written(subject.cases[seed // 2 % len(subject.cases)], seed))
         number = (seed // 2 if subject.require else seed) - 1
-        turn, position = divmod(number, _FIRST_SHAPE_EVERY)
-        others = self.shapes[1:] or self.shapes
-        shape = others[(number - turn - 1) % len(others)] if position else self.shapes[0]
-        run = self._run_of_shape(workload, shape, "light" if rng.random() < _TWO_FAULTS_SHARE else "short", rng)
+        turn, position = divmod(number, _FIRST_PATTERN_EVERY)
+        others = self.pattern_names[1:] or self.pattern_names
+        pattern = others[(number - turn - 1) % len(others)] if position else self.pattern_names[0]
+        run = self._run_of_pattern(workload, pattern, "light" if rng.random() < _TWO_FAULTS_SHARE else "short", rng)
         entry = subject.campaign(run.choice)
         clients = _FEW_CLIENTS if position else _MANY_CLIENTS
         entry["clients"] |= {**clients, **subject.stated_clients}
@@ -117,4 +117,6 @@ def generate_server_run(case: ExploredServers, seed: int) -> RunSpec:
 
 def describe_server_search(case: ExploredServers) -> str:
     """Say how many fault patterns the exploration of a case tries."""
-    return f"{case.case}: virtual time, {counted(len(_plan(case.entry, case.case_names).shapes), 'fault pattern')}"
+    return (
+        f"{case.case}: virtual time, {counted(len(_plan(case.entry, case.case_names).pattern_names), 'fault pattern')}"
+    )

@@ -9,7 +9,7 @@ The modules:
 
     subject          a system, with the workloads and faults that its campaign allows
     choice           what a search chooses about a run
-    playbook         the fault patterns ("shapes"), and the faults that follow trigger events
+    playbook         the fault patterns, and the faults that follow trigger events
     plan             the runs that are generated from the playbook
     races            the runs that search the flows of an application
     steps            the runs that try every step of an application's request

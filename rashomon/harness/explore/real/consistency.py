@@ -11,16 +11,16 @@ from rashomon.harness.report.fault_kinds import NO_FAULT, USUAL_KINDS, in_order,
 
 
 def columns_of(plan: Plan) -> list[str]:
-    return in_order([*USUAL_KINDS, *(kind for shape in plan.shapes for kind in plan.kinds_of(shape))])
+    return in_order([*USUAL_KINDS, *(kind for pattern in plan.pattern_names for kind in plan.kinds_of(pattern))])
 
 
 def excluded_kinds(plan: Plan) -> dict[str, str]:
     """Return the columns that no run will fill, each with the reason and what to change."""
-    planned = {NO_FAULT, *(kind for shape in plan.shapes for kind in plan.kinds_of(shape))}
+    planned = {NO_FAULT, *(kind for pattern in plan.pattern_names for kind in plan.kinds_of(pattern))}
     planned.update(kind for case in plan.subject.cases for kind in planned_kinds(case))
     reasons = dict.fromkeys(USUAL_KINDS, "The search may not use such a fault. Add one to the campaign's `faults`.")
-    for shape, reason in plan.reason_by_skipped_shape.items():
-        reasons |= dict.fromkeys(plan.kinds_of(shape), f"The search has skipped such faults: {reason}.")
+    for pattern, reason in plan.reason_by_skipped_pattern.items():
+        reasons |= dict.fromkeys(plan.kinds_of(pattern), f"The search has skipped such faults: {reason}.")
     return {kind: reason for kind, reason in reasons.items() if kind not in planned}
 
 

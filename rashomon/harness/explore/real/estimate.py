@@ -19,8 +19,8 @@ _SECONDS_PER_INJECTION = 6.0
 class FirstPassEstimate(NamedTuple):
     """The expected cost of trying each fault pattern that has not been tried yet."""
 
-    shapes: int
-    fitting_shapes: int
+    patterns: int
+    fitting_patterns: int
     """The number of these patterns whose run begins within the budget."""
     runs: int
     minutes: int
@@ -54,7 +54,7 @@ def estimate_first_pass(search: Search, budget: ExplorationBudget, jobs: int = 1
         # A triggered run is as long as the run in which its event was seen.
         trials += [trial] * (2 if has_triggers and number + done == RUNS_BEFORE_TRIGGER - 1 else 1)
     # A pattern has no run if it needs a workload that the search has dropped.
-    untried = set(search.patterns.untried_shapes()) & {(trial.subject, trial.words) for trial in trials}
+    untried = set(search.patterns.untried_patterns()) & {(trial.subject, trial.words) for trial in trials}
     seconds = sum(expected_seconds(trial.choice) + _ASSUMED_OVERHEAD_SECONDS for trial in search.patterns.value_tests())
     has_point_runs = search.points.has_runs_left()
 

@@ -195,7 +195,7 @@ def _add_finding(state: SearchState, anchor: int, trial: Trial) -> int:
     is_from_pattern = trial.purpose == "shape" and sighting.run == len(state.runs) - 1
     # After milder damage, or damage that needs no fault, the pattern may still reveal another bug.
     if is_from_pattern and damage.faults and damage.guarantee != READS_CURRENT:
-        state.shapes_with_findings.append(trial.shape_key)
+        state.shapes_with_findings.append(trial.pattern_key)
     finding = RealFinding(
         subject=sighting.key.subject,
         anomalies=[damage.anomaly],

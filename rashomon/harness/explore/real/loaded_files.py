@@ -31,7 +31,7 @@ from rashomon.harness.engine.phases import ProgressDisplay
 from rashomon.harness.errors import RashomonError
 from rashomon.harness.explore.real.choice import RunChoice
 from rashomon.harness.explore.real.plan import Plan
-from rashomon.harness.explore.real.playbook import SHAPES
+from rashomon.harness.explore.real.playbook import PATTERNS
 from rashomon.harness.explore.real.programs import is_code, is_skipped
 from rashomon.harness.explore.real.state import LoadedFiles
 from rashomon.harness.explore.real.subject import Subject
@@ -72,7 +72,7 @@ def observe_files(
         choice = plan.without_faults(next(iter(subject.workloads)))
         choice = replace(choice, has_maintenance=subject.allows_maintenance, is_value_test=True)
     choice = replace(choice, seconds=OBSERVED_SECONDS, recovery_seconds=_RECOVERY_SECONDS)
-    ((fault, options),) = SHAPES[_RESTART].faults.items()
+    ((fault, options),) = PATTERNS[_RESTART].faults.items()
     restarting = choice.with_faults(_RESTART, [{fault: {**options, "at_seconds": [_RESTART_SECONDS]}}])
     may_restart = subject.allowed(fault, {}) is not None and not subject.why_impossible(restarting)
     with TemporaryDirectory(prefix="rashomon-files-") as directory, suppress(RashomonError, ClusterError):

@@ -15,12 +15,12 @@ from rashomon.harness.checkers.guarantees import READS_CURRENT
 from rashomon.harness.explore.real.catch_up import catch_up_trials
 from rashomon.harness.explore.real.findings import damage_of
 from rashomon.harness.explore.real.plan import Plan
-from rashomon.harness.explore.real.playbook import SHAPES
+from rashomon.harness.explore.real.playbook import PATTERNS
 from rashomon.harness.explore.real.state import Purpose, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 
 _MAX_VALUE_TESTS = 2
-_MAX_SKIPPED = 100  # consecutive planned runs that may be skipped because their shape already has a finding
+_MAX_SKIPPED = 100  # consecutive planned runs that may be skipped because their pattern already has a finding
 
 
 class PatternSearch:
@@ -44,22 +44,22 @@ class PatternSearch:
             if not self._state.first_tries.get(f"{number} {workload}")
         ]
 
-    def shape(self, number: int) -> Trial:
+    def randomized(self, number: int) -> Trial:
         """Return the planned run with this sequence number. The combinations of system and workload take turns."""
         workloads = self.workloads()
         subject, workload = workloads[number % len(workloads)]
         run = self._plans[subject].generate(workload, number // len(workloads))
-        return Trial("shape", subject, run.choice, run.shape, number)
+        return Trial("shape", subject, run.choice, run.pattern, number)
 
     def first_pass(self) -> list[Trial]:
         """Return the runs that remain until every fault pattern has been tried. The systems take turns."""
         passes = map(self._planned_trials, range(len(self._plans)))
         trials = [trial for trial in chain(*zip_longest(*passes)) if trial is not None]
-        total = Counter(trial.shape_key for trial in trials)
+        total = Counter(trial.pattern_key for trial in trials)
         planned = Counter[str]()
         remaining = []
         for trial in trials:
-            key = trial.shape_key
+            key = trial.pattern_key
             planned[key] += 1
             if planned[key] > self._state.runs_by_shape.get(key, 0) and key not in self._state.shapes_with_findings:
                 remaining.append(trial)
@@ -84,16 +84,16 @@ class PatternSearch:
         key = (plan, workloads, plan.learned.model_dump_json())
         if key not in self._first_passes:
             self._first_passes[key] = [
-                Trial("shape", subject, run.choice, run.shape, is_first_pass=True, is_opening=run.is_opening)
+                Trial("shape", subject, run.choice, run.pattern, is_first_pass=True, is_opening=run.is_opening)
                 for run in plan.first_pass(workloads)
             ]
         return self._first_passes[key]
 
-    def untried_shapes(self) -> list[tuple[int, str]]:
+    def untried_patterns(self) -> list[tuple[int, str]]:
         """Return the index of the system and the name of each fault pattern that has had no run yet."""
-        shapes = [(number, shape) for number, plan in enumerate(self._plans) for shape in plan.shapes]
+        patterns = [(number, pattern) for number, plan in enumerate(self._plans) for pattern in plan.pattern_names]
         tried = {*self._state.runs_by_shape, *self._state.shapes_with_findings}
-        return [(number, shape) for number, shape in shapes if f"{number} {shape}" not in tried]
+        return [(number, pattern) for number, pattern in patterns if f"{number} {pattern}" not in tried]
 
     def openings(self) -> list[Trial]:
         return [trial for trial in self.first_pass() if trial.is_opening]
@@ -117,7 +117,7 @@ class PatternSearch:
             results, tests = plan.learned.values.get(workload, {}).values(), plan.learned.value_tests.get(workload, 0)
             if "harmful" in results:
                 trial = with_verdict(Trial("values", number, plan.with_all_values(workload, tests > 1), workload))
-                if trial.shape_key not in self._state.runs_by_shape:
+                if trial.pattern_key not in self._state.runs_by_shape:
                     yield trial
             elif tests < _MAX_VALUE_TESTS and (not results or "undecided" in results):
                 choice = plan.with_all_values(workload, is_long=tests > 0)
@@ -126,8 +126,8 @@ class PatternSearch:
     def trials(self) -> Iterator[Trial]:
         """Yield the next randomized runs."""
         numbers = range(self._state.draws, self._state.draws + _MAX_SKIPPED)
-        for trial in map(self.shape, numbers if self.workloads() else ()):
-            is_known = trial.shape_key in self._state.shapes_with_findings
+        for trial in map(self.randomized, numbers if self.workloads() else ()):
+            is_known = trial.pattern_key in self._state.shapes_with_findings
             if not is_known and not self._plans[trial.subject].subject.why_impossible(trial.choice):
                 yield trial
 
@@ -144,13 +144,13 @@ class PatternSearch:
             learned.value_tests[trial.words] = learned.value_tests.get(trial.words, 0) + 1
         elif trial.purpose == "first try":
             has_passed = outcome.verdict == "valid" or has_only_stale_reads(trial, outcome)
-            self._state.first_tries[trial.shape_key] = "" if has_passed else outcome.reason
+            self._state.first_tries[trial.pattern_key] = "" if has_passed else outcome.reason
         else:
-            self._count_shape(trial, outcome)
+            self._count_pattern(trial, outcome)
 
-    def _count_shape(self, trial: Trial, outcome: RunOutcome) -> None:
+    def _count_pattern(self, trial: Trial, outcome: RunOutcome) -> None:
         state = self._state
-        key = trial.shape_key
+        key = trial.pattern_key
         if not trial.is_first_pass:
             state.draws = max(state.draws, trial.number + 1)
         state.runs_by_shape[key] = state.runs_by_shape.get(key, 0) + 1
@@ -166,7 +166,7 @@ def with_verdict(value_test: Trial) -> Trial:
 
 
 def _is_long_outage(trial: Trial) -> bool:
-    return trial.words in SHAPES and SHAPES[trial.words].is_heavy
+    return trial.words in PATTERNS and PATTERNS[trial.words].is_heavy
 
 
 def has_only_stale_reads(trial: Trial, outcome: RunOutcome) -> bool:

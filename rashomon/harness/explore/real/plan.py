@@ -1,8 +1,8 @@
 """Generates runs on real replicas.
 
-A run has either a fault pattern from `playbook.yaml`, called a shape, or a fault that waits for a trigger event. The
-first pass tries each shape once. After that, each shape is run under two loads, which find different bugs. A power loss
-is injected once, under the light load only. The shapes with `once_for_seconds` have a fixed schedule and load.
+A run has either a fault pattern from `playbook.yaml`, or a fault that waits for a trigger event. The
+first pass tries each pattern once. After that, each pattern is run under two loads, which find different bugs. A power loss
+is injected once, under the light load only. The patterns with `once_for_seconds` have a fixed schedule and load.
 `variants.py` describes the loads.
 """
 
@@ -19,11 +19,11 @@ from rashomon.faults.randomness import rng_for
 from rashomon.harness.clusters.capabilities import why_not_on_this_processor
 from rashomon.harness.explore.real.choice import FaultItem, Load, RunChoice
 from rashomon.harness.explore.real.playbook import (
-    CLUSTER_SHAPES,
+    CLUSTER_PATTERNS,
     FAULTS_BETWEEN_REPLICAS,
     FIRST_OF_THEIR_KIND,
-    OPTIONAL_SHAPES,
-    SHAPES,
+    OPTIONAL_PATTERNS,
+    PATTERNS,
     SINGLE_OUTAGES,
     FaultPattern,
     Faults,
@@ -53,7 +53,7 @@ _MAINTENANCE_SHARE = 0.5
 _QUIET_SECONDS = 4  # before, between and after faults
 # Every fourth run uses the first fault pattern, because isolating and then reconnecting the leader has exposed more
 # bugs than any other pattern.
-_FIRST_SHAPE_EVERY = 4
+_FIRST_PATTERN_EVERY = 4
 _TRIGGER_ONLY_SECONDS = 10
 # A campaign that sets one of these options has decided which clients read which keys.
 KEY_OPTIONS = frozenset({"shared_keys", "processes_per_key", "readers", "read"})
@@ -66,7 +66,7 @@ _SECONDS_TO_LEARN_VALUES = (3, 12)
 class GeneratedRun(NamedTuple):
     """A generated run, with the name of its fault pattern."""
 
-    shape: str
+    pattern: str
     choice: RunChoice
     is_opening: bool = False
     """Whether the run is so likely to find a bug that it precedes the tests of values."""
@@ -76,7 +76,7 @@ class Plan:
     """Generates the runs for one system. A run depends only on the seed, its workload and number, and what was learned."""
 
     quiet_seconds = _QUIET_SECONDS
-    default_patterns: Mapping[str, FaultPattern] = SHAPES
+    default_patterns: Mapping[str, FaultPattern] = PATTERNS
 
     def __init__(
         self, subject: Subject, seed: int, exchanges: Sequence[Exchange] = (), learned: Learned | None = None
@@ -85,8 +85,8 @@ class Plan:
         self.subject = subject
         self.learned = learned or Learned()
         self._seed = seed
-        self.shapes: list[str] = []
-        self.reason_by_skipped_shape: dict[str, str] = {}
+        self.pattern_names: list[str] = []
+        self.reason_by_skipped_pattern: dict[str, str] = {}
         """The fault patterns that the campaign allows but that cannot be run, each with the reason."""
         services = subject.system.services(subject.cases[0].replicas)
         calls = [(exchange.source, exchange.target) for exchange in exchanges if exchange.source != CLIENT]
@@ -97,33 +97,33 @@ class Plan:
         do_replicas_talk = any(set(call).isdisjoint(self.used_services) for call in calls)
         self.has_independent_replicas = may_be_application and bool(self.used_services) and not do_replicas_talk
         """Whether the replicas seem to talk only to other services, so that faults between them would have no effect."""
-        for_any_replica = {*OPTIONAL_SHAPES, *SINGLE_OUTAGES}
+        for_any_replica = {*OPTIONAL_PATTERNS, *SINGLE_OUTAGES}
         self._patterns = {
             name: pattern
-            for name, pattern in {**self.default_patterns, **OPTIONAL_SHAPES}.items()
+            for name, pattern in {**self.default_patterns, **OPTIONAL_PATTERNS}.items()
             if not self.has_independent_replicas or FAULTS_BETWEEN_REPLICAS.isdisjoint(pattern.faults)
             if subject.system.leader_role or pattern.is_heavy or name in for_any_replica or not pattern.needs_followers
         }
         self._patterns = service_patterns(self.used_services) | self._patterns
         self._add_survived_faults()
-        for shape in self._patterns:
+        for name in self._patterns:
             reason = None
             for workload in subject.workloads:  # a fault may need a particular workload
-                choice = self._with_shape(workload, shape, "light", rng_for(seed, "possible"))
+                choice = self._with_named_pattern(workload, name, "light", rng_for(seed, "possible"))
                 if choice is not None and not (reason := self.subject.why_impossible(choice)):
-                    self.shapes.append(shape)
+                    self.pattern_names.append(name)
                     break
-            if reason and (common := why_not_on_this_processor(subject.system, self._patterns[shape].faults)):
-                self.reason_by_skipped_shape[shape] = common  # the same words for all patterns, so they appear once
-            elif reason and not (may_be_application and shape in CLUSTER_SHAPES):
-                self.reason_by_skipped_shape[shape] = reason
-        self.shapes += [name for name in subject.campaign_faults if name not in self.shapes]
-        self.shapes = (self.shapes or ["none"]) if subject.workloads else []
+            if reason and (common := why_not_on_this_processor(subject.system, self._patterns[name].faults)):
+                self.reason_by_skipped_pattern[name] = common  # the same words for all patterns, so they appear once
+            elif reason and not (may_be_application and name in CLUSTER_PATTERNS):
+                self.reason_by_skipped_pattern[name] = reason
+        self.pattern_names += [name for name in subject.campaign_faults if name not in self.pattern_names]
+        self.pattern_names = (self.pattern_names or ["none"]) if subject.workloads else []
 
-    def describe(self, shape: str) -> str:
+    def describe(self, name: str) -> str:
         """Return the name of a fault pattern for the user. It mentions a leader only if the system has one."""
-        is_renamed = shape in self._patterns and not self.subject.system.leader_role
-        return shape.replace("the leader", "a replica").replace("a follower", "a replica") if is_renamed else shape
+        is_renamed = name in self._patterns and not self.subject.system.leader_role
+        return name.replace("the leader", "a replica").replace("a follower", "a replica") if is_renamed else name
 
     def possible_faults(self) -> list[str]:
         """Return the faults that work with this system on this machine, whether or not the search may use them."""
@@ -147,11 +147,11 @@ class Plan:
         ]
 
     def needs_values(self) -> bool:
-        return any(self._patterns[shape].varies_values for shape in self.shapes if shape in self._patterns)
+        return any(self._patterns[name].varies_values for name in self.pattern_names if name in self._patterns)
 
     def _add_survived_faults(self) -> None:
         """Add a pattern for each fault that the system should survive, unless a pattern has it with the same options."""
-        staged = {name for name, pattern in SHAPES.items() if pattern.once_for_seconds}  # their options are unusual
+        staged = {name for name, pattern in PATTERNS.items() if pattern.once_for_seconds}  # their options are unusual
         patterns = [pattern for name, pattern in self._patterns.items() if name not in staged]
         items = [item for pattern in patterns for item in self._allowed_items(pattern.faults)]
         for number, (fault, options) in enumerate(self.subject.system.survived_faults, 1):
@@ -171,14 +171,14 @@ class Plan:
         """
         runs: list[GeneratedRun] = []
         postponed: list[GeneratedRun] = []
-        first_long = next((shape for shape in self.shapes if shape in SHAPES and SHAPES[shape].is_heavy), None)
-        early = [*self.shapes[:1], *self._shapes_for_other_kinds()]
+        first_long = next((name for name in self.pattern_names if name in PATTERNS and PATTERNS[name].is_heavy), None)
+        early = [*self.pattern_names[:1], *self._patterns_for_other_kinds()]
         if self.subject.cases[0].replicas > 1:
-            early += [shape for shape in SINGLE_OUTAGES if shape in self.shapes]
-        for number, shape in sorted(enumerate(self.shapes), key=lambda item: [*early, item[1]].index(item[1])):
+            early += [name for name in SINGLE_OUTAGES if name in self.pattern_names]
+        for number, name in sorted(enumerate(self.pattern_names), key=lambda item: [*early, item[1]].index(item[1])):
             rng = rng_for(self._seed, self.subject.name, "first pass", number)
-            pattern = self._patterns.get(shape, FaultPattern({}))
-            is_opening = shape == first_long or (shape in early and not pattern.varies_values)
+            pattern = self._patterns.get(name, FaultPattern({}))
+            is_opening = name == first_long or (name in early and not pattern.varies_values)
             turn = 0 if is_opening else number % len(workloads)
             if pattern.best_workload in workloads:
                 turn = workloads.index(pattern.best_workload)
@@ -187,66 +187,68 @@ class Plan:
                 run = self._with_limits(workloads[turn], len(runs) // _LIMITS_EVERY, rng)
                 runs.append(run._replace(is_opening=is_opening))
             possible = self._possible_runs(
-                [*workloads[turn:], *workloads[:turn]], shape, "short" if number else "opening", rng
+                [*workloads[turn:], *workloads[:turn]], name, "short" if number else "opening", rng
             )
             for workload, run in islice(possible, 1):
                 has_maintenance = pattern.has_crashes and not is_opening
                 runs.append(self._with_maintenance(run) if has_maintenance else run._replace(is_opening=is_opening))
-                if number == 0 and self._has_time_for_failovers(shape):
+                if number == 0 and self._has_time_for_failovers(name):
                     is_quick = (self.learned.failover_seconds or 0) <= _QUICK_FAILOVER_SECONDS
-                    runs.append(self._run_of_shape(workload, shape, "repeated", rng)._replace(is_opening=is_quick))
+                    runs.append(self._run_of_pattern(workload, name, "repeated", rng)._replace(is_opening=is_quick))
             if pattern.varies_values:
                 varied = self.workloads_with_varied_values()
-                (postponed if pattern.is_heavy else runs).extend(run for name, run in possible if name in varied)
+                (postponed if pattern.is_heavy else runs).extend(
+                    run for workload, run in possible if workload in varied
+                )
         return runs + postponed
 
     def with_pattern(self, name: str, pattern: FaultPattern) -> RunChoice | None:
-        """Return a short run of the first workload with a pattern that is not in `shapes`, or None if it is impossible."""
+        """Return a short run of the first workload with a pattern that is not in `pattern_names`, or None if it is impossible."""
         rng = rng_for(self._seed, self.subject.name, name)
         choice = self._with_pattern(next(iter(self.subject.workloads)), name, pattern, "short", rng)
         return None if choice is None or self.subject.why_impossible(choice) else choice
 
-    def kinds_of(self, shape: str) -> set[str]:
+    def kinds_of(self, name: str) -> set[str]:
         """Return the kinds of the faults with which a pattern begins."""
-        items = self._allowed_items(self._patterns[shape].faults) if shape in self._patterns else []
+        items = self._allowed_items(self._patterns[name].faults) if name in self._patterns else []
         return {kind_of_fault(fault, bool(options.get("power"))) for item in items for fault, options in item.items()}
 
-    def _shapes_for_other_kinds(self) -> list[str]:
+    def _patterns_for_other_kinds(self) -> list[str]:
         """Return a short pattern for each kind of fault that neither the first pattern nor those of the services have."""
-        first = [*self.shapes[:1], *service_patterns(self.used_services)]
-        covered = {kind for shape in first if shape in self.shapes for kind in self.kinds_of(shape)}
+        first = [*self.pattern_names[:1], *service_patterns(self.used_services)]
+        covered = {kind for name in first if name in self.pattern_names for kind in self.kinds_of(name)}
         chosen = []
-        for shape in (*(shape for shape in FIRST_OF_THEIR_KIND if shape in self.shapes), *self.shapes):
-            kinds = self.kinds_of(shape)
+        for name in (*(name for name in FIRST_OF_THEIR_KIND if name in self.pattern_names), *self.pattern_names):
+            kinds = self.kinds_of(name)
             if len(kinds) == 1 and not kinds <= covered:
-                pattern = self._patterns[shape]
+                pattern = self._patterns[name]
                 if not (pattern.is_heavy or pattern.varies_values):
-                    chosen.append(shape)
+                    chosen.append(name)
                     covered |= kinds
         return chosen
 
-    def second_try(self, shape: str, first: RunChoice) -> RunChoice:
+    def second_try(self, name: str, first: RunChoice) -> RunChoice:
         """Return a run to follow one without a verdict. It has the first workload if possible, without `cas`.
 
         Any result of a plain read or write can be checked, and such a history is the cheapest to check.
         """
-        rng = rng_for(self._seed, self.subject.name, "second try", shape)
-        runs = self._possible_runs(list(self.subject.workloads)[:1], shape, "short", rng)
+        rng = rng_for(self._seed, self.subject.name, "second try", name)
+        runs = self._possible_runs(list(self.subject.workloads)[:1], name, "short", rng)
         choice = next((run.choice for _, run in runs), replace(first, seed=first.seed + 1))
         simpler = replace(choice, workload_options={"cas": 0, **choice.workload_options})
         return choice if self.subject.why_impossible(simpler) else simpler
 
     def _possible_runs(
-        self, workloads: Sequence[str], shape: str, variant: Variant, rng: random.Random
+        self, workloads: Sequence[str], name: str, variant: Variant, rng: random.Random
     ) -> Iterator[tuple[str, GeneratedRun]]:
         for workload in workloads:
-            run = self._run_of_shape(workload, shape, variant, rng)
+            run = self._run_of_pattern(workload, name, variant, rng)
             if not self.subject.why_impossible(run.choice):
                 yield workload, run
 
-    def _has_time_for_failovers(self, shape: str) -> bool:
+    def _has_time_for_failovers(self, name: str) -> bool:
         has_leader = self.subject.system.leader_role is not None
-        may_repeat = shape in SHAPES and SHAPES[shape].once_for_seconds is None
+        may_repeat = name in PATTERNS and PATTERNS[name].once_for_seconds is None
         return has_leader and may_repeat and "duration_seconds" not in self.subject.fixed_keys
 
     def generate(self, workload: str, number: int) -> GeneratedRun:
@@ -274,25 +276,25 @@ class Plan:
         random order before repeating any. Half of the runs have maintenance.
         """
         rng = rng_for(self._seed, self.subject.name, workload, number)
-        shape, is_heavy = self.shapes[0], True
-        if number % _FIRST_SHAPE_EVERY:
-            combinations = [(shape, is_heavy) for shape in self.shapes for is_heavy in (False, True)]
-            round, index = divmod(number - number // _FIRST_SHAPE_EVERY - 1, len(combinations))
+        name, is_heavy = self.pattern_names[0], True
+        if number % _FIRST_PATTERN_EVERY:
+            combinations = [(name, is_heavy) for name in self.pattern_names for is_heavy in (False, True)]
+            round, index = divmod(number - number // _FIRST_PATTERN_EVERY - 1, len(combinations))
             rng_for(self._seed, self.subject.name, workload, "round", round).shuffle(combinations)
-            shape, is_heavy = combinations[index]
-        run = self._run_of_shape(workload, shape, "heavy" if is_heavy else "light", rng)
+            name, is_heavy = combinations[index]
+        run = self._run_of_pattern(workload, name, "heavy" if is_heavy else "light", rng)
         return self._with_maintenance(run) if rng.random() < _MAINTENANCE_SHARE else run
 
     def _with_maintenance(self, run: GeneratedRun) -> GeneratedRun:
         return run._replace(choice=replace(run.choice, has_maintenance=self.subject.allows_maintenance))
 
-    def _run_of_shape(self, workload: str, shape: str, variant: Variant, rng: random.Random) -> GeneratedRun:
-        choice = self._with_shape(workload, shape, variant, rng)
-        if choice is None or shape in self.subject.campaign_faults:
-            faults = self.subject.campaign_faults.get(shape, [])
+    def _run_of_pattern(self, workload: str, name: str, variant: Variant, rng: random.Random) -> GeneratedRun:
+        choice = self._with_named_pattern(workload, name, variant, rng)
+        if choice is None or name in self.subject.campaign_faults:
+            faults = self.subject.campaign_faults.get(name, [])
             load = "light" if any(case.needs_sync_tracing for case in self.subject.cases) else variant
-            choice = self._choice(workload, load, rng, self.subject.cases[0].duration_seconds, shape, faults)
-        return GeneratedRun(shape, choice)
+            choice = self._choice(workload, load, rng, self.subject.cases[0].duration_seconds, name, faults)
+        return GeneratedRun(name, choice)
 
     def without_faults(self, workload: str) -> RunChoice:
         """Return a short run without faults, which tests whether the system's client works correctly with this workload."""
@@ -339,13 +341,13 @@ class Plan:
             choice = replace(choice, skips_idle_time=False).lasting_at_most(_TRIGGER_ONLY_SECONDS)
         return None if self.subject.why_impossible(choice) else choice
 
-    def _with_shape(self, workload: str, shape: str, variant: Variant, rng: random.Random) -> RunChoice | None:
+    def _with_named_pattern(self, workload: str, name: str, variant: Variant, rng: random.Random) -> RunChoice | None:
         """Return a run with the given fault pattern, or None if the campaign does not allow that pattern."""
-        pattern = self._patterns.get(shape)
-        return None if pattern is None else self._with_pattern(workload, shape, pattern, variant, rng)
+        pattern = self._patterns.get(name)
+        return None if pattern is None else self._with_pattern(workload, name, pattern, variant, rng)
 
     def _with_pattern(
-        self, workload: str, shape: str, pattern: FaultPattern, variant: Variant, rng: random.Random
+        self, workload: str, name: str, pattern: FaultPattern, variant: Variant, rng: random.Random
     ) -> RunChoice | None:
         if not self.subject.can_overlap(list(pattern.faults)):
             return None
@@ -358,11 +360,11 @@ class Plan:
         if pattern.is_heavy:
             variant = "heavy"
         elif loses_power or pattern.once_for_seconds is not None:
-            variant = "opening" if pattern.afterwards and shape in SHAPES else "short"
+            variant = "opening" if pattern.afterwards and name in PATTERNS else "short"
         stages = self._possible_stages(workload, pattern)
         items, duration = self._schedule(pattern, variant, stages, rng)
-        name = self.describe(shape) + (", then a restart" if pattern.is_heavy and stages else "")
-        choice = self._choice(workload, variant, rng, duration, name, items)
+        title = self.describe(name) + (", then a restart" if pattern.is_heavy and stages else "")
+        choice = self._choice(workload, variant, rng, duration, title, items)
         if variant != "heavy" and not self.subject.cases[0].cluster_kind.is_simulated:
             choice = replace(choice, skips_idle_time=self.subject.may_skip_idle_time)
         if pattern.varies_values and workload in self.workloads_with_varied_values():

@@ -1,4 +1,4 @@
-"""Reads `playbook.yaml`, which lists the fault patterns ("shapes") and the triggered faults that a search tries."""
+"""Reads `playbook.yaml`, which lists the fault patterns and the triggered faults that a search tries."""
 
 from __future__ import annotations
 
@@ -79,20 +79,20 @@ class CatchUpRun(NamedTuple):
 
 CATCH_UP_RUNS = {kind: CatchUpRun(**fields) for kind, fields in _PLAYBOOK["catch_up_runs"].items()}
 POINT_RUNS = {name: PointRun(**fields) for name, fields in _PLAYBOOK["point_runs"].items()}
-SHAPES = {
+PATTERNS = {
     name: FaultPattern(**fields) if "faults" in fields else FaultPattern(fields)
-    for name, fields in _PLAYBOOK["shapes"].items()
+    for name, fields in _PLAYBOOK["patterns"].items()
 }
-OPTIONAL_SHAPES = {name: FaultPattern(**fields) for name, fields in _PLAYBOOK["optional_shapes"].items()}
-SERVICE_SHAPES: Mapping[str, Faults] = _PLAYBOOK["service_shapes"]
+OPTIONAL_PATTERNS = {name: FaultPattern(**fields) for name, fields in _PLAYBOOK["optional_patterns"].items()}
+SERVICE_PATTERNS: Mapping[str, Faults] = _PLAYBOOK["service_patterns"]
 FIRST_OF_THEIR_KIND: Sequence[str] = _PLAYBOOK["first_of_their_kind"]
 SINGLE_OUTAGES: Sequence[str] = _PLAYBOOK["single_outages"]
-CLUSTER_SHAPES = frozenset(_PLAYBOOK["cluster_shapes"])
+CLUSTER_PATTERNS = frozenset(_PLAYBOOK["cluster_patterns"])
 FAULTS_BETWEEN_REPLICAS = frozenset(_PLAYBOOK["between_replicas"])
 FAULT_BY_STEP: Mapping[str, str] = _PLAYBOOK["steps"]
 """The fault that loses a `request`, and the fault that loses a `response`."""
 DEFAULT_FAULTS = frozenset(
-    fault for pattern in SHAPES.values() for stage in (pattern.faults, *pattern.afterwards) for fault in stage
+    fault for pattern in PATTERNS.values() for stage in (pattern.faults, *pattern.afterwards) for fault in stage
 ).union(FAULT_BY_STEP.values())
 """The faults that a search tries even if neither the campaign nor the description names them."""
 REACTIONS = {kind: [Reaction(**fields) for fields in listed] for kind, listed in _PLAYBOOK["reactions"].items()}
@@ -105,7 +105,7 @@ def service_patterns(services: Sequence[str]) -> dict[str, FaultPattern]:
         name.format(name_of(service)): FaultPattern(
             {fault: {**options, "target": service} for fault, options in faults.items()}
         )
-        for name, faults in SERVICE_SHAPES.items()
+        for name, faults in SERVICE_PATTERNS.items()
         for service in services
     }
 

@@ -3,7 +3,7 @@
 
 # A fault with `for_seconds` is injected halfway through the other faults of its pattern. In a system without a leader,
 # `target: leader` hits a random replica. A pattern with the key `faults` has the fields of `FaultPattern`.
-shapes:
+patterns:
   the leader is isolated:
     partition: {shape: isolate, target: leader}
   the leader is isolated for long:
@@ -128,7 +128,7 @@ catch_up_runs:
 
 # Many systems do not promise to survive these faults. They are tried only if the campaign lists them under `faults`, or the
 # description under `survives`.
-optional_shapes:
+optional_patterns:
   the leader's clock jumps forwards:
     faults: {clock: {target: leader, offset_seconds: 30}}
   the leader's clock jumps backwards:
@@ -161,7 +161,7 @@ optional_shapes:
     faults: {pause-client: {}}
 
 # These patterns come first for an application. `{}` and the target are each other service that its watched request used.
-service_shapes:
+service_patterns:
   "{} is isolated":
     partition: {shape: isolate}
   "{} is paused":
@@ -169,11 +169,11 @@ service_shapes:
   "{} is killed":
     kill: {}
 
-# In `shapes` and `reactions`, these faults affect only the links between replicas, which many applications do not use.
+# In `patterns` and `reactions`, these faults affect only the links between replicas, which many applications do not use.
 between_replicas: [partition, packet-loss, latency, lose-response]
 
 # An application is not told that these patterns are impossible, because they are meant for clusters.
-cluster_shapes:
+cluster_patterns:
   - one replica connects two sides
   - several bridges
   - the leader is replaced

@@ -127,7 +127,7 @@ class PointSearch:
         return self._state.point_runs.get(f"{subject} {name}", PointProgress())
 
     def record(self, trial: Trial, outcome: RunOutcome) -> None:
-        progress = self._state.point_runs.setdefault(trial.shape_key, PointProgress())
+        progress = self._state.point_runs.setdefault(trial.pattern_key, PointProgress())
         progress.runs += 1
         progress.seconds += trial.choice.seconds + min(outcome.overhead_seconds or 0, _MAX_OVERHEAD_SECONDS)
         has_new_points = not set(outcome.points.tried).issubset(progress.coverage.tried)

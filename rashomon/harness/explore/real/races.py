@@ -45,15 +45,15 @@ class RaceSearch:
         self._lacked_only_time: dict[str, Run] = {}
         if state.unfinished_recordings:
             self.skip_earlier_runs()
-            self._started &= {trial.shape_key for trial in self._all_trials() if self._is_recording(trial)}
+            self._started &= {trial.pattern_key for trial in self._all_trials() if self._is_recording(trial)}
 
     def _is_recording(self, trial: Trial) -> bool:
         return self._subjects[trial.subject].is_recording(trial.choice.workload_options)
 
     def trials(self) -> Iterator[Trial]:
         position_by_key = {key: position for position, key in enumerate(self._state.flow_runs)}
-        waiting = (trial for trial in self._all_trials() if trial.shape_key not in self._started)
-        yield from sorted(waiting, key=lambda trial: position_by_key.get(trial.shape_key, -1))
+        waiting = (trial for trial in self._all_trials() if trial.pattern_key not in self._started)
+        yield from sorted(waiting, key=lambda trial: position_by_key.get(trial.pattern_key, -1))
         yield from self._continuations.values()
 
     def skip_earlier_runs(self) -> None:
@@ -73,11 +73,11 @@ class RaceSearch:
                 if has_faults:
                     words.append("with faults")
                 trial = Trial("flow", number, choice, " ".join(words))
-                yield replace(trial, progress_by_pair=self._state.unfinished_recordings.get(trial.shape_key, {}))
+                yield replace(trial, progress_by_pair=self._state.unfinished_recordings.get(trial.pattern_key, {}))
 
     def record(self, trial: Trial, outcome: RunOutcome) -> None:
         state = self._state
-        key = trial.shape_key
+        key = trial.pattern_key
         self._started.add(key)
         self._continuations.pop(key, None)
         unfinished = outcome.unfinished_flow

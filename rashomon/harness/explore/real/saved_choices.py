@@ -12,7 +12,7 @@ from typing import Any
 
 from rashomon.harness.explore.real.choice import FaultItem, RunChoice, split_named
 from rashomon.harness.explore.real.plan import KEY_OPTIONS, VALUE_OPTIONS
-from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS, OPTIONAL_SHAPES
+from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS, OPTIONAL_PATTERNS
 from rashomon.harness.explore.real.point_runs import MANY_SINGLE_WRITES
 from rashomon.harness.explore.real.subject import SINGLE_WRITE, Subject
 from rashomon.harness.history.functions import DELETE
@@ -114,7 +114,7 @@ def _has_own_options(fault: str, options: dict[str, Any], subject: Subject) -> b
 
     Other options cannot be trusted, because an option may be a script, or the version of a program to start.
     """
-    chosen = [pattern.faults.get(fault, {}) for pattern in OPTIONAL_SHAPES.values()]
+    chosen = [pattern.faults.get(fault, {}) for pattern in OPTIONAL_PATTERNS.values()]
     saved = {key: value for key, value in options.items() if key not in _CHOSEN_KEYS}
     return any(
         _plain(saved).items() <= _plain({**from_playbook, **stated}).items()

@@ -31,8 +31,8 @@ _LOWEST_ASSUMED_RATE = 0.25
 _MAX_NAMED_POINTS = 3
 
 Purpose = Literal[
-    "shape",
-    "moment",
+    "shape",  # a fault pattern
+    "moment",  # a fault at a trigger event
     "points",
     "point isolation",
     "flow",

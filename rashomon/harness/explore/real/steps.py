@@ -43,7 +43,7 @@ class StepSearch:
 
     def record(self, trial: Trial, outcome: RunOutcome) -> None:
         state, plans = self._state, self._plans
-        state.step_runs.append(trial.shape_key)
+        state.step_runs.append(trial.pattern_key)
         if outcome.exchanges and trial.subject not in state.exchanges:
             state.exchanges[trial.subject] = list(outcome.exchanges)
             old = plans[trial.subject]

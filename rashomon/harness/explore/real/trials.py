@@ -63,10 +63,10 @@ class Trial:
     @property
     def series(self) -> Hashable:
         """The series of runs in which each depends on the outcome of the previous, so that they cannot overlap."""
-        return self.number if self.examines_finding else (self.purpose, self.shape_key, self.number)
+        return self.number if self.examines_finding else (self.purpose, self.pattern_key, self.number)
 
     @property
-    def shape_key(self) -> str:
+    def pattern_key(self) -> str:
         """The fault pattern with the index of its system, as `SearchState` stores it: `0 the leader is paused`."""
         return f"{self.subject} {self.words}"
 
@@ -98,7 +98,7 @@ class RunOutcome:
     reason: str
     folder: str
     anomalies: Sequence[str] = ()
-    moments: Mapping[TriggerKey, int] = field(default_factory=dict)
+    trigger_events: Mapping[TriggerKey, int] = field(default_factory=dict)
     overhead_seconds: float | None = None
     exchanges: Sequence[Exchange] = ()
     """The exchanges of the request that the run watched, if its faults had steps."""

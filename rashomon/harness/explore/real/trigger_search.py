@@ -67,7 +67,7 @@ class TriggerSearch:
             return
         known = {tuple(event.trigger.items()): event for event in self._state.moments if event.subject == trial.subject}
         keeps = outcome.verdict != "violation" or has_only_stale_reads(trial, outcome)
-        for key, count in outcome.moments.items():
+        for key, count in outcome.trigger_events.items():
             if key in known:
                 known[key].count += count
                 if keeps and not known[key].keeps_faults:
@@ -85,9 +85,9 @@ class TriggerSearch:
         are skipped if they were learned from the same run as the awaited event, and did not occur either.
         """
         awaited = self._state.moments[trial.number]
-        if not REACTIONS[_event_kind(awaited)][trial.reaction].is_alone or not outcome.moments:
+        if not REACTIONS[_event_kind(awaited)][trial.reaction].is_alone or not outcome.trigger_events:
             return
-        absent = [event for event in self._state.moments if tuple(event.trigger.items()) not in outcome.moments]
+        absent = [event for event in self._state.moments if tuple(event.trigger.items()) not in outcome.trigger_events]
         for event in absent if awaited in absent else ():
             if event.seen_in == awaited.seen_in and _event_kind(event) == _event_kind(awaited):
                 event.next_reaction = max(event.next_reaction, trial.reaction + 1)
