@@ -33,7 +33,7 @@ from tests.explore.test_real_search import (  # noqa: F401
 
 pytestmark = pytest.mark.slow
 
-PATTERNS = len(POSSIBLE_PATTERNS)
+PATTERN_COUNT = len(POSSIBLE_PATTERNS)
 SURVIVES = """leader_role: leader
 survives: [restart: {signal: INT}, upgrade: {to: {size: 2}}, script: {inject: touch x, verify: test -e x}]
 """
@@ -41,7 +41,7 @@ survives: [restart: {signal: INT}, upgrade: {to: {size: 2}}, script: {inject: to
 
 def test_every_pattern_is_tried_before_a_finding_is_repeated(tmp_path):
     search, outcomes = search_of(describe(tmp_path)), iter([replace(LOST, trigger_events={DUMP: 5})])
-    trials = [trial for trial, _ in play(search, lambda case: next(outcomes, VALID), PATTERNS + 4)]
+    trials = [trial for trial, _ in play(search, lambda case: next(outcomes, VALID), PATTERN_COUNT + 4)]
     purposes = [trial.purpose for trial in trials]
     before = trials[: purposes.index("repetition")]
     assert sorted(trial.words for trial in before if trial.purpose == "shape") == sorted(search.plans[0].pattern_names)
@@ -58,10 +58,10 @@ def test_the_only_fault_of_a_rare_finding_is_removed_once(tmp_path):
 
 def test_the_estimate_uses_the_measured_overhead(tmp_path):
     search, budget = search_of(describe(tmp_path)), ExplorationBudget(minutes=10)
-    assert estimate_first_pass(search, ExplorationBudget(minutes=PATTERNS))[:2] == (PATTERNS, PATTERNS)
-    assert estimate_first_pass(search, ExplorationBudget(runs=3))[:2] == (PATTERNS, 2)
+    assert estimate_first_pass(search, ExplorationBudget(minutes=PATTERN_COUNT))[:2] == (PATTERN_COUNT, PATTERN_COUNT)
+    assert estimate_first_pass(search, ExplorationBudget(runs=3))[:2] == (PATTERN_COUNT, 2)
     play(search, lambda case: replace(VALID, overhead_seconds=110), 1)
-    assert estimate_first_pass(search, budget)[:2] == (PATTERNS - 1, 3)
+    assert estimate_first_pass(search, budget)[:2] == (PATTERN_COUNT - 1, 3)
 
 
 def test_an_estimate_above_the_budget_is_not_said_to_fit(tmp_path):
@@ -94,7 +94,7 @@ def test_an_upgrade_to_a_missing_version_is_skipped(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("shape", "own", "foreign"),
+    ("pattern", "own", "foreign"),
     [
         ("script", "touch x", "echo"),
         ("script", '"inject"', '"heal": "echo", "inject"'),
@@ -122,7 +122,7 @@ def test_a_search_that_an_earlier_version_saved_for_a_built_in_system_resumes(tm
 
 @pytest.mark.parametrize("replicas", [2, 3, 7])
 def test_every_run_has_mixed_keys_and_a_reader_for_each_replica(tmp_path, replicas):
-    done = play(search_of(describe(tmp_path), replicas=replicas), lambda case: VALID, PATTERNS + 1)
+    done = play(search_of(describe(tmp_path), replicas=replicas), lambda case: VALID, PATTERN_COUNT + 1)
     for _, case in done:
         assert case.workload.options["mixed_keys"]
         assert {client % replicas for client in case.clients.readers(replicas)} == set(range(replicas))

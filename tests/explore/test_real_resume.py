@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
-from dataclasses import replace
+from dataclasses import asdict, replace
 from pathlib import Path
 
 import pytest
@@ -70,7 +70,7 @@ def test_a_finding_is_tried_first_in_a_fresh_checkout_and_after_a_fix(explore, t
     assert document["findings"][0]["best"]["entry"]["systems"] == str(Path("mine.yaml").resolve())
     assert "resuming after 1 run" in output
     assert [finding["sightings"][0]["were_all_down"] for finding in document["findings"]] == [False, True]
-    assert document["sightings"][0]["choice"] == moved
+    assert document["sightings"][0]["choice"] == asdict(moved)
 
     Path("serve.sh").write_text("sleep 600")
     trials, document, output = explore(VALID, "--runs", "14")

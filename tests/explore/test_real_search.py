@@ -341,8 +341,7 @@ def test_the_next_call_goes_on_unless_a_file_has_changed(tmp_path):
     play(search, system, 7)
     directory.mkdir(parents=True)
     save_state(directory, search.state, search.subjects)
-    again = search_of(path)
-    again.state = find_resumption(subjects_of(path), tmp_path / "results").state
+    again = Search(subjects_of(path), find_resumption(subjects_of(path), tmp_path / "results").state)
     assert play(again, system, 9) == whole[7:]
     (tmp_path / "serve.sh").write_text("sleep 600")
     assert find_resumption(subjects_of(path), tmp_path / "results").directory is None

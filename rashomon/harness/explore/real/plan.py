@@ -203,7 +203,7 @@ class Plan:
         return runs + postponed
 
     def with_pattern(self, name: str, pattern: FaultPattern) -> RunChoice | None:
-        """Return a short run of the first workload with a pattern that is not in `pattern_names`, or None if it is impossible."""
+        """Return a short run of the first workload with an additional pattern, or None if it is impossible."""
         rng = rng_for(self._seed, self.subject.name, name)
         choice = self._with_pattern(next(iter(self.subject.workloads)), name, pattern, "short", rng)
         return None if choice is None or self.subject.why_impossible(choice) else choice
