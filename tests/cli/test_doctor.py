@@ -26,7 +26,7 @@ def run(*arguments: str) -> Result:
 @pytest.fixture(autouse=True)
 def everything_works(monkeypatch: pytest.MonkeyPatch) -> None:
     """Make the machine appear to have every prerequisite."""
-    monkeypatch.setattr(doctor, "_free_memory", lambda: 4 * doctor._GIB)
+    monkeypatch.setattr(doctor, "free_memory", lambda: 4 * doctor._GIB)
     monkeypatch.setattr(doctor.shutil, "disk_usage", lambda path: type("Usage", (), {"free": 9 * doctor._GIB}))
     monkeypatch.setattr(resource, "getrlimit", lambda kind: (4096, 8192))
     monkeypatch.setattr(doctor, "_ports", lambda: "enough")
@@ -67,7 +67,7 @@ def test_what_is_missing_counts_only_if_it_is_needed(monkeypatch: pytest.MonkeyP
 @pytest.mark.parametrize(
     ("name", "value", "advice"),
     [
-        ("_free_memory", lambda: 1000, snapshot("close other programs")),
+        ("free_memory", lambda: 1000, snapshot("close other programs")),
         ("shutil.disk_usage", lambda path: type("Usage", (), {"free": 1000}), "--results"),
         ("_ports", fail("end other clusters"), snapshot("end other clusters")),
     ],

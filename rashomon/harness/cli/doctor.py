@@ -5,7 +5,6 @@ from __future__ import annotations
 import shutil
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -16,6 +15,7 @@ from rashomon.faults.cluster import ClusterError
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.cli.options import results_option
 from rashomon.harness.cli.output.terminal import console, plain_table
+from rashomon.harness.clusters.machine_usage import free_memory
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED
 
 _GIB = 1024**3
@@ -87,23 +87,11 @@ def examine(cluster: str, results: Path) -> Iterator[Prerequisite]:
 
 
 def _memory() -> Prerequisite:
-    free = _free_memory()
+    free = free_memory()
     if free is None or free >= _MIN_MEMORY_BYTES:
         return Prerequisite("enough memory", True, "")
     fix = "close other programs, or give the machine or container 1 GiB more"
     return Prerequisite("enough memory", False, f"{free / _GIB:.1f} GiB free: {fix}")
-
-
-def _free_memory() -> int | None:
-    """Return the available memory in bytes, taking a container's memory limit into account. Return None if it is unknown."""
-    estimates = []
-    with suppress(OSError, ValueError, StopIteration):
-        lines = Path("/proc/meminfo").read_text().splitlines()
-        estimates.append(int(next(line for line in lines if line.startswith("MemAvailable")).split()[1]) * 1024)
-    with suppress(OSError, ValueError):  # the file contains `max` if there is no limit
-        group = Path("/sys/fs/cgroup")
-        estimates.append(int((group / "memory.max").read_text()) - int((group / "memory.current").read_text()))
-    return min(estimates, default=None)
 
 
 def _disk(results: Path) -> Prerequisite:
