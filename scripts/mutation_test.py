@@ -38,6 +38,7 @@ TESTS_BY_MODULE = {
     "runs/guarantees.py": [*_CELL_TESTS, "runs/test_hidden_violations.py"],
     "report/held_rules.py": [*_CELL_TESTS, "report/test_rule_table.py"],
     "report/consistency.py": ["report/test_consistency_table.py"],
+    "explore/real/confirmations.py": ["explore/test_confirmations.py"],
     "explore/real/findings.py": _FINDING_TESTS,
     "explore/real/grouping.py": _FINDING_TESTS,
     "explore/real/sightings.py": _FINDING_TESTS,

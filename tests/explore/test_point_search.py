@@ -38,7 +38,7 @@ def plan_of(**keys):
     return Plan(subject_of(**keys), seed=1)
 
 
-def search_of(systems=1, seconds=0, seed=1, **keys):
+def search_of(systems=1, seed=1, **keys):
     """Return a search in systems that have been seen to write a file, and its state."""
     triggers = [
         SavedTrigger(
@@ -46,7 +46,7 @@ def search_of(systems=1, seconds=0, seed=1, **keys):
         )
         for number in range(systems)
     ]
-    state = SearchState(fingerprint="", seed=seed, seconds=seconds, moments=triggers)
+    state = SearchState(fingerprint="", seed=seed, moments=triggers)
     return PointSearch(systems * [plan_of(**keys)], state), state
 
 
@@ -72,10 +72,9 @@ def ended(state):
 def test_a_system_has_no_points_until_it_has_written_a_file(trigger, system):
     search, state = search_of()
     assert search.has_points(0)
-    assert search.has_runs_left()
     state.moments[0].trigger = trigger
     state.moments[0].subject = system
-    assert (search.has_points(0), search.has_runs_left(), search.due_trial()) == (False, False, None)
+    assert (search.has_points(0), list(search.trials())) == (False, [])
 
 
 def test_a_machine_without_tracing_still_has_the_points_of_plain_crashes(monkeypatch):
@@ -83,7 +82,7 @@ def test_a_machine_without_tracing_still_has_the_points_of_plain_crashes(monkeyp
     search, state = search_of()
     assert search.why_unavailable(0) is None
     only(state, ALL_POWER)
-    assert not search.has_runs_left()
+    assert not list(search.trials())
 
 
 def test_the_reason_why_a_cluster_has_no_points():
@@ -95,76 +94,43 @@ def test_the_reason_why_a_cluster_has_no_points():
 
 def test_the_first_run_is_short_and_its_seed_follows_from_that_of_the_search():
     search, _ = search_of()
-    first = search.due_trial()
+    first = next(search.trials())
     assert (first.purpose, first.subject, first.words, first.choice.seconds) == ("points", 0, ALONE, 15)
-    assert search_of()[0].due_trial() == first
-    assert search_of(seed=2)[0].due_trial().choice.seed != first.choice.seed
+    assert next(search_of()[0].trials()) == first
+    assert next(search_of(seed=2)[0].trials()).choice.seed != first.choice.seed
     record(search, ALONE, tried=[A])
-    second = search.due_trial(has_spare_time=True)
+    second = next(search.trials())
     assert (second.words, second.choice.seconds) == (ALONE, RUN_SECONDS)
     assert second.choice.seed != first.choice.seed
 
 
 def test_the_kinds_of_run_take_turns():
-    search, _ = search_of(seconds=10_000)
+    search, _ = search_of()
     names = []
     for number in range(9):
-        names.append(search.due_trial().words)
+        names.append(next(search.trials()).words)
         record(search, names[-1], tried=[A._replace(point=f"point {number}")])
     assert names == [ALONE, ALONE, ALONE_POWER, ONE, ALL, ONE, ALL_POWER, ALONE, ALONE]
 
 
-def test_a_kind_of_run_that_finds_no_new_point_loses_its_turn_and_its_spare_time():
-    search, state = search_of(seconds=10_000)
+def test_a_kind_of_run_that_finds_no_new_point_loses_its_turn_and_its_share():
+    search, state = search_of()
     record(search, ALONE, seen=[A.point])
-    assert search.due_trial().words == ALONE_POWER
+    assert next(search.trials()).words == ALONE_POWER
     only(state, ALONE)
-    assert search.due_trial().words == ALONE
-    state.seconds = 0
-    assert search.due_trial(has_spare_time=True) is None
-
-
-@pytest.mark.parametrize(
-    ("points", "seconds", "is_due"), [(3, 139, False), (3, 140, True), (2, 186, False), (2, 187, True)]
-)
-def test_after_the_head_start_the_runs_get_half_of_the_time_and_later_less(points, seconds, is_due):
-    search, _ = search_of(seconds=seconds)
-    record(search, ALONE, tried=[A, B, C][:points])
-    assert (search.due_trial() is not None) == is_due
-
-
-def test_the_head_start_lasts_two_minutes():
-    assert [search_of(seconds=seconds)[0].is_head_start_over for seconds in (120, 121)] == [False, True]
-
-
-@pytest.mark.parametrize(
-    ("points", "other_seconds", "expected"),
-    [(0, 100, 0), (0, 150, 30), (8, 150, 20), (8, 200, 30), (8, 970, 140), (8, 0, 0)],
-)
-def test_the_estimate_follows_the_shares_of_time(points, other_seconds, expected):
-    search, state = search_of()
-    if points:
-        record(search, ALONE, seen=[f"point {number}" for number in range(points)])
-        state.seconds = 10
-    assert search.expected_seconds(other_seconds) == pytest.approx(expected)
-
-
-def test_a_run_is_charged_its_duration_and_a_limited_overhead():
-    search, state = search_of()
-    for overhead in (None, 2, 100):
-        record(search, ALONE, replace(VALID, overhead_seconds=overhead), tried=[A])
-    assert state.point_runs[f"0 {ALONE}"].seconds == 10 + 12 + 25
+    assert next(search.trials()).words == ALONE
+    assert not list(search.promising_trials())
 
 
 @pytest.mark.parametrize(
     ("name", "postponed"), [(ALL_POWER, [C.point]), (ONE, [A.point, B.point, C.point]), (ALL, [B.point, C.point])]
 )
 def test_points_that_were_tried_come_last(name, postponed):
-    search, state = search_of(seconds=10_000)
+    search, state = search_of()
     record(search, ALONE, tried=[A, B._replace(is_recovering=True)])
     record(search, name, tried=[C])
     only(state, name)
-    assert search.due_trial().choice.faults[0]["kill"]["trigger"]["postponed"] == postponed
+    assert next(search.trials()).choice.faults[0]["kill"]["trigger"]["postponed"] == postponed
 
 
 def test_a_kind_of_run_ends_when_it_only_repeats_a_finding():
@@ -177,9 +143,9 @@ def test_a_kind_of_run_ends_when_it_only_repeats_a_finding():
 
 @pytest.mark.parametrize(("name", "next_name"), [(ALONE, ONE), (ONE, ALONE)])
 def test_after_a_finding_on_a_single_replica_the_clusters_come_next(name, next_name):
-    search, _ = search_of(seconds=10_000)
+    search, _ = search_of()
     record(search, name, LOST, tried=[A])
-    assert search.due_trial().words == next_name
+    assert next(search.trials()).words == next_name
 
 
 @pytest.mark.parametrize("outcome", [VALID, FAILED])
@@ -205,7 +171,7 @@ def test_a_cluster_that_failed_gets_a_second_try():
     record(search, ALL, FAILED)
     assert ended(state) == []
     record(search, ALL, FAILED)
-    assert not search.has_runs_left()
+    assert not list(search.trials())
 
 
 def test_the_summary_says_what_was_tried_or_why_nothing_was():

@@ -9,7 +9,7 @@ from inline_snapshot import snapshot
 from pydantic import TypeAdapter
 
 from rashomon.harness.explore.real.candidates import smaller_versions
-from rashomon.harness.explore.real.coverage import describe_changed_values, describe_coverage, measure_coverage
+from rashomon.harness.explore.real.coverage import describe_changed_values, describe_unused_faults, measure_coverage
 from rashomon.harness.explore.real.load import is_overwhelmed
 from rashomon.harness.explore.real.saved_choices import fit_choice
 from rashomon.harness.explore.real.state import RunCoverage
@@ -242,16 +242,12 @@ def test_the_summary_names_only_the_values_that_were_acknowledged_and_changed(tm
     assert sentence.startswith("mine acknowledged large integers, but never returned them unchanged")
 
 
-def test_the_coverage_has_three_lines(tmp_path):
+def test_the_summary_names_the_faults_that_are_left_out(tmp_path):
     runs = [
         RunCoverage(faults=["kill", "partition"], longest_fault_seconds=22.1, writes_during_fault=40),
         RunCoverage(faults=["pause"], writes_during_fault=5120, value_kinds=["unicode", "1-kib", "64-kib"]),
     ]
-    faults, values, unused = describe_coverage(search_of(describe(tmp_path)).plans[0], runs)
-    assert faults == snapshot(
-        "The longest fault on mine lasted 22.1 s, and up to 5,120 writes succeeded during one fault."
-    )
-    assert values == snapshot("Values written: small integers, Unicode and strings of 1 and 64 KiB.")
+    (unused,) = describe_unused_faults(search_of(describe(tmp_path)).plans[0], runs)
     assert "clock" in unused and "`survives`" in unused and "kill" not in unused and "upgrade" not in unused
 
 

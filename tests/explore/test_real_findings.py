@@ -138,7 +138,7 @@ def test_only_a_confirmed_loss_shortens_the_wait_and_only_under_similar_faults(s
 def test_missing_data_is_no_finding_and_gets_the_full_wait_if_its_cause_is_new(search):
     missing = damage("missing write", "pause", is_confirmed=False)
     assert record(search, [FEW_COPIES], [missing]) == [["lost write"]]
-    assert (search.confirmations, search.outcome().tallies[0].anomalies) == ([], ["lost write"])
+    assert (search.confirmations.pending, search.outcome().tallies[0].anomalies) == ([], ["lost write"])
     (row,) = table_of_search(search.state, 0, "mine").rows
     assert [cell.text for cell in row.cells] == ["not tested", "finding 1", "missing", "not tested", "not tested"]
 
@@ -147,7 +147,7 @@ def test_missing_data_is_no_finding_and_gets_the_full_wait_if_its_cause_is_new(s
     assert again.purpose == "confirmation"
     assert not known_damage(search.state, again).has_loss
     search.record(again, violation(replace(LOST, cause="election")))
-    assert (len(search.state.findings), search.confirmations) == (2, [])
+    assert (len(search.state.findings), search.confirmations.pending) == (2, [])
 
 
 def test_a_finding_leaves_the_column_of_a_fault_that_it_does_not_need(search):

@@ -64,14 +64,13 @@ def test_the_estimate_uses_the_measured_overhead(tmp_path):
     assert estimate_first_pass(search, budget)[:2] == (PATTERN_COUNT - 1, 3)
 
 
-def test_an_estimate_above_the_budget_is_not_said_to_fit(tmp_path):
-    search, out = search_of(describe(tmp_path)), Console(width=200)
-    play(search, lambda case: replace(VALID, overhead_seconds=110), 1)
-    minutes = estimate_first_pass(search, ExplorationBudget(minutes=1)).minutes
-    for budget, words in ((minutes, "this fits into the budget"), (minutes - 1, "the last run may end after it")):
-        with out.capture() as printed:
-            print_estimate(out, search, ExplorationBudget(minutes=budget), "estimate")
-        assert words in printed.get()
+@pytest.mark.parametrize(("clusters", "fits"), [(1, False), (4, True)])
+def test_the_estimate_says_if_the_patterns_do_not_fit(tmp_path, clusters, fits):
+    out = Console(width=200)
+    with out.capture() as printed:
+        print_estimate(out, search_of(describe(tmp_path)), ExplorationBudget(minutes=4), clusters)
+    assert f"for {PATTERN_COUNT} untried" in printed.get()
+    assert ("the budget allows" not in printed.get()) == fits
 
 
 def test_further_faults_need_a_declaration_and_the_campaign_overrides_it(tmp_path):

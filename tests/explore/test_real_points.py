@@ -35,11 +35,10 @@ def has_points(monkeypatch):
     monkeypatch.setattr(capabilities, "why_no_disk_errors", lambda: None)
 
 
-def store(search, is_damaged=lambda case, points: False, points=POINTS):
+def store(is_damaged=lambda case, points: False, points=POINTS):
     """Return a system that crashes once at each selected point. Its proofs give no hint of the guilty crash."""
 
     def outcome_of(case):
-        search.state.seconds += case.duration_seconds
         patterns = [pattern for stream in case.nemesis.point_streams for pattern in stream.trigger.call]
         crashes = [HeldCall("n1", point, point, "start") for point in points if is_selected(point, patterns)]
         injections = [RecordedInjection(number, "kill", number, held=held) for number, held in enumerate(crashes)]
@@ -56,7 +55,7 @@ def store(search, is_damaged=lambda case, points: False, points=POINTS):
 def test_points_replace_file_triggers_and_leave_most_of_the_time_to_the_patterns(tmp_path):
     search = search_of(describe(tmp_path))
     many = sorted(f"{verb} {letter}" for verb in ("write", "sync", "delete") for letter in "abcdefghijklmnop")
-    done = play(search, store(search, points=many), 30)
+    done = play(search, store(points=many), 30)
     seconds = Counter()
     for trial, case in done:
         seconds[trial.purpose] += case.duration_seconds
@@ -70,7 +69,7 @@ def test_points_replace_file_triggers_and_leave_most_of_the_time_to_the_patterns
 
 def test_the_estimate_of_the_first_pass_includes_the_runs_at_points(tmp_path):
     search = search_of(describe(tmp_path))
-    system = store(search)
+    system = store()
     play(search, system, 1)
     budget = ExplorationBudget(minutes=10)
     without_points = search_of(tmp_path / "mine.yaml", explore={"triggers": {}})
@@ -82,7 +81,7 @@ def test_the_estimate_of_the_first_pass_includes_the_runs_at_points(tmp_path):
 def test_a_finding_is_reduced_to_the_points_that_it_needs(tmp_path, needed):
     guilty = [POINTS[number] for number in needed]
     search = search_of(describe(tmp_path))
-    play(search, store(search, lambda case, points: points.issuperset(guilty)), 45)
+    play(search, store(lambda case, points: points.issuperset(guilty)), 45)
     (finding,) = SearchState.model_validate_json(search.state.model_dump_json()).findings
     assert finding.best.choice.points == guilty
     assert [held.point for held in finding.confirmed_crashes] == guilty
@@ -90,13 +89,13 @@ def test_a_finding_is_reduced_to_the_points_that_it_needs(tmp_path, needed):
 
 def test_after_a_finding_on_a_single_replica_the_clusters_come_next(tmp_path):
     search = search_of(describe(tmp_path))
-    done = play(search, store(search, lambda case, points: case.replicas == 1), 14)
+    done = play(search, store(lambda case, points: case.replicas == 1), 14)
     assert [case.replicas for trial, case in done if trial.purpose == "points"][:2] == [1, 3]
 
 
 def test_no_point_is_named_if_kills_on_a_timer_do_the_same_damage(tmp_path):
     search = search_of(describe(tmp_path))
-    play(search, store(search, lambda case, points: case.replicas == 1), 12)
+    play(search, store(lambda case, points: case.replicas == 1), 12)
     (finding,) = search.state.findings
     assert finding.changes == snapshot(["kill on a timer"])
     assert not finding.confirmed_crashes
@@ -105,14 +104,14 @@ def test_no_point_is_named_if_kills_on_a_timer_do_the_same_damage(tmp_path):
 
 def test_a_finding_that_never_recurs_names_no_point(tmp_path):
     search = search_of(describe(tmp_path))
-    done = play(search, store(search, lambda case, points: points and not search.state.findings), 22)
+    done = play(search, store(lambda case, points: points and not search.state.findings), 22)
     assert done[-1][0].purpose != "point isolation"
     assert search.state.findings[0].reproduction == snapshot("not repeated yet; its crash point has not been isolated")
 
 
 def test_file_triggers_remain_where_no_point_is_seen(tmp_path):
     search = search_of(describe(tmp_path))
-    purposes = Counter(trial.purpose for trial, _ in play(search, store(search, points=[]), 35))
+    purposes = Counter(trial.purpose for trial, _ in play(search, store(points=[]), 35))
     assert purposes["points"] == 2
     assert purposes["moment"]
 
@@ -121,19 +120,19 @@ def test_a_machine_without_points_gives_one_reason(tmp_path, monkeypatch):
     monkeypatch.setattr(capabilities, "why_no_disk_errors", lambda: "the kernel is too old")
     search = search_of(describe(tmp_path))
     assert search.points.why_unavailable(0).endswith("crash points are unavailable, because the kernel is too old")
-    assert {trial.purpose for trial, _ in play(search, store(search), 12)} == {"shape", "moment"}
+    assert {trial.purpose for trial, _ in play(search, store(), 12)} == {"shape", "moment"}
 
 
 @pytest.mark.parametrize("campaign", [{"faults": "partition"}, {"explore": {"triggers": {}}}])
 def test_a_campaign_can_rule_out_crash_points(tmp_path, campaign):
     search = search_of(describe(tmp_path), **campaign)
     assert search.points.why_unavailable(0) is None
-    assert "points" not in {trial.purpose for trial, _ in play(search, store(search), 15)}
+    assert "points" not in {trial.purpose for trial, _ in play(search, store(), 15)}
 
 
 def test_no_point_is_named_if_the_run_with_a_timer_proves_nothing(tmp_path):
     search = search_of(describe(tmp_path))
-    system = store(search, lambda case, points: points)
+    system = store(lambda case, points: points)
     undecided = replace(VALID, verdict="unknown")
     done = play(search, lambda case: undecided if "timer" in case.case else system(case), 12)
     assert [case.nemesis.name for trial, case in done if trial.examines_finding] == ["kill on a timer"] * 2
@@ -143,12 +142,12 @@ def test_no_point_is_named_if_the_run_with_a_timer_proves_nothing(tmp_path):
 @pytest.mark.parametrize(("new_points", "is_pending"), [(["write a after truncate a"], False), ([], True)])
 def test_a_finding_whose_point_is_gone_is_repeated_with_the_new_points_of_its_file(tmp_path, new_points, is_pending):
     search = search_of(describe(tmp_path))
-    play(search, store(search, lambda case, points: POINTS[0] in points), 12)
+    play(search, store(lambda case, points: POINTS[0] in points), 12)
     fixed = search_of(tmp_path / "mine.yaml")
     earlier = EarlierFinding(finding=search.state.findings[0], number=0, known_points=search.state.reached_points)
     fixed.state.earlier_findings = [earlier]
     points = [*new_points, *POINTS[1:]]
-    system = store(fixed, points=points)
+    system = store(points=points)
 
     def seeing_all_points(case):
         outcome = system(case)
@@ -160,7 +159,7 @@ def test_a_finding_whose_point_is_gone_is_repeated_with_the_new_points_of_its_fi
 
 def test_a_loss_is_not_attributed_to_the_point_of_a_failed_assertion(tmp_path):
     search = search_of(describe(tmp_path))
-    system = store(search, lambda case, points: POINTS[case.replicas] in points)
+    system = store(lambda case, points: POINTS[case.replicas] in points)
 
     def with_two_bugs(case):
         outcome = system(case)

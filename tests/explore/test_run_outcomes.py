@@ -12,7 +12,12 @@ from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.run.client_errors import OVERLOAD
 from rashomon.harness.checkers.run.conditions import OPERATIONS_WORKED
 from rashomon.harness.crash_points import HeldCall
-from rashomon.harness.explore.real.outcomes import discount_own_load, outcome_of
+from rashomon.harness.explore.real.outcomes import (
+    after_announcement,
+    crash_in_value_test,
+    discount_own_clients,
+    outcome_of,
+)
 from rashomon.harness.explore.real.state import RunCoverage
 from rashomon.harness.explore.real.trials import RunOutcome, Trial, UnfinishedFlow
 from rashomon.harness.history.faults import RecordedInjection
@@ -20,7 +25,7 @@ from rashomon.harness.history.flow_trials import FlowEnd, FlowPlan, UnfinishedRe
 from rashomon.harness.history.operations import OperationCounts
 from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.history.request_steps import Exchange, TriedStep, watched_request
-from rashomon.harness.run_result import Durations, FaultCounts, GuaranteeTest, RunGuarantees, RunResult
+from rashomon.harness.run_result import Durations, FaultCounts, RunGuarantees, RunResult
 from rashomon.harness.runs.stale_read_chance import MISSED_CHANCE
 from tests.support.search_runs import (
     KILL_AT_STEP,
@@ -242,35 +247,19 @@ def test_the_anomalies_that_do_not_depend_on_the_speed_of_the_machine(outcome_af
     assert outcome_after(**found(LOSS, STALE, checker=checker)).order_anomalies == anomalies
 
 
-# ---- Runs that shared the machine
+def test_a_run_that_fails_after_its_violation_was_printed_is_not_set_aside():
+    assert after_announcement(RunOutcome("failed", "disk full", "run")).verdict == "unknown"
+    assert after_announcement(violation(damage("stale read"))).verdict == "violation"
 
 
-@pytest.mark.parametrize(
-    "outcome",
-    [
-        RunOutcome("valid", "", ""),
-        RunOutcome("unknown", "", "", set_aside="faults"),
-        violation(damage("stale read"), order_anomalies=["stale read"]),
-    ],
-)
-def test_load_excuses_no_wrong_order_and_spoils_no_valid_run(outcome):
-    assert discount_own_load(outcome) == outcome
+def test_too_many_clients_excuse_only_a_stall():
+    stall = discount_own_clients(violation(damage("no progress")))
+    assert (stall.verdict, stall.anomalies) == ("unknown", ())
+    worse = violation(damage("no progress"), damage("lost write"))
+    assert discount_own_clients(worse) == worse
 
 
-@pytest.mark.parametrize(
-    "outcome", [violation(damage("no progress")), RunOutcome("failed", "reason", "run", order_anomalies=["stale read"])]
-)
-def test_what_load_can_cause_is_set_aside(outcome):
-    discounted = discount_own_load(outcome)
-    assert discounted == RunOutcome(
-        "unknown", discounted.reason, "run", order_anomalies=outcome.order_anomalies, set_aside="load"
-    )
-    assert discounted.reason == snapshot("to be repeated without the load of other clusters: reason")
-
-
-def test_under_load_only_the_wrong_order_counts_and_no_guarantee_has_held():
-    outcome = violation(damage("stale read"), damage("no progress"), order_anomalies=["stale read"])
-    held = GuaranteeTest(guarantee="writes are kept", faults="crash", outcome="held")
-    guarantees = replace(outcome.guarantees, tests=[held], passed={"writes are kept": ["crash"]})
-    discounted = discount_own_load(replace(outcome, guarantees=guarantees))
-    assert discounted == replace(outcome, anomalies=["stale read"], set_aside="load")
+def test_only_a_crash_is_a_violation_in_a_test_of_values():
+    assert crash_in_value_test(violation(damage("no progress"))) is None
+    both = violation(damage("no progress"), damage("replica crashed"))
+    assert crash_in_value_test(both).anomalies == ["replica crashed"]

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from itertools import islice
+
 import pytest
 from inline_snapshot import external_file
 
+from rashomon.harness.explore.real.estimate import predict_trials
 from tests.explore.test_real_points import store
 from tests.explore.test_real_search import describe, play, search_of
 from tests.support import ROOT
@@ -23,7 +26,17 @@ SEARCHES = {
 @pytest.mark.parametrize("name", SEARCHES)
 def test_the_order_of_the_runs(tmp_path, name, outcome):
     search = SEARCHES[name](tmp_path)
-    system = store(search, lambda case, points: outcome == "finding" and "pause" in case.allowed_faults)
+    system = store(lambda case, points: outcome == "finding" and "pause" in case.allowed_faults)
     done = play(search, system, 60)
     lines = [f"{trial.purpose}: {case.workload.name}, {case.nemesis.name}\n" for trial, case in done]
     assert "".join(lines) == external_file(f"orders/{name}-{outcome}.txt")
+
+
+@pytest.mark.parametrize("name", SEARCHES)
+def test_a_dry_run_has_the_real_order_and_leaves_the_search_unchanged(tmp_path, name):
+    search = SEARCHES[name](tmp_path)
+    predicted = list(islice((trial for trial in predict_trials(search) if trial.purpose != "values"), 30))
+    done = play(search, store(), 30)
+    assert [(trial.words, trial.choice.seed) for trial in predicted] == [
+        (trial.words, case.seed) for trial, case in done
+    ]

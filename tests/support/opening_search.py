@@ -14,5 +14,5 @@ def next_opening_trial(search, *arguments, **options):
 
 if __name__ == "__main__":
     Search.next_trial = next_opening_trial
-    PointSearch.is_head_start_over = False  # on a busy machine, runs at crash points would come first
+    PointSearch.trials = lambda search: iter(())
     main()

@@ -107,7 +107,8 @@ _LABELS_BY_EVENT = {
               help="Run the servers of an external system in virtual time, where each finding can be replayed and "
               "shrunk.")  # fmt: skip
 @click.option("--jobs", type=click.IntRange(1, 1024), metavar="N",
-              help="The number of runs at a time. Default: one per core in virtual time, and 1 in real time.")  # fmt: skip
+              help="The most runs at a time. Default: one per core in virtual time. In real time, as many as the free CPU "
+              "time and memory allow.")  # fmt: skip
 @executor_option
 @click.option("--seed", type=click.IntRange(min=0), metavar="N",
               help="Ignore earlier explorations, and start with this seed. Later simulated runs use N+1, N+2, "
@@ -176,7 +177,7 @@ def explore_command(
             from rashomon.harness.cli.explore_real import MINUTES, explore_real  # not on Windows
 
             budget = ExplorationBudget(runs, MINUTES if runs is None and minutes is None else minutes)
-            code = explore_real(campaign, only, budget, seed, results, fields, dry_run=dry_run, jobs=jobs or 1)
+            code = explore_real(campaign, only, budget, seed, results, fields, dry_run=dry_run, jobs=jobs)
             if fields.get("verdict") == "violation":
                 offer_virtual_time(console(), campaign, only)
             sys.exit(code)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
-from itertools import chain, count, islice
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
@@ -29,13 +29,14 @@ from rashomon.harness.cli.output.ci import (
 from rashomon.harness.cli.output.consistency import print_consistency
 from rashomon.harness.cli.output.json_document import JsonFields
 from rashomon.harness.cli.output.real_findings import FindingPrinter, describe_trial, repeat_command
-from rashomon.harness.cli.output.real_progress import describe_failures, print_estimate
+from rashomon.harness.cli.output.real_progress import describe_failures
 from rashomon.harness.cli.output.terminal import console, print_indented, print_plain
 from rashomon.harness.cli.real_runs import SearchRunner
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, BadInput
 from rashomon.harness.explore.exploration import ExplorationBudget
 from rashomon.harness.explore.real.consistency import table_of_search
-from rashomon.harness.explore.real.coverage import describe_changed_values, describe_coverage
+from rashomon.harness.explore.real.coverage import describe_changed_values, describe_unused_faults
+from rashomon.harness.explore.real.estimate import predict_trials
 from rashomon.harness.explore.real.rechecks import describe_recheck
 from rashomon.harness.explore.real.resume import STATE, Resumption, find_resumption, new_state, start_search
 from rashomon.harness.explore.real.search import Search
@@ -65,26 +66,21 @@ def explore_real(
     fields: JsonFields,
     *,
     dry_run: bool,
-    jobs: int = 1,
+    jobs: int | None = None,
 ) -> int:
     """Explore external systems, and return the exit code. `campaign` is a campaign file or a system description."""
     out = console(quiet=dry_run)
     subjects = _subjects(out, campaign, only)
-    if jobs > 1:
+    if jobs not in (None, 1):
         _require_separate_clusters(subjects)
     first = subjects[0].cases[0]
     title = f"rashomon explore {first.campaign}"
     if dry_run:
         search = Search(subjects, new_state(subjects, first.seed if seed is None else seed))
         fields["planned"] = []
-        trials = chain(
-            search.targeted_trials(),
-            search.patterns.first_pass(),
-            map(search.patterns.randomized, count() if search.patterns.workloads() else ()),
-        )
-        for number, entry in enumerate(
-            search.campaign_of(trial) for trial in islice(trials, budget.runs or _PLANNED_RUNS)
-        ):
+        trials = (trial for trial in predict_trials(search) if trial.purpose != "values")
+        for number, trial in enumerate(islice(trials, budget.runs or _PLANNED_RUNS)):
+            entry = search.campaign_of(trial)
             fields["planned"].append(entry)
             text = yaml.safe_dump(entry, explicit_start=number > 0, sort_keys=False, default_flow_style=None, width=120)
             click.echo(text, nl=False)
@@ -104,7 +100,6 @@ def explore_real(
             search.state.set_aside_earlier_doubts()
             notes = _describe_start(resumption)
             _print_plan(out, search, budget, notes)
-            print_estimate(out, search, budget, "estimate", jobs)
             printer = FindingPrinter(out, search, directory, campaign)
             failures = 0
             try:
@@ -116,16 +111,18 @@ def explore_real(
                 fields.update(directory=str(directory), resume_notes=notes, interrupted=interrupt.is_set())
                 tables = _consistency_tables(search)
                 fields["consistency"] = consistency_as_json(tables)
-    remarks = [*_describe_regressions(search, runs_before), *_describe_coverage(search), *_suggest_promise(search)]
+    remarks = [*_describe_regressions(search, runs_before), *_describe_doubts(search), *_suggest_promise(search)]
+    untried_lines = list(_describe_untried(search))
     printer.print_remaining()
     if not interrupt.is_set():
         client_bugs |= _check_clients_after(out, search, results)
-    _print_summary(out, search, outcome, directory, remarks)
+    _print_summary(out, search, outcome, remarks)
     print_consistency(out, tables, names_systems=len(subjects) > 1)
+    _print_untried(out, search, directory, untried_lines)
     printer.print_list()
     summary = _summarize(title, search, outcome.tallies, directory, campaign)
     summary.consistency = tables
-    summary.notes += [*notes, *remarks, *printer.notes]
+    summary.notes += [*notes, *remarks, *untried_lines, *printer.notes]
     if client_bugs:
         advice = f" of {', '.join(map(short_name, client_bugs))} first: it failed `rashomon check-client`."
         out.print(f"[yellow]Check the client[/]{escape(advice)}")
@@ -152,10 +149,9 @@ def _check_clients_after(out: Console, search: Search, results: Path) -> dict[st
 
 def _require_separate_clusters(subjects: Sequence[Subject]) -> None:
     for subject in subjects:
-        system = subject.system
-        if system.is_attached or system.needs_docker or not subject.cases[0].cluster_kind.runs_on_this_machine:
+        if not subject.starts_local_clusters:
             raise BadInput(
-                f"the runs of {subject.name} execute one at a time, because only a description with `run` can have "
+                f"the runs of {subject.name} execute one at a time, because only a description with `run` or `start` can have "
                 "several clusters at once: remove --jobs"
             )
 
@@ -208,6 +204,12 @@ def _describe_regressions(search: Search, runs_before: int) -> Iterator[str]:
             "The earlier findings still count, because none of the system's known files has changed. If you have changed "
             "the system elsewhere, use --seed to start a new search."
         )
+
+
+def _describe_doubts(search: Search) -> Iterator[str]:
+    for number, run in enumerate(search.state.runs, 1):
+        if anomalies := ", ".join(dict.fromkeys(damage.anomaly for damage in run.doubted)):
+            yield f"Not confirmed: run {number} showed {anomalies} only next to other clusters. See {run.folder}"
 
 
 def _json_fields(search: Search) -> dict[str, Any]:
@@ -267,8 +269,8 @@ def _print_plan(out: Console, search: Search, budget: ExplorationBudget, notes: 
             print_indented(out, f"  [dim]skipped: crash points ({escape(problem)})[/]", "    ")
 
 
-def _describe_coverage(search: Search) -> Iterator[str]:
-    """Yield sentences that say what has not been tried on each system, and what a search without a finding has covered."""
+def _describe_untried(search: Search) -> Iterator[str]:
+    """Yield sentences that say what has not been tried on each system."""
     if minutes := sum(search.races.minutes_left_by_key.values()):
         yield f"The rest of the recording needs about {counted(minutes, 'minute')}."
     for number, plan in enumerate(search.plans):
@@ -283,10 +285,10 @@ def _describe_coverage(search: Search) -> Iterator[str]:
         valid = [run for run in search.state.runs if run.subject == number and run.verdict == "valid"]
         measured = [run.coverage for run in valid if run.coverage]  # earlier versions measured nothing
         if len(measured) == len(valid) and not any(finding.subject == number for finding in search.state.findings):
-            yield from describe_coverage(plan, measured)
+            yield from describe_unused_faults(plan, measured)
 
 
-def _print_summary(out: Console, search: Search, outcome: CommandOutcome, directory: Path, remarks: list[str]) -> None:
+def _print_summary(out: Console, search: Search, outcome: CommandOutcome, remarks: list[str]) -> None:
     state = search.state
     verdicts = Counter(run.verdict for run in state.runs)
     found = counted(len(state.distinct_findings()), "distinct finding") if state.findings else "No finding"
@@ -301,12 +303,13 @@ def _print_summary(out: Console, search: Search, outcome: CommandOutcome, direct
             out.print(f"[bold red]Unexpected result[/] for {escape(tally.name)}: {escape(tally.mismatch)}.")
         elif tally.verdict == "unknown":
             out.print(f"[yellow]The verdict for {escape(tally.name)} is unknown[/]: {escape(tally.reason)}")
-    tried = sum(event.tried > 0 for event in state.moments)
-    kinds = counted(len(state.moments), "kind")
-    if state.moments and any(plan.subject.system.can_be_watched and plan.pattern_names for plan in search.plans):
-        out.print(
-            f"The search found {kinds} of log lines and file changes, and used {tried} of them to trigger faults."
-        )
+
+
+def _print_untried(out: Console, search: Search, directory: Path, untried_lines: Sequence[str]) -> None:
+    state = search.state
+    out.print()
+    for line in untried_lines:
+        out.print(line, markup=False)
     has_regressions = not all(finding.is_final for finding in state.findings)
     if has_regressions or not Search.is_finished([plan.subject for plan in search.plans], state):
         untried = len(search.patterns.untried_patterns())

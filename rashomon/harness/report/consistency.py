@@ -29,6 +29,7 @@ CellState = Literal["violated", "missing", "silent", "measured", "held", "unknow
 _MISSING = "missing"
 _NO_SUCH_FAULT = "No run has had such a fault. Add one to `faults`, or let a search run longer."
 _EARLIER_RULES = "recorded by version 0.4.0, whose rules were weaker"
+_ONLY_WITH_OTHERS = "A violation occurred next to other clusters, but not alone. Search again with --jobs 1."
 _NO_REASON = "Version 0.4.0 recorded no reason. Run again."
 
 
@@ -121,6 +122,7 @@ class TableBuilder:
     _best_by_cell: dict[tuple[str, str], tuple[GuaranteeTest | MissedTest, str]] = field(default_factory=dict)
     _held_runs_by_cell: Counter[tuple[str, str]] = field(default_factory=Counter)
     _doubts: set[str] = field(default_factory=set)
+    _doubted_run_by_cell: dict[tuple[str, str], str] = field(default_factory=dict)
     _injected_kinds: set[str] = field(default_factory=set)
     _run_by_sighting: dict[_Sighting, str] = field(default_factory=dict)
 
@@ -154,6 +156,11 @@ class TableBuilder:
         self.columns |= faults
         sighting = _Sighting(damage.guarantee, label, faults)
         self._run_by_sighting[sighting] = self._run_by_sighting.get(sighting) or run
+
+    def add_doubt(self, damage: Damage, run: str) -> None:
+        """Add damage that has occurred only next to other clusters."""
+        for kind in damage.faults or [NO_FAULT]:
+            self._doubted_run_by_cell.setdefault((damage.guarantee, kind), run)
 
     def build(self, run_by_label: Mapping[str, str] | None = None) -> ConsistencyTable | None:
         """Return the table, or None if it is empty. `run_by_label` names the runs that were saved after they were added."""
@@ -189,6 +196,8 @@ class TableBuilder:
             return Cell(kind, "violated", tuple(CellEntry(label, run) for label, run in run_by_label.items()))
         if missing is not None:
             return Cell(kind, "missing", (CellEntry(_MISSING, missing),))
+        if (guarantee, kind) in self._doubted_run_by_cell:
+            return _open_cell(kind, "unknown", _ONLY_WITH_OTHERS, self._doubted_run_by_cell[guarantee, kind])
         if (best := self._best_by_cell.get((guarantee, kind))) is None:
             return _open_cell(kind, "not tested", self._why_no_test(kind))
         return self._cell_of_test(*best)

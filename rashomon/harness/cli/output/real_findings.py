@@ -14,7 +14,6 @@ from rashomon.harness.cli.output.early_findings import EarlyFindings
 from rashomon.harness.cli.output.real_progress import describe_finding, print_cause
 from rashomon.harness.cli.output.terminal import print_indented, print_plain
 from rashomon.harness.explore.real.races import key_of, number_of_finding
-from rashomon.harness.explore.real.rechecks import name_earlier_finding
 from rashomon.harness.explore.real.resume import campaign_path
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import RealFinding
@@ -91,16 +90,13 @@ class FindingPrinter:
             self._print(number)
 
     def print_list(self) -> None:
-        """List the findings, the worst first, and say how to repeat the first."""
+        """List the findings of a search with flows, which were printed long ago, and say how to repeat the worst."""
         findings = self._search.state.findings
         numbers = self._search.state.worst_first()
-        pending = [earlier for earlier in self._search.state.earlier_findings if earlier.is_pending]
-        if len(numbers) + len(pending) > 1:
+        if len(numbers) > 1 and any(finding.is_final for finding in findings):
             self._out.print("\nFindings, the worst first:")
             for number in numbers:
                 print_plain(self._out, f"  {number + 1}. {_summarize(findings[number])}")
-            for earlier in pending:
-                print_plain(self._out, f"  {name_earlier_finding(earlier)} has not recurred, but needs more repeats.")
         for number, finding in enumerate(findings):
             if finding.merged_into is not None:
                 print_plain(self._out, f"Finding {number + 1} is now part of finding {finding.merged_into + 1}.")
@@ -124,7 +120,7 @@ class FindingPrinter:
             self._print_flow_finding(number, finding.sentence)
         else:
             out.print()
-            print_cause(out, _title(number).strip(), finding, with_proof=True)
+            print_cause(out, _title(number).strip(), finding)
             print_indented(
                 out,
                 f"  in {escape(describe_trial(self._search, Trial('shape', finding.subject, finding.best.choice)))}",
@@ -180,7 +176,7 @@ def describe_trial(search: Search, trial: Trial) -> str:
     length = counted(len(case.nemesis.streams), "step") if case.has_request_steps else seconds
     size = f"({size}, {length}, with maintenance)" if case.maintenance else f"({size}, {length})"
     if trial.confirms is not None:
-        return f"{case.case}, again with less load {size}"
+        return f"{case.case}, again alone {size}"
     if trial.purpose == "confirmation":
         return f"{case.case}, again with the full wait for missing data {size}"
     if trial.purpose == "recheck":

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 
 from rich.console import Console
@@ -39,24 +39,23 @@ def describe_new_plan(plan: Plan) -> str:
     return f"{text}, and no link between replicas" if plan.has_independent_replicas else text
 
 
-def print_estimate(out: Console, search: Search, budget: ExplorationBudget, label: str, jobs: int = 1) -> None:
-    """Print how many of the untried fault patterns fit into the budget."""
-    estimate = estimate_first_pass(search, budget, jobs)
+def print_estimate(out: Console, search: Search, budget: ExplorationBudget, clusters: float = 1) -> None:
+    """Print how long the untried fault patterns will take, and how many fit into the rest of the budget if not all do."""
+    estimate = estimate_first_pass(search, budget, clusters)
     if not estimate.patterns:
         return
-    cost = f"about {estimate.minutes} min and {counted(estimate.runs, 'run')}"
-    fit = "this fits into the budget"
+    cost = f"about {max(1, round(estimate.minutes))} min and {counted(estimate.runs, 'run')}"
+    text = f"  estimate: {cost} for {counted(estimate.patterns, 'untried fault pattern')}"
     if estimate.fitting_patterns < estimate.patterns:
-        fit = f"[yellow]the budget allows {estimate.fitting_patterns} of them[/], and the next invocation continues"
-    elif budget.minutes is not None and estimate.minutes > budget.minutes:
-        fit = "each starts within the budget, but the last run may end after it"
-    elif budget.runs is not None and estimate.runs > budget.runs:
-        fit = "the budget allows each of them, but not all the runs with triggers"
-    print_indented(out, f"  {label}: {cost} for {counted(estimate.patterns, 'untried fault pattern')}; {fit}", "    ")
+        text += f"; [yellow]the budget allows {estimate.fitting_patterns} of them[/], and the next invocation continues"
+    print_indented(out, text, "    ")
 
 
 def print_acceptance(out: Console, outcome: RunOutcome) -> None:
     """Print which kinds of value the search will write, and why it leaves out the others."""
+    if outcome.set_aside == "load":
+        out.print("  to be repeated without other clusters")
+        return
     if accepted := describe_kinds(kind for kind, result in outcome.acceptance.items() if result == "accepted"):
         print_indented(out, f"  accepted: {', '.join(accepted)}", "    ")
     if left_out := describe_left_out(outcome.acceptance):
@@ -100,7 +99,8 @@ def _print_findings_of_run(
     for number in state.runs[-1].findings:
         finding = state.findings[number]
         if number >= len(anomalies_before) or finding.anomalies[0] != anomalies_before[number][0]:
-            print_cause(out, f"[bold red]finding {number + 1}[/]", finding, "    ")
+            title = describe_finding(finding, read_results(Path(finding.folder), []))
+            print_indented(out, f"    [bold red]finding {number + 1}[/]: {escape(title)}", "        ")
         elif trial.examines_finding:
             continue
         elif has_stopped_waiting and finding.guarantee != READS_CURRENT:
@@ -128,27 +128,25 @@ def _explanation_of(finding: RealFinding, result: RunResult) -> MessageExplanati
     )
 
 
-def print_cause(out: Console, label: str, finding: RealFinding, indent: str = "", with_proof: bool = False) -> None:
+def print_cause(out: Console, label: str, finding: RealFinding) -> None:
     """Print `label` (Rich markup), the anomalies and their cause, followed by the path of the value in the finding's run."""
     result = read_results(Path(finding.folder), [])
     explanation = _explanation_of(finding, result)
     title = describe_finding(finding, result)
-    print_indented(out, f"{indent}{label}: {escape(title)}", f"{indent}    ")
-    proof = [finding.sentence] if with_proof and not (explanation and explanation.replaces_proof) else []
+    print_indented(out, f"{label}: {escape(title)}", "    ")
+    proof = [finding.sentence] if not (explanation and explanation.replaces_proof) else []
     crashes = [held.describe_kill() for held in finding.confirmed_crashes]
     repeated = {held.describe_as_last() for held in finding.confirmed_crashes}
     facts = [fact for fact in explanation.sentences if fact not in repeated] if explanation else []
     for sentence in (*crashes, *proof, *facts):
-        print_indented(out, f"{indent}  {escape(sentence)}", f"{indent}    ")
+        print_indented(out, f"  {escape(sentence)}", "    ")
 
 
-def print_early_violation(out: Console, result: CheckResult, known: Collection[str]) -> None:
-    """Print a violation whose run is still in progress, with its proof unless its anomaly is `known`."""
+def print_early_violation(out: Console, result: CheckResult) -> None:
+    """Print the headline of a violation whose run is still in progress."""
     finding = next(iter(result.findings), None)
     lines = split_finding(result.checker, "", finding.sentence if finding else result.sentence)
     if finding and finding.anomaly in LOSSES:
         headline = "An acknowledged change is missing. The final reads will show whether it is lost or only late."
-        lines = lines._replace(headline=headline, details=())
-    elif finding and finding.anomaly in known:
-        lines = lines._replace(details=())
-    print_finding(out, f"[{VERDICT_STYLE['violation']}]violation[/]", lines, "  ")
+        lines = lines._replace(headline=headline)
+    print_finding(out, f"[{VERDICT_STYLE['violation']}]violation[/]", lines._replace(details=()), "  ")

@@ -26,6 +26,8 @@ The modules:
     pattern_search   tries the fault patterns
     trigger_search   tries faults at trigger events
     repeats          repeats and reduces findings
+    confirmations    repeats alone the runs that other clusters may have disturbed
+    execution        executes one run
     schedule         decides which run is next
     search           records the outcome of each run
     state            the runs and findings so far, as they are stored
@@ -43,7 +45,7 @@ Design decisions:
 each replica follows the latest write, and the history confirms that (`runs/stale_read_chance.py`). The fault schedule
 jumps ahead once the system has reacted (`engine/idle_time.py`). Related faults follow each other on one cluster, which
 saves its start and gives the store a past. The reduction of a finding then shows, on fresh clusters, which of them it
-needs. One cluster runs at a time by default, because a description may use files outside its replicas' directories.
+needs.
 
 **A fault at a step of a request needs no timing.** The packet forwarder counts the turns on each TCP connection, and
 holds the chosen message back until the fault is in effect (`engine/request_steps.py`). It recognizes the message by its

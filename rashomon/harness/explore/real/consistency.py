@@ -33,6 +33,8 @@ def table_of_search(state: SearchState, subject: int, system: str) -> Consistenc
     for run in runs:
         if run.guarantees is not None:
             builder.add_tests(run.guarantees, PurePath(run.folder).name)
+        for damage in run.doubted:
+            builder.add_doubt(damage, PurePath(run.folder).name)
     for number, finding in state.distinct_findings().items():
         for sighting in finding.sightings if finding.subject == subject else ():
             builder.add_finding(f"finding {number + 1}", sighting, PurePath(finding.folder).name)

@@ -10,7 +10,7 @@ from rashomon.harness.explore.real.values import describe_kinds
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.text import counted, join_names
+from rashomon.harness.text import join_names
 from rashomon.harness.workloads.value_kinds import kind_of
 
 
@@ -41,16 +41,8 @@ def describe_changed_values(plan: Plan) -> Iterator[str]:
         )
 
 
-def describe_coverage(plan: Plan, runs: Sequence[RunCoverage]) -> Iterator[str]:
-    """Yield at most three sentences about the faults and the values of these runs."""
-    name = plan.subject.name
-    if seconds := max((run.longest_fault_seconds for run in runs), default=0):
-        writes = max(run.writes_during_fault for run in runs)
-        load = f", and up to {counted(writes, 'write')} succeeded during one fault" if writes else ""
-        yield f"The longest fault on {name} lasted {seconds:g} s{load}."
-    if runs and plan.workloads_with_varied_values():
-        kinds = describe_kinds(kind for run in runs for kind in run.value_kinds)
-        yield f"Values written: {join_names(['small integers', *kinds]) if kinds else 'only small integers'}."
+def describe_unused_faults(plan: Plan, runs: Sequence[RunCoverage]) -> Iterator[str]:
+    """Yield a sentence about the possible faults that the search does not use."""
     if runs and (left_out := [fault for fault in plan.possible_faults() if plan.subject.allowed(fault, {}) is None]):
         used = {fault for run in runs for fault in run.faults}
         key = "faults" if "faults" in plan.subject.entry else "survives"

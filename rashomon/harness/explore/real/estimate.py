@@ -1,19 +1,22 @@
-"""Estimates how much of a search's first pass over its fault patterns fits into a budget."""
+"""Predicts the runs of a search, for `--dry-run` and for the estimate of its time."""
 
 from __future__ import annotations
 
-import math
+from collections.abc import Iterator
 from statistics import median
 from typing import NamedTuple
 
 from rashomon.harness.explore.exploration import ExplorationBudget
 from rashomon.harness.explore.real.choice import RunChoice, schedule_of
-from rashomon.harness.explore.real.schedule import RUNS_BEFORE_TRIGGER
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import SearchState
+from rashomon.harness.explore.real.trials import RunOutcome, Trial
+from rashomon.harness.history.point_coverage import PointCoverage
 
 _ASSUMED_OVERHEAD_SECONDS = 4.0
 _SECONDS_PER_INJECTION = 6.0
+_ANY_FILE = (("file", "*"), ("is", "written"))
+_ANY_POINT = ["write data"]
 
 
 class FirstPassEstimate(NamedTuple):
@@ -23,7 +26,21 @@ class FirstPassEstimate(NamedTuple):
     fitting_patterns: int
     """The number of these patterns whose run begins within the budget."""
     runs: int
-    minutes: int
+    minutes: float
+
+
+def predict_trials(search: Search) -> Iterator[Trial]:
+    """Yield the next runs on a single cluster, if all are valid. A new search assumes that the system writes files."""
+    outcome = RunOutcome(
+        "valid",
+        "",
+        "",
+        trigger_events={} if search.state.runs_by_shape else {_ANY_FILE: 1},
+        acceptance={"unicode": "refused"},
+        faults_took_effect=True,
+        points=PointCoverage(seen=_ANY_POINT, tried=_ANY_POINT),
+    )
+    return search.play(lambda _: outcome)
 
 
 def expected_seconds(choice: RunChoice) -> float:
@@ -34,41 +51,34 @@ def expected_seconds(choice: RunChoice) -> float:
     return float(min(choice.seconds, _SECONDS_PER_INJECTION * max(1, injections)))
 
 
-def measured_overhead(state: SearchState, subject: int) -> float | None:
-    """Return the seconds that a system's runs take beyond `expected_seconds`, or None if that is not known yet.
+def _overhead(state: SearchState, subject: int) -> float:
+    """Return the seconds that a system's runs take beyond `expected_seconds`.
 
     Only valid runs count, because other runs often wait for `recovery_seconds` to expire.
     """
     runs = [run for run in state.runs if run.subject == subject and run.verdict == "valid"]
     seconds = [run.overhead_seconds for run in runs if run.overhead_seconds is not None]
-    return median(seconds) if seconds else None
+    return median(seconds) if seconds else _ASSUMED_OVERHEAD_SECONDS
 
 
-def estimate_first_pass(search: Search, budget: ExplorationBudget, jobs: int = 1) -> FirstPassEstimate:
-    """Estimate the rest of the first pass, including the runs that precede it, and the triggered runs in between."""
-    trials = [*search.repeats.regressions, *search.targeted_trials(), *search.patterns.first_tries()]
-    done = sum(search.state.runs_by_shape.values())
-    for number, trial in enumerate(search.patterns.first_pass()):
-        subject = search.plans[trial.subject].subject
-        has_triggers = subject.system.can_be_watched and subject.explore.triggers != {}
-        # A triggered run is as long as the run in which its event was seen.
-        trials += [trial] * (2 if has_triggers and number + done == RUNS_BEFORE_TRIGGER - 1 else 1)
+def estimate_first_pass(search: Search, budget: ExplorationBudget, clusters: float = 1) -> FirstPassEstimate:
+    """Estimate the rest of the first pass with the runs in between. `clusters` is the average number that run at once."""
     # A pattern has no run if it needs a workload that the search has dropped.
-    untried = set(search.patterns.untried_patterns()) & {(trial.subject, trial.words) for trial in trials}
-    seconds = sum(expected_seconds(trial.choice) + _ASSUMED_OVERHEAD_SECONDS for trial in search.patterns.value_tests())
-    has_point_runs = search.points.has_runs_left()
-
-    def with_point_runs(seconds: float) -> float:
-        return seconds + search.points.expected_seconds(seconds) if has_point_runs else seconds
-
-    reached = set()
-    for number, trial in enumerate(trials):
-        has_time = budget.minutes is None or with_point_runs(seconds) < budget.minutes * 60
-        if trial.purpose == "shape" and has_time and (budget.runs is None or number < budget.runs):
-            reached.add((trial.subject, trial.words))
-        overhead = measured_overhead(search.state, trial.subject)
-        run_seconds = expected_seconds(trial.choice) + (_ASSUMED_OVERHEAD_SECONDS if overhead is None else overhead)
-        seconds += run_seconds / jobs if trial.may_share_machine else run_seconds
-    return FirstPassEstimate(
-        len(untried), len(untried & reached), len(trials), math.ceil(with_point_runs(seconds) / 60)
-    )
+    untried = {(trial.subject, trial.words) for trial in search.patterns.first_pass()}
+    untried.intersection_update(search.patterns.untried_patterns())
+    patterns = len(untried)
+    fitting = 0
+    runs = 0
+    minutes = 0.0
+    for trial in predict_trials(search):
+        if not untried or (trial.purpose == "shape" and not trial.is_first_pass):
+            break
+        if trial.purpose == "shape" and (trial.subject, trial.words) in untried:
+            untried.remove((trial.subject, trial.words))
+            if (budget.minutes is None or minutes < budget.minutes) and (budget.runs is None or runs < budget.runs):
+                fitting += 1
+        if trial.purpose != "values":
+            runs += 1
+        seconds = expected_seconds(trial.choice) + _overhead(search.state, trial.subject)
+        minutes += seconds / 60 / (clusters if trial.may_share_machine else 1)
+    return FirstPassEstimate(patterns, fitting, runs, minutes)

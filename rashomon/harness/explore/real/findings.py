@@ -15,7 +15,15 @@ from rashomon.harness.checkers.run.conditions import REPLICA_BEHIND
 from rashomon.harness.engine.phase_inputs import KnownDamage
 from rashomon.harness.explore.real.choice import RunChoice
 from rashomon.harness.explore.real.grouping import Sightings, acts_alike, find_group, group, is_same_loss
-from rashomon.harness.explore.real.sightings import DamageSighting, SightingKey, effects_of, key_of, kind_of, rank_of
+from rashomon.harness.explore.real.sightings import (
+    DamageSighting,
+    SightingKey,
+    effects_of,
+    key_of,
+    kind_of,
+    may_be_load,
+    rank_of,
+)
 from rashomon.harness.explore.real.state import RealFinding, SearchState, StepEvidence, Version
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.fault_catalog import fault_traits
@@ -80,7 +88,7 @@ def add_findings(state: SearchState, trial: Trial, outcome: RunOutcome) -> list[
     if not (damage := damage_of(trial, outcome)):
         return []
     _anchor_saved_findings(state)
-    latest = [_new_sighting(state, trial, outcome, item) for item in damage]
+    latest = [_new_sighting(state, trial, outcome, item, len(state.runs) - 1) for item in damage]
     state.sightings += latest
     members_by_number = _update_findings(state, trial, outcome)
     unexplained = []
@@ -94,6 +102,25 @@ def add_findings(state: SearchState, trial: Trial, outcome: RunOutcome) -> list[
         if sighting.damage.is_confirmed:
             _note_recurrence(state, trial, sighting, number)
     return unexplained
+
+
+def new_damage(state: SearchState, trial: Trial, outcome: RunOutcome) -> list[Damage]:
+    """Return the confirmed damage of a run that no finding explains, the worst first. The run is not recorded yet."""
+    _anchor_saved_findings(state)
+    run = len(state.runs)
+    confirmed = (damage for damage in damage_of(trial, outcome) if damage.is_confirmed)
+    latest = [_new_sighting(state, trial, outcome, damage, run) for damage in confirmed]
+    groups = group([*state.sightings, *latest])
+
+    def is_known(sighting: DamageSighting) -> bool:
+        members = next(members for members in groups if sighting in members)
+        earlier = [member.damage for member in members if member.run != run and member.damage.is_confirmed]
+        damage = sighting.damage
+        if may_be_load(damage):
+            return any((known.anomaly, known.faults) == (damage.anomaly, damage.faults) for known in earlier)
+        return bool(earlier)
+
+    return [sighting.damage for sighting in latest if not is_known(sighting)]
 
 
 def _anchor_saved_findings(state: SearchState) -> None:
@@ -121,12 +148,12 @@ def _settled_sightings(finding: RealFinding, number: int) -> list[DamageSighting
     ]
 
 
-def _new_sighting(state: SearchState, trial: Trial, outcome: RunOutcome, damage: Damage) -> DamageSighting:
+def _new_sighting(state: SearchState, trial: Trial, outcome: RunOutcome, damage: Damage, run: int) -> DamageSighting:
     key = key_of(trial.subject, trial.choice, damage)
     return DamageSighting(
         key=_key_in_repetition(state, trial, damage, key) if trial.examines_finding else key,
         damage=damage,
-        run=len(state.runs) - 1,
+        run=run,
         choice=trial.choice,
         folder=outcome.folder,
         sentence=outcome.sentences.get(damage.finding, outcome.reason),

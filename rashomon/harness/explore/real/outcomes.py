@@ -151,19 +151,21 @@ def _ineffective_kinds(case: RunSpec, result: RunResult) -> list[str]:
     return in_order(kind_of_fault(choice.fault, bool(choice.options.get("power"))) for choice in choices)
 
 
-def discount_own_load(outcome: RunOutcome) -> RunOutcome:
-    """Return the outcome of a run that shared the machine with other clusters.
+def after_announcement(outcome: RunOutcome) -> RunOutcome:
+    """Return the outcome of a run whose violation was printed. If the run were set aside as failed, the search could pass."""
+    if outcome.verdict == "failed":
+        return replace(outcome, verdict="unknown", reason=f"the run failed after its violation: {outcome.reason}")
+    return outcome
 
-    Their load cannot excuse a wrong order of operations. It can cause a stall, a crash or a failed start, so such a run is
-    set aside, and the search repeats it alone.
-    """
-    if outcome.verdict == "valid" or outcome.set_aside == "faults":
+
+def discount_own_clients(outcome: RunOutcome) -> RunOutcome:
+    """Return the outcome of a run that had too many clients, which can cause a stall."""
+    if list(outcome.anomalies) != [NO_PROGRESS]:
         return outcome
-    proved = outcome.order_anomalies if outcome.verdict == "violation" else ()
-    if proved and {*proved} == {*outcome.anomalies}:
-        return outcome
-    if proved:
-        guarantees = outcome.guarantees and replace(outcome.guarantees, tests=[], passed={})
-        return replace(outcome, anomalies=proved, set_aside="load", guarantees=guarantees)
-    reason = f"to be repeated without the load of other clusters: {outcome.reason}"
-    return replace(outcome, verdict="unknown", reason=reason, anomalies=(), set_aside="load", guarantees=None)
+    reason = f"to be repeated with fewer clients: {outcome.reason}"
+    return replace(outcome, verdict="unknown", reason=reason, anomalies=())
+
+
+def crash_in_value_test(outcome: RunOutcome) -> RunOutcome | None:
+    """Return the violation in a test of values, or None. Unlike a stall, a crash is not due to its short recovery time."""
+    return replace(outcome, anomalies=[CRASHED]) if CRASHED in outcome.anomalies else None

@@ -1,7 +1,7 @@
 """Proposes the runs of the fault patterns, and the runs without faults on which they depend.
 
 The *first pass* lasts until every pattern has been tried. A pattern whose run had no verdict, or missed its chance to see a
-stale read, is repeated once. Randomized runs follow.
+first stale read, is repeated once. Randomized runs follow.
 """
 
 from __future__ import annotations
@@ -57,6 +57,7 @@ class PatternSearch:
         trials = [trial for trial in chain(*zip_longest(*passes)) if trial is not None]
         total = Counter(trial.pattern_key for trial in trials)
         planned = Counter[str]()
+        with_stale_reads = {finding.subject for finding in self._state.findings if finding.guarantee == READS_CURRENT}
         remaining = []
         for trial in trials:
             key = trial.pattern_key
@@ -65,7 +66,7 @@ class PatternSearch:
                 remaining.append(trial)
             elif self._state.runs_by_shape.get(key, 0) != 1 or total[key] != 1:
                 continue
-            elif key in self._state.misses_by_shape:
+            elif key in self._state.misses_by_shape and trial.subject not in with_stale_reads:
                 remaining.append(replace(trial, choice=replace(trial.choice, seed=trial.choice.seed + 1)))
             elif key in self._state.undecided_shapes and not trial.choice.has_limits:
                 remaining.append(
@@ -98,7 +99,7 @@ class PatternSearch:
     def openings(self) -> list[Trial]:
         return [trial for trial in self.first_pass() if trial.is_opening]
 
-    def short_openings(self) -> Iterator[Trial]:
+    def openings_before_long_outage(self) -> Iterator[Trial]:
         return takewhile(lambda trial: not _is_long_outage(trial), self.openings())
 
     def first_tries(self) -> Iterator[Trial]:

@@ -45,7 +45,7 @@ from rashomon.harness.explore.real.variants import (
 )
 from rashomon.harness.fault_catalog import FAULTS, fault_traits
 from rashomon.harness.history.request_steps import Exchange
-from rashomon.harness.report.fault_kinds import kind_of_fault
+from rashomon.harness.report.fault_kinds import USUAL_KINDS, kind_of_fault
 from rashomon.harness.workloads import WORKLOADS
 
 _LIMITS_EVERY = 3
@@ -59,7 +59,7 @@ _TRIGGER_ONLY_SECONDS = 10
 KEY_OPTIONS = frozenset({"shared_keys", "processes_per_key", "readers", "read"})
 VALUE_OPTIONS = frozenset({"odd_values", "near_values", "value_kinds"})
 _FAILOVER_SECONDS = (0.5, 4.0)  # the range of failover times to which latency is scaled
-_QUICK_FAILOVER_SECONDS = 3.0  # repeating a slower failover would delay the first long fault too much
+_QUICK_FAILOVER_SECONDS = 3.0  # repeating a slower failover would make the opening too long
 _SECONDS_TO_LEARN_VALUES = (3, 12)
 
 
@@ -163,22 +163,22 @@ class Plan:
     def first_pass(self, workloads: Sequence[str]) -> list[GeneratedRun]:
         """Return runs that try every fault pattern as soon as possible.
 
-        The opening has a short run for each kind of fault, outages of a single replica, and one long outage. It fills the
-        consistency report, together with `catch_up.py`. Then the workloads take turns, but a pattern that varies the values
-        is run with each workload that can write them. If the campaign has limits, every third run has them, as in
-        `generate`. After the opening, crashes overlap with maintenance. The other patterns first run without it, because a
-        transfer of leadership would move their target.
+        The opening fills the consistency report, together with `catch_up.py`. Then the workloads take turns, but a pattern
+        that varies the values is run with each workload that can write them. If the campaign has limits, every third run has
+        them, as in `generate`. After the opening, crashes overlap with maintenance. The other patterns first run without it,
+        because a transfer of leadership would move their target.
         """
         runs: list[GeneratedRun] = []
         postponed: list[GeneratedRun] = []
-        first_long = next((name for name in self.pattern_names if name in PATTERNS and PATTERNS[name].is_heavy), None)
-        early = [*self.pattern_names[:1], *self._patterns_for_other_kinds()]
-        if self.subject.cases[0].replicas > 1:
-            early += [name for name in SINGLE_OUTAGES if name in self.pattern_names]
-        for number, name in sorted(enumerate(self.pattern_names), key=lambda item: [*early, item[1]].index(item[1])):
-            rng = rng_for(self._seed, self.subject.name, "first pass", number)
+        opening = self._opening()
+        rest: list[tuple[str, Variant]] = [(name, "short") for name in self.pattern_names if name not in dict(opening)]
+        for name, variant in (*opening, *rest):
+            number = self.pattern_names.index(name)
+            rng = rng_for(self._seed, self.subject.name, "repeated" if variant == "repeated" else "first pass", number)
             pattern = self._patterns.get(name, FaultPattern({}))
-            is_opening = name == first_long or (name in early and not pattern.varies_values)
+            is_opening = (name, variant) in opening and (pattern.is_heavy or not pattern.varies_values)
+            if variant == "repeated":
+                is_opening = (self.learned.failover_seconds or 0) <= _QUICK_FAILOVER_SECONDS
             turn = 0 if is_opening else number % len(workloads)
             if pattern.best_workload in workloads:
                 turn = workloads.index(pattern.best_workload)
@@ -186,21 +186,27 @@ class Plan:
             if self.subject.require and len(runs) % _LIMITS_EVERY == 0:
                 run = self._with_limits(workloads[turn], len(runs) // _LIMITS_EVERY, rng)
                 runs.append(run._replace(is_opening=is_opening))
-            possible = self._possible_runs(
-                [*workloads[turn:], *workloads[:turn]], name, "short" if number else "opening", rng
-            )
-            for workload, run in islice(possible, 1):
+            possible = self._possible_runs([*workloads[turn:], *workloads[:turn]], name, variant, rng)
+            for _, run in islice(possible, 1):
                 has_maintenance = pattern.has_crashes and not is_opening
                 runs.append(self._with_maintenance(run) if has_maintenance else run._replace(is_opening=is_opening))
-                if number == 0 and self._has_time_for_failovers(name):
-                    is_quick = (self.learned.failover_seconds or 0) <= _QUICK_FAILOVER_SECONDS
-                    runs.append(self._run_of_pattern(workload, name, "repeated", rng)._replace(is_opening=is_quick))
             if pattern.varies_values:
                 varied = self.workloads_with_varied_values()
-                (postponed if pattern.is_heavy else runs).extend(
-                    run for workload, run in possible if workload in varied
-                )
+                (postponed if pattern.is_heavy else runs).extend(run for other, run in possible if other in varied)
         return runs + postponed
+
+    def _opening(self) -> list[tuple[str, Variant]]:
+        """Return the first patterns in order. The kinds of fault precede their variations."""
+        first = self.pattern_names[:1]
+        kinds = self._patterns_for_other_kinds()
+        usual_kinds = [name for name in kinds if self.kinds_of(name) <= {*USUAL_KINDS}]
+        long_outage = [name for name in self.pattern_names if name in PATTERNS and PATTERNS[name].is_heavy][:1]
+        opening: list[tuple[str, Variant]] = [(name, "opening") for name in first]
+        opening += [(name, "short") for name in (*usual_kinds, *long_outage, *kinds) if name not in first]
+        opening += [(name, "repeated") for name in first if self._has_time_for_failovers(name)]
+        if self.subject.cases[0].replicas > 1:
+            opening += [(name, "short") for name in SINGLE_OUTAGES if name in self.pattern_names[1:]]
+        return list(dict.fromkeys(opening))
 
     def with_pattern(self, name: str, pattern: FaultPattern) -> RunChoice | None:
         """Return a short run of the first workload with an additional pattern, or None if it is impossible."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterator, Sequence
 
 from rashomon.faults.randomness import rng_for
@@ -15,13 +14,6 @@ from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.point_coverage import PointCoverage
 
 _FIRST_RUN_SECONDS = 15
-_MAX_OVERHEAD_SECONDS = 15  # beyond that, a run has waited for missing data
-_HEAD_START_SECONDS = 120
-"""How long the fault patterns have the search almost for themselves, because they find the commonest bugs."""
-_SHARE_OF_TIME = 0.5
-_SECONDS_PER_POINT = 5
-"""Once the runs have had this much time for each point that they have seen, they get only `_LATER_SHARE`."""
-_LATER_SHARE = 0.15
 _TRIES = 2
 
 
@@ -55,19 +47,8 @@ class PointSearch:
         reasons = filter(None, (self._progress(subject, name).why_no_points for name in POINT_RUNS))
         return next((f"No crash point was tried{system}: {reason}" for reason in reasons), "")
 
-    @property
-    def is_head_start_over(self) -> bool:
-        return self._state.seconds > _HEAD_START_SECONDS
-
     def trials(self) -> Iterator[Trial]:
-        return filter(None, [self.due_trial()])
-
-    def due_trial(self, has_spare_time: bool = False) -> Trial | None:
-        """Return the next run at crash points, unless such runs have had their share of the time."""
-        is_due = self._spent_seconds <= self._share * max(0, self._state.seconds - _HEAD_START_SECONDS)
-        if not (is_due or has_spare_time):
-            return None
-        candidates = [trial for subject in range(len(self._plans)) for trial in self._candidates(subject)]
+        """Yield the next run of each kind, in the order of their turns."""
 
         def order(trial: Trial) -> tuple[bool, int, int]:
             progress = self._progress(trial.subject, trial.words)
@@ -75,32 +56,12 @@ class PointSearch:
             round_number, index = divmod(progress.runs, len(turns))
             return not progress.is_promising, round_number, turns[index]
 
-        if (trial := min(candidates, key=order, default=None)) is None:
-            return None
-        return trial if is_due or self._progress(trial.subject, trial.words).is_promising else None
+        candidates = (trial for subject in range(len(self._plans)) for trial in self._candidates(subject))
+        yield from sorted(candidates, key=order)
 
-    def has_runs_left(self) -> bool:
-        """Return whether any system may still get a run at crash points."""
-        return any(any(self._candidates(subject)) for subject in range(len(self._plans)))
-
-    def expected_seconds(self, other_seconds: float) -> float:
-        """Estimate how long the runs at crash points will take while the other runs take `other_seconds` more."""
-        others = max(0, self._state.seconds - self._spent_seconds + other_seconds - _HEAD_START_SECONDS)
-        at_first = min(others * _SHARE_OF_TIME / (1 - _SHARE_OF_TIME), self._seconds_for_seen_points or math.inf)
-        later = others * _LATER_SHARE / (1 - _LATER_SHARE)
-        return max(0, max(at_first, later) - self._spent_seconds)
-
-    @property
-    def _spent_seconds(self) -> float:
-        return sum(progress.seconds for progress in self._state.point_runs.values())
-
-    @property
-    def _seconds_for_seen_points(self) -> float:
-        return _SECONDS_PER_POINT * sum(len(self.coverage(subject).seen) for subject in range(len(self._plans)))
-
-    @property
-    def _share(self) -> float:
-        return _SHARE_OF_TIME if self._spent_seconds < self._seconds_for_seen_points else _LATER_SHARE
+    def promising_trials(self) -> Iterator[Trial]:
+        """Yield the runs of the kinds that may still try a point for the first time."""
+        return (trial for trial in self.trials() if self._progress(trial.subject, trial.words).is_promising)
 
     def _candidates(self, subject: int) -> Iterator[Trial]:
         plan = self._plans[subject]
@@ -129,7 +90,6 @@ class PointSearch:
     def record(self, trial: Trial, outcome: RunOutcome) -> None:
         progress = self._state.point_runs.setdefault(trial.pattern_key, PointProgress())
         progress.runs += 1
-        progress.seconds += trial.choice.seconds + min(outcome.overhead_seconds or 0, _MAX_OVERHEAD_SECONDS)
         has_new_points = not set(outcome.points.tried).issubset(progress.coverage.tried)
         progress.is_promising = has_new_points and outcome.verdict != "violation"
         progress.coverage += outcome.points

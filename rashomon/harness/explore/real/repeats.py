@@ -10,6 +10,7 @@ from dataclasses import replace
 
 from rashomon.harness.explore.real.findings import sighting_in, use_as_example
 from rashomon.harness.explore.real.reduce import next_candidate, record_attempt
+from rashomon.harness.explore.real.sightings import may_be_load
 from rashomon.harness.explore.real.state import PointEvidence, Purpose, RealFinding, SearchState
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.explore.real.trials import ISOLATING, RunOutcome, Trial
@@ -42,12 +43,18 @@ class Repeats:
     def reductions(self) -> Iterator[Trial]:
         return (trial for trial in self._next_runs(self._state.worst_first()) if trial.purpose == "reduction")
 
+    def of_worst_finding(self) -> Iterator[Trial]:
+        return self._next_runs(self._state.worst_first()[:1])
+
     def _next_runs(self, numbers: Iterable[int]) -> Iterator[Trial]:
         for number in numbers:
             finding = self._state.findings[number]
             if candidate := next_candidate(finding, self._subjects[finding.subject]):
                 change = candidate.version.change if candidate.purpose == "reduction" else ""
-                yield Trial(candidate.purpose, finding.subject, candidate.choice, change, number)
+                needs_machine = finding.isolation is not None or any(map(may_be_load, finding.sightings))
+                yield Trial(
+                    candidate.purpose, finding.subject, candidate.choice, change, number, needs_machine=needs_machine
+                )
 
     def findings_of(self, trial: Trial) -> list[RealFinding]:
         """Return the findings that a run repeats."""

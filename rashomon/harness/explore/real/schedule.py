@@ -1,4 +1,8 @@
-"""Decides which run on real replicas comes next. `Scheduler._table` has all priorities and shares."""
+"""Decides which run on real replicas comes next: the first run of the first row of `Scheduler._table` that applies.
+
+Shares are counted in runs, so the order on a single cluster does not depend on the speed of the machine until the budget ends.
+`Plan.first_pass` orders the fault patterns, and `playbook.yaml` the runs at crash points.
+"""
 
 from __future__ import annotations
 
@@ -7,25 +11,26 @@ from dataclasses import replace
 from itertools import chain
 from typing import NamedTuple
 
+from rashomon.harness.explore.real.confirmations import Confirmations
 from rashomon.harness.explore.real.pattern_search import PatternSearch
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.point_search import PointSearch
 from rashomon.harness.explore.real.races import RaceSearch
 from rashomon.harness.explore.real.rechecks import Rechecks
 from rashomon.harness.explore.real.repeats import Repeats
-from rashomon.harness.explore.real.state import SearchState
+from rashomon.harness.explore.real.state import Purpose, SearchState
 from rashomon.harness.explore.real.steps import StepSearch
 from rashomon.harness.explore.real.trials import TargetedSearch, Trial
 from rashomon.harness.explore.real.trigger_search import TriggerSearch
 
-RUNS_BEFORE_TRIGGER = 4
 
-
-class Row(NamedTuple):
+class ScheduleRow(NamedTuple):
     """A source of runs in the scheduler's table."""
 
     trials: Callable[[], Iterable[Trial]]
     when: bool = True
+    every: int = 1
+    """The share: at most one of so many consecutive runs has this purpose. Other clusters do not stop for such a run."""
 
 
 class Scheduler:
@@ -35,8 +40,7 @@ class Scheduler:
         self.plans = plans
         self.subjects = [plan.subject for plan in plans]
         self.state = state
-        self.confirmations: list[Trial] = []
-        """The runs that have to be repeated alone or with the full wait, even if the budget is used up."""
+        self.confirmations = Confirmations(state)
         self.rechecks = Rechecks(state)
         self.repeats = Repeats(self.subjects, state, regressions)
         self.races = RaceSearch(self.subjects, state)
@@ -45,44 +49,60 @@ class Scheduler:
         self.patterns = PatternSearch(plans, state)
         self.triggers = TriggerSearch(plans, state, self.points)
 
-    def _table(self, running: Collection[Trial], is_budget_ending: bool) -> list[Row]:
-        purposes: list[str] = [run.purpose for run in self.state.runs if run.purpose != "regression"]
-        purposes += [trial.purpose for trial in running]
-        searches = [purpose for purpose in purposes if purpose in ("shape", "moment")]
-        is_open = not self.patterns.openings()
-        is_trigger_due = len(searches) >= RUNS_BEFORE_TRIGGER and {"moment", "points"}.isdisjoint(purposes)
+    def _table(
+        self, started: Collection[Purpose], running: Collection[Trial], is_budget_ending: bool
+    ) -> list[ScheduleRow]:
+        patterns, points, repeats, triggers = self.patterns, self.points, self.repeats, self.triggers
+        knows_workloads = all(trial.purpose != "first try" for trial in running)
+        knows_values = knows_workloads and all(trial.purpose != "values" for trial in running)
         return [
-            Row(lambda: self.confirmations),
-            Row(self.rechecks.trials),
-            Row(lambda: self.repeats.regressions),
-            Row(self.targeted_trials),
-            Row(self.patterns.short_openings),
-            Row(self.repeats.trials, when=is_budget_ending and is_open),
-            Row(self.patterns.first_tries),
-            Row(self.points.trials, when=self.points.is_head_start_over or is_open),
-            Row(self.patterns.openings),
-            Row(self.patterns.value_tests),
-            Row(self.triggers.trials, when=is_trigger_due and bool(self.patterns.first_pass())),
-            Row(self.patterns.first_pass),
-            Row(self.repeats.trials),
-            Row(self.repeats.reductions, when=purposes[-1:] != ["reduction"]),
-            Row(self.triggers.trials, when=searches[-1:] == ["shape"]),
-            Row(self.patterns.trials),
-            Row(self.triggers.trials),
-            Row(self.repeats.reductions),
-            Row(lambda: filter(None, [self.points.due_trial(has_spare_time=True)])),
+            # What is owed from earlier runs and invocations, and the finite searches of an application.
+            ScheduleRow(lambda: self.confirmations.pending),
+            ScheduleRow(self.rechecks.trials),
+            ScheduleRow(lambda: repeats.regressions),
+            ScheduleRow(self.targeted_trials),
+            # The opening, which fills the consistency report.
+            ScheduleRow(patterns.openings_before_long_outage),
+            ScheduleRow(points.promising_trials, when="points" not in started),
+            ScheduleRow(patterns.openings),
+            # The first pass. The rate of a finding must be known, because it decides how many repeats confirm a fix.
+            ScheduleRow(repeats.trials, when=is_budget_ending),
+            ScheduleRow(patterns.first_tries),
+            ScheduleRow(patterns.value_tests, when=knows_workloads),
+            ScheduleRow(repeats.of_worst_finding, every=3),
+            ScheduleRow(points.promising_trials, every=3),
+            ScheduleRow(triggers.trials, when="points" not in started and "moment" not in started),
+            ScheduleRow(patterns.first_pass, when=knows_values),
+            # The rest of the time.
+            ScheduleRow(repeats.trials, when=knows_values),
+            ScheduleRow(repeats.of_worst_finding, when=knows_values),
+            ScheduleRow(repeats.reductions, every=2),
+            ScheduleRow(points.trials, every=10),
+            ScheduleRow(triggers.trials, when=knows_values, every=3),
+            ScheduleRow(patterns.trials, when=knows_values),
+            # If no pattern can run, the shares do not matter.
+            ScheduleRow(points.promising_trials),
+            ScheduleRow(triggers.trials, when=knows_values),
+            ScheduleRow(repeats.reductions, when=knows_values),
         ]
 
     def next_trial(self, running: Collection[Trial] = (), *, is_budget_ending: bool = False) -> Trial | None:
         """Return the next run, or None if no source has one. `running` are the runs that are not recorded yet."""
+        started = [*(run.purpose for run in self.state.runs), *(trial.purpose for trial in running)]
         busy = {trial.series for trial in running}
-        for row in self._table(running, is_budget_ending):
+        for row in self._table(started, running, is_budget_ending):
+            latest = started[::-1][: row.every - 1]
             for trial in row.trials() if row.when else ():
-                if trial.series not in busy:
+                if trial.purpose in latest:
+                    break
+                would_stop_others = running and row.every > 1 and not trial.may_share_machine
+                if trial.series not in busy and not would_stop_others:
                     return self._with_known_causes(trial)
         return None
 
     def _with_known_causes(self, trial: Trial) -> Trial:
+        if trial in self.confirmations.pending:
+            return trial
         absent = (name for finding in self.repeats.findings_of(trial) for name in finding.absent_without_faults)
         return replace(trial, absent_without_faults=tuple(absent))
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import replace
+from collections.abc import Callable, Iterator, Sequence
+from copy import deepcopy
 
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.explore.real.candidates import with_fewer_clients
@@ -39,6 +39,13 @@ class Search(Scheduler):
         search.races.skip_earlier_runs()
         return search.next_trial() is None
 
+    def play(self, outcome_of: Callable[[Trial], RunOutcome]) -> Iterator[Trial]:
+        """Yield the runs that a copy of the search executes one at a time, if they have these outcomes."""
+        search = deepcopy(self, {id(subject): subject for subject in self.subjects})
+        while trial := search.next_trial():
+            yield trial
+            search.record(trial, outcome_of(trial))
+
     def campaign_of(self, trial: Trial) -> Entry:
         return self.subjects[trial.subject].campaign(trial.choice)
 
@@ -48,13 +55,17 @@ class Search(Scheduler):
     def record(self, trial: Trial, outcome: RunOutcome) -> None:
         """Record the outcome of a run."""
         state, learned = self.state, self.plans[trial.subject].learned
+        self.confirmations.remove(trial)
         if trial.purpose == "values":
-            self.patterns.record(trial, outcome)
+            if outcome.set_aside == "load":
+                self.confirmations.add(trial)
+            else:
+                self.patterns.record(trial, outcome)
             return
         if trial.is_opening and learned.failover_seconds is None:
             learned.failover_seconds = outcome.failover_seconds
         state.reached_points = sorted({*state.reached_points, *outcome.points.reached})
-        names = ("verdict", "reason", "folder", "overhead_seconds", "coverage", "guarantees")
+        names = ("verdict", "reason", "folder", "overhead_seconds", "coverage", "guarantees", "doubted")
         outcome_fields = {name: getattr(outcome, name) for name in names}
         outcome_fields["anomalies"] = outcome.confirmed_anomalies
         outcome_fields["has_limits"] = trial.choice.has_limits
@@ -70,19 +81,13 @@ class Search(Scheduler):
             if not case.needs_sync_tracing:  # tracing slows the replicas down
                 learned.max_clients = min(fewer, learned.max_clients or fewer)
             repeated = smaller if outcome.verdict == "unknown" else repeated
-        if trial.confirms is not None:
-            del self.confirmations[0]
-            if outcome.verdict in ("valid", "violation") or repeated is not None:
-                state.runs[trial.confirms].set_aside = "load"
-        elif trial.purpose == "confirmation":
-            del self.confirmations[0]
-        if repeated is not None:
-            state.runs[-1].set_aside = None  # the doubt stands until the run has been repeated
-            self.confirmations.append(replace(trial, choice=repeated, confirms=len(state.runs) - 1))
-        elif outcome.verdict != "failed" or trial.purpose in ("shape", "moment", "points", "regression"):
-            self._count(trial, outcome)  # otherwise the run says nothing about the workload or finding, and is repeated
+        is_repeated = self.confirmations.record(trial, outcome, repeated)
+        # Another failed run says nothing about its workload or finding, so its source proposes it again.
+        is_counted = outcome.verdict != "failed" or trial.purpose in ("shape", "moment", "points", "regression")
+        if is_counted and not is_repeated:
+            self._count(trial, outcome)
         if trial.purpose != "flow" and add_findings(state, trial, outcome):
-            self.confirmations.append(Trial("confirmation", trial.subject, trial.choice))
+            self.confirmations.add(Trial("confirmation", trial.subject, trial.choice))
         self.repeats.note_suspects(trial, outcome)
 
     def _count(self, trial: Trial, outcome: RunOutcome) -> None:

@@ -95,6 +95,11 @@ def kind_of(damage: Damage) -> str:
     return damage.anomaly if damage.guarantee == REPLICAS_RECOVER else damage.guarantee
 
 
+def may_be_load(damage: Damage) -> bool:
+    """Return whether the damage cannot be told from that of an overloaded machine."""
+    return damage.guarantee == REPLICAS_RECOVER and not damage.cause
+
+
 def rank_of(damage: Damage) -> tuple[int, bool]:
     """Return a sort key that puts the worst damage first."""
     return severity_rank(damage.guarantee), damage.anomaly not in LOSSES

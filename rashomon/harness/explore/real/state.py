@@ -93,6 +93,8 @@ class Run(BaseModel):
     guarantees: RunGuarantees | None = None
     findings: list[int] = []
     """The indexes of the findings that the run showed, except those of flows. Earlier versions did not store them."""
+    doubted: list[Damage] = []
+    """The damage that the run showed next to other clusters, and that has not recurred alone. The worst comes first."""
 
     def as_executed(self, number: int) -> ExecutedRun:
         set_aside = self.set_aside if self.verdict in ("unknown", "failed") else None
@@ -157,7 +159,6 @@ class StepEvidence(BaseModel):
 class PointProgress(BaseModel):
     """What one kind of run at crash points has achieved so far (see `point_search.py`)."""
 
-    seconds: float = Field(default=0.0, ge=0, le=1e9)
     coverage: PointCoverage = PointCoverage()
     is_promising: bool = True
     """Whether the latest run has tried a point for the first time, and had no finding."""

@@ -250,6 +250,12 @@ class Subject:
         )
 
     @property
+    def starts_local_clusters(self) -> bool:
+        """Whether each run starts its replicas as processes in new namespaces."""
+        is_local = self.cases[0].cluster_kind.runs_on_this_machine
+        return is_local and not (self.system.is_attached or self.system.needs_docker)
+
+    @property
     def can_be_alone(self) -> bool:
         """Whether the search may run this system with a single replica.
 

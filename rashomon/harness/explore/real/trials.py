@@ -18,10 +18,11 @@ from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.history.request_steps import Exchange
 from rashomon.harness.outcome import SetAside
 from rashomon.harness.report.explanation.request_steps import StepFinding
-from rashomon.harness.run_result import RunGuarantees
+from rashomon.harness.run_result import Damage, RunGuarantees
 from rashomon.harness.workloads.value_kinds import ValueKind
 
 ISOLATING: tuple[Purpose, ...] = ("control", "isolation", "point isolation")
+_ALWAYS_ALONE: tuple[Purpose, ...] = ("flow", "step", "recheck", "regression")
 
 
 @dataclass(frozen=True)
@@ -50,10 +51,14 @@ class Trial:
     """How far earlier invocations have come with each pair of a recording."""
     confirms: int | None = None
     """The index of a run that may have suffered from our own load, if this run repeats it alone or with fewer clients."""
+    attempt: int = 1
+    """How often that run has then been repeated, including this time."""
+    needs_machine: bool = False
+    """Whether the load of other clusters would make the outcome meaningless."""
 
     @property
     def may_share_machine(self) -> bool:
-        return self.purpose in ("shape", "moment") and self.confirms is None and not self.choice.has_limits
+        return not (self.needs_machine or self.purpose in _ALWAYS_ALONE or self.choice.has_limits)
 
     @property
     def examines_finding(self) -> bool:
@@ -120,6 +125,8 @@ class RunOutcome:
     acceptance: dict[ValueKind, Acceptance] = field(default_factory=dict)
     """How the system has treated each kind of value, if the run's purpose is `values`."""
     set_aside: SetAside | None = None
+    doubted: Sequence[Damage] = ()
+    """See `Run.doubted`."""
     missed_chance: str = ""
     """The warning that the run could not have seen a stale read, if it is valid and has that warning."""
     order_anomalies: Sequence[str] = ()

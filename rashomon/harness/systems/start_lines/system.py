@@ -25,6 +25,7 @@ _USER_ERROR = re.compile(r"\b(run|running) (\w+ )?as root\b|\broot\W? (user|priv
 class StartLinesSystem(ExternalSystem):
     """The base class of systems whose replicas are start lines."""
 
+    has_private_files = True
     membership_requirements = "a description with `run` instead of `start`"
 
     @property

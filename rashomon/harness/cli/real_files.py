@@ -1,0 +1,89 @@
+"""Watches which files a system uses, to notice a new version, and to decide whether several of its clusters may run at once."""
+
+from __future__ import annotations
+
+import threading
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from rich.console import Console
+from rich.markup import escape
+
+from rashomon.harness.cli.case import RunProgress
+from rashomon.harness.cli.output.terminal import print_indented
+from rashomon.harness.clusters.power import why_no_tracing
+from rashomon.harness.clusters.tracing.used_files import UsedFiles
+from rashomon.harness.explore.real.loaded_files import (
+    OBSERVED_SECONDS,
+    directory_to_observe,
+    observe_files,
+    select_loaded_files,
+    shared_files,
+)
+from rashomon.harness.explore.real.search import Search
+from rashomon.harness.explore.real.trials import Trial
+
+
+@dataclass
+class FileSurvey:
+    """Executes at most one watched run for each system. If that run fails, the next invocation tries again."""
+
+    out: Console
+    search: Search
+    results: Path
+    interrupt: threading.Event
+    is_trusted: bool
+    """Whether the user has asked for several clusters, and thereby vouched for their files."""
+    is_separate: dict[int, bool] = field(default_factory=dict)
+    """By the index of the system, whether its clusters cannot disturb each other."""
+    _used_by_subject: dict[int, UsedFiles | None] = field(default_factory=dict)
+
+    def note_loaded_files(self, trial: Trial) -> None:
+        """Store which files the system of a run loads, unless the search knows that."""
+        loaded = self.search.state.loaded_files
+        here = directory_to_observe(self.search.subjects[trial.subject])
+        if here is None or trial.subject in loaded or trial.subject in self._used_by_subject:
+            return
+        if used := self._used_files(trial):
+            loaded[trial.subject] = select_loaded_files(used, here, self.results)
+        elif problem := why_no_tracing():
+            self._remark(f"A change of the programs may go unnoticed: {problem}")
+
+    def allows_other_clusters(self, trial: Trial) -> bool:
+        """Return whether the system of a run may have several clusters. No cluster may be running."""
+        if trial.subject not in self.is_separate:
+            self.is_separate[trial.subject] = self._has_separate_files(trial)
+        return self.is_separate[trial.subject]
+
+    def may_share_files(self, trial: Trial) -> bool:
+        """Return whether rare code could use a file that the watched run has not shown."""
+        return not (self.is_trusted or self.search.subjects[trial.subject].system.has_private_files)
+
+    def _has_separate_files(self, trial: Trial) -> bool:
+        subject = self.search.subjects[trial.subject]
+        if not subject.starts_local_clusters or subject.description_file is None:
+            return False
+        if subject.system.has_private_files:
+            return True
+        if used := self._used_files(trial):
+            if shared := shared_files(used, subject.description_file.parent):
+                self._remark(f"One cluster runs at a time, because a replica wrote outside its directory: {shared[0]}")
+            return not shared
+        if not (self.is_trusted or self.interrupt.is_set()):
+            self._remark(
+                "One cluster runs at a time, because the files of the replicas could not be watched with strace. If they "
+                "stay in the replicas' directories, pass --jobs N."
+            )
+        return self.is_trusted
+
+    def _used_files(self, trial: Trial) -> UsedFiles | None:
+        if trial.subject not in self._used_by_subject:
+            self._used_by_subject[trial.subject] = None if why_no_tracing() else self._watch(trial)
+        return self._used_by_subject[trial.subject]
+
+    def _watch(self, trial: Trial) -> UsedFiles | None:
+        with RunProgress(self.out, OBSERVED_SECONDS, self.interrupt) as progress:
+            return observe_files(self.search.plans[trial.subject], trial.choice, progress, self.interrupt)
+
+    def _remark(self, text: str) -> None:
+        print_indented(self.out, f"  [dim]{escape(text)}[/]", "  ")

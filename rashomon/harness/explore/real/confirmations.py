@@ -1,0 +1,95 @@
+"""Repeats alone the runs whose outcome may be due to the search itself.
+
+The load of other clusters cannot excuse a wrong order of operations, but it can cause a stall, a crash or a failed start. Files
+that clusters share can cause anything. Such a result counts only if it recurs alone, or belongs to a known finding.
+
+One clean repeat dismisses a stall. Any other violation may be a rare race, so its run stays `unknown` until it recurs.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from rashomon.harness.checkers.guarantees import DATA_GUARANTEES
+from rashomon.harness.checkers.run.liveness import NO_PROGRESS
+from rashomon.harness.explore.real.choice import RunChoice
+from rashomon.harness.explore.real.findings import damage_of, new_damage
+from rashomon.harness.explore.real.sightings import kind_of
+from rashomon.harness.explore.real.state import SearchState
+from rashomon.harness.explore.real.trials import RunOutcome, Trial
+from rashomon.harness.run_result import Damage
+
+ATTEMPTS = 4
+
+
+class Confirmations:
+    def __init__(self, state: SearchState) -> None:
+        self._state = state
+        self.pending: list[Trial] = []
+        """The runs that have to be repeated alone, with fewer clients or with the full wait, even after the budget."""
+
+    def discount(self, trial: Trial, outcome: RunOutcome, may_share_files: bool = False) -> RunOutcome:
+        """Return what counts of the outcome of a run next to other clusters."""
+        outcome = replace(outcome, is_overloaded=False)  # later runs keep their load
+        if outcome.verdict == "valid" or outcome.set_aside in ("faults", "missing"):
+            return outcome
+        doubted: list[Damage] = []
+        if outcome.verdict == "violation" and outcome.anomalies:
+            proved = () if may_share_files else outcome.order_anomalies
+            doubted = [damage for damage in new_damage(self._state, trial, outcome) if damage.anomaly not in proved]
+            if not doubted:
+                return outcome
+            doubted = [damage for damage in doubted if damage.anomaly != NO_PROGRESS]
+            if proved:
+                guarantees = outcome.guarantees and replace(outcome.guarantees, tests=[], passed={})
+                return replace(outcome, anomalies=proved, set_aside="load", guarantees=guarantees, doubted=doubted)
+        reason = f"to be repeated without other clusters: {outcome.reason}"
+        return replace(
+            outcome, verdict="unknown", reason=reason, anomalies=(), set_aside="load", guarantees=None, doubted=doubted
+        )
+
+    def add(self, trial: Trial) -> None:
+        self.pending.append(replace(trial, needs_machine=True))
+
+    def remove(self, trial: Trial) -> None:
+        """Note that a run has ended."""
+        if trial in self.pending:
+            self.pending.remove(trial)
+
+    def record(self, trial: Trial, outcome: RunOutcome, repeated: RunChoice | None) -> bool:
+        """Update the doubts after the latest run, and return whether it will be repeated.
+
+        `repeated` is the run that replaces it, if it had too much load.
+        """
+        runs = self._state.runs
+        if repeated is not None:
+            runs[-1].set_aside = None  # the doubt stands until the run has been repeated
+            self.add(replace(trial, choice=repeated, confirms=len(runs) - 1))
+        if trial.confirms is None:
+            return repeated is not None
+        original = runs[trial.confirms]
+        doubted_before = original.doubted
+        self._settle_doubts(trial, outcome)
+        if not original.doubted:
+            if outcome.verdict in ("valid", "violation") or repeated is not None:
+                original.set_aside = "load"
+        elif original.doubted[0] == doubted_before[0] and repeated is None and trial.attempt < ATTEMPTS:
+            self.add(replace(trial, attempt=trial.attempt + 1))
+            return True
+        return repeated is not None
+
+    def _settle_doubts(self, trial: Trial, outcome: RunOutcome) -> None:
+        """Remove the doubts about the damage that has now occurred alone. The sources propose the other runs again."""
+        shown = [damage for damage in damage_of(trial, outcome) if damage.is_confirmed]
+        for index, run in enumerate(self._state.runs):
+            if run.subject != trial.subject or not run.doubted:
+                continue
+            run.doubted = [damage for damage in run.doubted if not any(_is_like(damage, other) for other in shown)]
+            if not run.doubted:
+                run.set_aside = "load"
+                self.pending = [waiting for waiting in self.pending if waiting.confirms != index]
+
+
+def _is_like(first: Damage, second: Damage) -> bool:
+    has_same_kind = kind_of(first) == kind_of(second) or {first.guarantee, second.guarantee} <= {*DATA_GUARANTEES}
+    return has_same_kind and (first.cause == second.cause or not (first.cause and second.cause))

@@ -1,0 +1,120 @@
+"""What counts of a run next to other clusters, and what is repeated alone."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+from inline_snapshot import snapshot
+
+from rashomon.harness.explore.real.confirmations import ATTEMPTS, Confirmations
+from rashomon.harness.explore.real.consistency import table_of_search
+from rashomon.harness.explore.real.search import Search
+from rashomon.harness.explore.real.state import SearchState
+from rashomon.harness.explore.real.trials import RunOutcome, Trial
+from rashomon.harness.run_result import GuaranteeTest, RunGuarantees
+from tests.support.search_runs import KILL_ONE, capable_machine, choice_of, damage, subject_of, violation  # noqa: F401
+
+TRIAL = Trial("shape", 0, choice_of(KILL_ONE), "kill")
+HELD = GuaranteeTest(guarantee="writes are kept", faults="crash", outcome="held")
+VALID = RunOutcome("valid", "", "", guarantees=RunGuarantees(names=["writes are kept"], tests=[HELD]))
+LOST = violation(damage("lost write", "crash"), order_anomalies=["lost write"])
+
+
+def discount(outcome):
+    return Confirmations(SearchState(fingerprint="", seed=1)).discount(TRIAL, outcome)
+
+
+@pytest.fixture
+def search():
+    return Search([subject_of(faults="kill")], SearchState(fingerprint="", seed=1))
+
+
+def record_shared(search, outcome, trial=TRIAL):
+    search.record(trial, search.confirmations.discount(trial, outcome, may_share_files=True))
+
+
+def repeat_alone(search, *outcomes):
+    for outcome in outcomes:
+        trial = search.next_trial()
+        assert not trial.may_share_machine
+        search.record(trial, outcome)
+    assert not search.confirmations.pending
+
+
+@pytest.mark.parametrize(
+    "outcome",
+    [
+        RunOutcome("valid", "", ""),
+        RunOutcome("unknown", "", "", set_aside="faults"),
+        violation(damage("stale read"), order_anomalies=["stale read"]),
+    ],
+)
+def test_load_excuses_no_wrong_order_and_spoils_no_valid_run(outcome):
+    assert discount(outcome) == outcome
+
+
+@pytest.mark.parametrize(
+    "outcome", [violation(damage("no progress")), RunOutcome("failed", "reason", "run", order_anomalies=["stale read"])]
+)
+def test_what_load_can_cause_is_set_aside(outcome):
+    discounted = discount(outcome)
+    assert discounted == RunOutcome(
+        "unknown", discounted.reason, "run", order_anomalies=outcome.order_anomalies, set_aside="load"
+    )
+    assert discounted.reason == snapshot("to be repeated without other clusters: reason")
+
+
+def test_under_load_only_the_wrong_order_counts_and_no_guarantee_has_held():
+    outcome = violation(damage("stale read"), damage("no progress"), order_anomalies=["stale read"])
+    held = GuaranteeTest(guarantee="writes are kept", faults="crash", outcome="held")
+    guarantees = replace(outcome.guarantees, tests=[held], passed={"writes are kept": ["crash"]})
+    discounted = discount(replace(outcome, guarantees=guarantees))
+    assert discounted == replace(outcome, anomalies=["stale read"], set_aside="load")
+
+
+def test_other_clusters_do_not_lower_the_load_of_later_runs():
+    assert discount(replace(VALID, is_overloaded=True)) == VALID
+
+
+@pytest.mark.parametrize("misses", [0, ATTEMPTS - 1])
+def test_with_files_that_may_be_shared_a_violation_counts_once_it_recurs_alone(search, misses):
+    record_shared(search, LOST)
+    assert not search.state.findings
+    repeat_alone(search, *[VALID] * misses, LOST)
+    assert [finding.anomalies for finding in search.state.findings] == [["lost write"]]
+    assert (search.state.runs[0].set_aside, search.state.runs[0].doubted) == ("load", [])
+    assert search.state.runs_by_shape == {"0 kill": 1}
+
+
+@pytest.mark.parametrize(("alone", "verdict"), [(VALID, "unknown"), (violation(damage("stale read")), "violation")])
+def test_a_violation_that_never_recurs_keeps_its_cell_unknown(search, alone, verdict):
+    record_shared(search, LOST)
+    repeat_alone(search, VALID, *[alone] * (ATTEMPTS - 1))
+    assert search.outcome().verdict == verdict
+    (cell,) = [cell for cell in table_of_search(search.state, 0, "").rows[0].cells if cell.faults == "crash"]
+    assert cell.state == "unknown"
+
+
+def test_one_repeat_confirms_all_runs_with_the_same_damage_and_later_ones_count_at_once(search):
+    record_shared(search, LOST)
+    record_shared(search, LOST, replace(TRIAL, words="other"))
+    repeat_alone(search, LOST)
+    record_shared(search, LOST)
+    assert [run.verdict for run in search.state.runs] == ["unknown", "unknown", "violation", "violation"]
+
+
+def test_a_known_stall_does_not_explain_one_under_another_fault(search):
+    search.record(TRIAL, violation(damage("no progress", "crash")))
+    assert not next(search.repeats.of_worst_finding()).may_share_machine
+    for kind in ("crash", "pause"):
+        record_shared(search, violation(damage("no progress", kind)))
+    assert [run.verdict for run in search.state.runs] == ["violation", "violation", "unknown"]
+
+
+def test_a_disturbed_test_of_values_teaches_nothing(search):
+    stalled = violation(damage("no progress"), acceptance={"unicode": "harmful"})
+    record_shared(search, stalled, Trial("values", 0, choice_of(), "register"))
+    assert not search.plans[0].learned.values
+    repeat_alone(search, replace(VALID, acceptance={"unicode": "accepted"}))
+    assert search.plans[0].learned.values == {"register": {"unicode": "accepted"}}
