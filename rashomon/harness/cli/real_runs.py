@@ -7,12 +7,13 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from contextvars import copy_context
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
+from pebble import ProcessExpired
 from rich.console import Console
 from rich.markup import escape
 from rich.text import Text
@@ -32,8 +33,9 @@ from rashomon.harness.cli.output.real_progress import (
 from rashomon.harness.cli.output.terminal import LiveDisplay, print_indented
 from rashomon.harness.cli.real_files import FileSurvey
 from rashomon.harness.explore.capacity import Capacity
+from rashomon.harness.explore.executor import Caller, as_rashomon_error
 from rashomon.harness.explore.exploration import ExplorationBudget
-from rashomon.harness.explore.real.execution import RunRequest, execute
+from rashomon.harness.explore.real.execution import RunRequest, execute, execute_in_worker
 from rashomon.harness.explore.real.findings import known_damage
 from rashomon.harness.explore.real.outcomes import (
     after_announcement,
@@ -45,6 +47,7 @@ from rashomon.harness.explore.real.resume import save_state
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.subject import load_entry
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
+from rashomon.harness.explore.worker_processes import WorkerProcesses
 from rashomon.harness.flows.phases import FlowPhases
 from rashomon.harness.runs.directories import make_results_directory, make_run_directory
 
@@ -97,6 +100,7 @@ class SearchRunner:
         self._interrupted: list[Trial] = []
         self._files = FileSurvey(self.out, self.search, self.results, self.interrupt, is_trusted=self.jobs is not None)
         self._capacity = Capacity(self.jobs or _MAX_CLUSTERS_PER_CORE * usable_cores())
+        self._workers = WorkerProcesses()
         self._output_lock = threading.Lock()
         self._cancel_checks = threading.Event()
 
@@ -109,7 +113,7 @@ class SearchRunner:
         """
         state = self.search.state
         save_state(self.directory, state, self.search.subjects)
-        with self._capacity.measuring():
+        with self._capacity.measuring(), closing(self._workers):
             while trial := self._next_trial([]):
                 began = time.monotonic()
                 self._files.note_loaded_files(trial)
@@ -194,7 +198,7 @@ class SearchRunner:
 
     @contextmanager
     def _cancelling_checks(self) -> Iterator[None]:
-        """Pass a second Ctrl-C on to the runs in other threads."""
+        """Pass a second Ctrl-C on to the runs in other processes."""
         try:
             yield
         except KeyboardInterrupt:
@@ -238,11 +242,20 @@ class SearchRunner:
         if trial.purpose == "flow":
             request, seconds = self._with_deadline(request)
         announced = threading.Event()
-        with self._progress(trial, seconds, is_alone, announced) as progress:
-            outcome = execute(
-                request, progress, self.interrupt, self._cancel_checks, self.printer.early.sentence_by_key
-            )
+        with self._progress(request, seconds, is_alone, announced) as progress:
+            if is_alone:
+                printed = self.printer.early.sentence_by_key
+                outcome = execute(request, progress, self.interrupt, self._cancel_checks, printed)
+            else:
+                outcome = self._execute_in_worker(request, progress)
         return replace(after_announcement(outcome), was_announced=is_alone) if announced.is_set() else outcome
+
+    def _execute_in_worker(self, request: RunRequest, progress: RunProgress) -> RunOutcome:
+        caller = Caller(lambda report: report.show(progress), self.interrupt, self._cancel_checks)
+        try:
+            return self._workers.call(partial(execute_in_worker, request), caller)
+        except ProcessExpired as error:
+            return RunOutcome("failed", str(as_rashomon_error(error)), str(request.directory))
 
     def _request(self, trial: Trial) -> RunRequest:
         entry = {**self.search.campaign_of(trial), "absent_without_faults": list(trial.absent_without_faults)}
@@ -272,9 +285,10 @@ class SearchRunner:
         )
         return replace(request, make_phases=phases), min(request.case.duration_seconds, share_seconds + overtime)
 
-    def _progress(self, trial: Trial, seconds: float, is_alone: bool, announced: threading.Event) -> RunProgress:
+    def _progress(self, request: RunRequest, seconds: float, is_alone: bool, announced: threading.Event) -> RunProgress:
+        trial = request.trial
         out = self.out if is_alone else Console(quiet=True, force_terminal=False)
-        if trial.purpose == "flow" or trial.examines_finding:
+        if not request.shows_violation:
             return RunProgress(out, seconds, self.interrupt, announce=partial(self.printer.announce, trial.subject))
 
         def show(result: CheckResult) -> None:

@@ -26,8 +26,9 @@ from abc import abstractmethod
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import BrokenExecutor, Executor, Future
 from contextlib import AbstractContextManager, contextmanager, nullcontext
+from dataclasses import dataclass, field
 from multiprocessing import resource_tracker
-from typing import ParamSpec, TypeVar
+from typing import Any, ParamSpec, TypeVar
 
 from pebble import ProcessExpired, ProcessPool
 
@@ -72,8 +73,26 @@ class LocalExecutor(Executor):
         self.shutdown(cancel_futures=True)
 
 
+@dataclass(frozen=True)
+class Caller:
+    """Connects a long call in another process with its caller. Each side has its own copy."""
+
+    report: Callable[[Any], None]
+    """Passes a message to the caller while the call lasts."""
+    interrupt: threading.Event = field(default_factory=threading.Event)
+    cancel_checks: threading.Event = field(default_factory=threading.Event)
+
+    @property
+    def stop_events(self) -> dict[str, threading.Event]:
+        return {"interrupt": self.interrupt, "cancel checks": self.cancel_checks}
+
+    def stop_requests(self) -> set[str]:
+        """Return the names of the events that are set."""
+        return {name for name, event in self.stop_events.items() if event.is_set()}
+
+
 class RemoteCallFailed(Exception):
-    """A call raised an exception on a remote machine. The message is the formatted traceback or other description of it."""
+    """A call raised an exception in another process. The message is the formatted traceback or other description of it."""
 
 
 class WorkersLost(BrokenExecutor):

@@ -39,7 +39,16 @@ def reread_environment() -> None:
 
 def learn_secrets(secrets: Iterable[str]) -> None:
     """From now on, also redact these tokens and cookies, which a system has issued."""
-    for secret in _spellings(secrets):
+    learn_spellings(_spellings(secrets))
+
+
+def learned_spellings() -> list[str]:
+    """Return what another process has to pass to `learn_spellings`, to redact the secrets that this one has learned."""
+    return [secret for secrets in [*_learned_by_start.values()] for secret in [*secrets]]
+
+
+def learn_spellings(spellings: Iterable[str]) -> None:
+    for secret in spellings:
         _learned_by_start.setdefault(secret[:MIN_SECRET_LENGTH], set()).add(secret)
 
 

@@ -2,21 +2,28 @@
 
 from __future__ import annotations
 
+import logging
 import threading
-from collections.abc import Collection
-from dataclasses import dataclass, replace
+from collections.abc import Collection, Sequence
+from contextlib import nullcontext, suppress
+from dataclasses import dataclass, field, replace
 from pathlib import Path
+from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.flows.finding_keys import FindingKey
+from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.engine.phase_inputs import KnownDamage
 from rashomon.harness.engine.phases import Phases, ProgressDisplay
-from rashomon.harness.errors import RashomonError
+from rashomon.harness.errors import NOTICES, RashomonError, announce, announced
+from rashomon.harness.explore.executor import Caller
 from rashomon.harness.explore.real.outcomes import outcome_of
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.real.trigger_events import TriggerEventCounter
+from rashomon.harness.runs.kept_data import keeping_data, keeps_data
 from rashomon.harness.runs.real import MakePhases
-from rashomon.harness.runs.run import run
+from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.systems.redact import learn_spellings, learned_spellings
 
 
 @dataclass(frozen=True)
@@ -27,6 +34,13 @@ class RunRequest:
     known_damage: KnownDamage
     client_bug: str | None = None
     make_phases: MakePhases = Phases
+    keeps_data: bool = field(default_factory=keeps_data)
+    secrets: Sequence[str] = field(default_factory=learned_spellings, repr=False)
+
+    @property
+    def shows_violation(self) -> bool:
+        """Whether the first violation is printed while the run lasts."""
+        return self.trial.purpose != "flow" and not self.trial.examines_finding
 
 
 def execute(
@@ -55,3 +69,54 @@ def execute(
     except RashomonError as error:
         return RunOutcome("failed", str(error), str(request.directory))
     return replace(outcome_of(trial, case, result, list(printed)), trigger_events=trigger_events.counts)
+
+
+class RunReport(NamedTuple):
+    """Output of a run in a worker process: a notice, or a call of a method of its display."""
+
+    kind: str
+    arguments: tuple[Any, ...]
+
+    def show(self, progress: ProgressDisplay) -> None:
+        if self.kind == "note":
+            announce(*self.arguments)
+        elif self.kind == "notice":
+            NOTICES.warning("%s", *self.arguments)
+        else:
+            with suppress(OSError):  # a closed terminal must not end a run
+                getattr(progress, self.kind)(*self.arguments)
+
+
+def execute_in_worker(request: RunRequest, caller: Caller) -> RunOutcome:
+    """Execute a run for another process, which receives each `RunReport`."""
+    learn_spellings(request.secrets)
+    reporter = _ViolationReporter(caller) if request.shows_violation else _RunReporter(caller)
+    NOTICES.addHandler(reporter)
+    try:
+        with keeping_data() if request.keeps_data else nullcontext():
+            return execute(request, reporter, caller.interrupt, caller.cancel_checks)
+    finally:
+        NOTICES.removeHandler(reporter)
+
+
+class _RunReporter(logging.Handler, NoProgress):
+    """Passes on the notices of a run, and the findings of its flows."""
+
+    def __init__(self, caller: Caller) -> None:
+        super().__init__()
+        self._report = caller.report
+
+    def emit(self, record: logging.LogRecord) -> None:
+        notes = tuple(note for note in map(str, record.args or ()) if note in announced)
+        self._report(RunReport("note", notes) if notes else RunReport("notice", (record.getMessage(),)))
+
+    def steps(self, text: str) -> None:
+        pass
+
+    def finding(self, key: FindingKey, sentence: str) -> None:
+        self._report(RunReport("finding", (key, sentence)))
+
+
+class _ViolationReporter(_RunReporter):
+    def violation(self, result: CheckResult) -> None:
+        self._report(RunReport("violation", (result,)))
