@@ -58,7 +58,7 @@ def test_a_loss_is_listed_above_a_stale_read_and_stops_counting_after_its_fix(tm
     document, cells, output = explore(tmp_path, 2)
     (number,) = [number for number, found in enumerate(document["findings"], 1) if "lost write" in found["anomalies"]]
     assert document["findings"][0]["anomalies"][0] in ("stale read", "order reversed")
-    assert f"Findings, the worst first: {number}. lost write" in output
+    assert output.rindex(f"finding {number}: lost write") < output.rindex("finding 1: ")
     assert output.count("`consistency: eventual`") == 1
     assert cells["writes are kept", "network"]["text"] == "held"
     assert cells["writes are kept", "pause"]["text"] == "not tested"

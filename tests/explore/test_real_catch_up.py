@@ -51,7 +51,7 @@ def test_a_system_with_failover_needs_no_further_run(tmp_path):
 
 def test_without_failover_a_follower_is_hit_by_each_kind_of_fault(tmp_path):
     search = search_of(describe(tmp_path))
-    added = openings(search, recovering_only_from("follower"))[OPENING - 1 : -1]
+    added = openings(search, recovering_only_from("follower"))[OPENING:]
     assert list(map(targets_of, added)) == [["follower"]] * 2 + [["leader", "follower"]]
     assert {cell.state for cell in recovery_cells(search).values()} == {"held"}
 

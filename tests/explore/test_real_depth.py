@@ -38,12 +38,10 @@ def named(cases, name):
     return [case for case in cases if case.nemesis.name == name]
 
 
-@pytest.mark.parametrize(("failover_seconds", "position"), [(1.5, OPENING), (12, OPENING - 1)])
-def test_a_long_outage_under_load_follows_the_opening_and_the_first_try_of_the_set(
-    tmp_path, failover_seconds, position
-):
+@pytest.mark.parametrize("failover_seconds", [1.5, 12])
+def test_a_long_outage_under_load_follows_the_four_usual_kinds_of_fault(tmp_path, failover_seconds):
     search = search_of(describe(tmp_path, "read write add remove role"))
-    case = first_pass(search, replace(VALID, failover_seconds=failover_seconds))[position]
+    case = first_pass(search, replace(VALID, failover_seconds=failover_seconds))[4]
     (_, outage), (_, restart) = faults_of(case)
     assert outage.for_seconds >= 20 and case.clients.concurrency == 100 and not case.skip_idle_time
     assert (restart.fault, restart.options["target"]) == ("kill", "all")
@@ -98,11 +96,12 @@ def test_a_value_that_crashes_a_healthy_replica_becomes_a_finding(tmp_path):
     search, crash = search_of(describe(tmp_path)), replace(LOST, anomalies=["replica crashed"])
     acceptance = learn_acceptance([], has_failed=True)
     play(search, lambda case: crash if "value_kinds" in case.workload.options else VALID, OPENING + 4, acceptance)
-    assert [run.verdict for run in search.state.runs] == ["valid"] * OPENING + ["violation"] + ["valid"] * 3
+    verdicts = [run.verdict for run in search.state.runs if run.purpose != "repetition"]
+    assert verdicts == ["valid"] * OPENING + ["violation"] + ["valid"] * 2
 
 
 def test_the_long_outage_and_the_values_come_early_whichever_faults_are_allowed(tmp_path):
-    _, outage, restarts, *_ = first_pass(search_of(describe(tmp_path), faults="kill"))
+    outage, _, restarts, *_ = first_pass(search_of(describe(tmp_path), faults="kill"))
     assert faults_of(outage)[0][1].for_seconds >= 20
     assert "64-kib" in restarts.workload.options["value_kinds"]
 

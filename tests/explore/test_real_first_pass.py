@@ -39,13 +39,12 @@ survives: [restart: {signal: INT}, upgrade: {to: {size: 2}}, script: {inject: to
 """
 
 
-def test_every_pattern_is_tried_before_a_finding_is_repeated(tmp_path):
+def test_after_the_opening_a_finding_gets_every_fourth_run_of_the_first_pass(tmp_path):
     search, outcomes = search_of(describe(tmp_path)), iter([replace(LOST, trigger_events={DUMP: 5})])
-    trials = [trial for trial, _ in play(search, lambda case: next(outcomes, VALID), PATTERN_COUNT + 4)]
-    purposes = [trial.purpose for trial in trials]
-    before = trials[: purposes.index("repetition")]
-    assert sorted(trial.words for trial in before if trial.purpose == "shape") == sorted(search.plans[0].pattern_names)
-    assert [number for number, purpose in enumerate(purposes) if purpose == "moment"] == [OPENING - 1]
+    purposes = [trial.purpose for trial, _ in play(search, lambda case: next(outcomes, VALID), PATTERN_COUNT + 5)]
+    repetitions = [number for number, purpose in enumerate(purposes) if purpose == "repetition"]
+    assert repetitions == [OPENING - 1 + 4 * turn for turn in range(4)]
+    assert [number for number, purpose in enumerate(purposes) if purpose == "moment"] == [OPENING]
     assert not search.patterns.untried_patterns()
 
 
@@ -53,15 +52,15 @@ def test_the_only_fault_of_a_rare_finding_is_removed_once(tmp_path):
     search, outcomes = after_first_pass(describe(tmp_path)), iter([LOST, LOST])
     done = play(search, lambda case: next(outcomes, VALID), 10)
     changes = [trial.words for trial, _ in done if trial.purpose == "reduction"]
-    assert changes == ["without partition", "half as long", "half as long"]
+    assert changes == ["without partition", *["half as long"] * 4]
 
 
 def test_the_estimate_uses_the_measured_overhead(tmp_path):
     search, budget = search_of(describe(tmp_path)), ExplorationBudget(minutes=10)
     assert estimate_first_pass(search, ExplorationBudget(minutes=PATTERN_COUNT))[:2] == (PATTERN_COUNT, PATTERN_COUNT)
-    assert estimate_first_pass(search, ExplorationBudget(runs=3))[:2] == (PATTERN_COUNT, 2)
+    assert estimate_first_pass(search, ExplorationBudget(runs=3))[:2] == (PATTERN_COUNT, 3)
     play(search, lambda case: replace(VALID, overhead_seconds=110), 1)
-    assert estimate_first_pass(search, budget)[:2] == (PATTERN_COUNT - 1, 3)
+    assert estimate_first_pass(search, budget)[:2] == (PATTERN_COUNT - 1, 4)
 
 
 @pytest.mark.parametrize(("clusters", "fits"), [(1, False), (4, True)])
@@ -143,10 +142,16 @@ def test_a_pattern_that_could_not_show_a_stale_read_is_repeated_once(tmp_path, m
     assert len({case.seed for trial, case in done if trial.words == pattern}) == (2 if misses else 1)
 
 
-def test_each_kind_of_fault_has_a_short_run_before_the_long_outage(tmp_path):
+def test_no_pattern_is_repeated_for_a_stale_read_that_is_known(tmp_path):
+    outcomes = iter([replace(LOST, anomalies=["stale read"])])
+    done = play(search_of(describe(tmp_path)), lambda case: next(outcomes, replace(VALID, missed_chance="missed")), 4)
+    assert len({trial.words for trial, _ in done}) == 4
+
+
+def test_each_kind_of_fault_has_a_run_before_a_pattern_is_repeated(tmp_path):
     search = search_of(describe(tmp_path, leader="leader_role: leader\nsurvives: [clock, restart]\n"))
     cases = [search.case_of(trial) for trial in search.patterns.first_pass()]
-    early = takewhile(lambda case: case.skip_idle_time, cases)
+    early = takewhile(lambda case: case.case != cases[0].case, cases[1:])
     assert {kind for case in early for kind in planned_kinds(case)} == {*search.state.fault_kinds[0]} - {"no fault"}
     assert search.state.fault_kinds[0] == ["no fault", "network", "pause", "crash", "power loss", "restart", "clock"]
 

@@ -91,15 +91,15 @@ def test_a_replica_that_writes_outside_its_directory_gets_one_cluster_at_a_time(
 def test_runs_that_end_in_any_order_are_not_handed_out_twice(tmp_path):
     search = search_of(describe(tmp_path))
     started = []
-    rounds = len(search.patterns.first_pass()) // 3 + 2
+    rounds = len(search.patterns.first_pass()) // 3 + 4
     for _ in range(rounds):
         running = []
-        for _ in range(3):
-            running.append(search.next_trial(running))
+        while len(running) < 3 and (trial := search.next_trial(running)):
+            running.append(trial)
         for trial in reversed(running):
             search.record(trial, VALID)
         started += running
-    assert len({repr(trial.choice) for trial in started}) == 3 * rounds
+    assert len({repr(trial.choice) for trial in started}) == len(started)
     assert not search.patterns.untried_patterns()
 
 

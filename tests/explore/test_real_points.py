@@ -104,9 +104,11 @@ def test_no_point_is_named_if_kills_on_a_timer_do_the_same_damage(tmp_path):
 
 def test_a_finding_that_never_recurs_names_no_point(tmp_path):
     search = search_of(describe(tmp_path))
-    done = play(search, store(lambda case, points: points and not search.state.findings), 22)
+    done = play(search, store(lambda case, points: points and not search.state.findings), 40)
     assert done[-1][0].purpose != "point isolation"
-    assert search.state.findings[0].reproduction == snapshot("not repeated yet; its crash point has not been isolated")
+    assert search.state.findings[0].reproduction == snapshot(
+        "reproduced in 0 of 4 runs; its crash point has not been isolated"
+    )
 
 
 def test_file_triggers_remain_where_no_point_is_seen(tmp_path):

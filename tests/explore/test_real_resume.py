@@ -65,7 +65,7 @@ def test_a_finding_is_tried_first_in_a_fresh_checkout_and_after_a_fix(explore, t
     moved = failed.choice
     trials, document, output = explore(LOST, "--runs", "7")
     purposes = [trial.purpose for trial in trials if trial.purpose != "values"]
-    assert purposes == ["regression", *["shape"] * 4, *["repetition"] * 2]
+    assert purposes == ["regression", "shape", "repetition", *["shape"] * 3, "repetition"]
     assert trials[0].choice == moved
     assert document["format"] == 1
     assert document["findings"][0]["best"]["entry"]["systems"] == str(Path("mine.yaml").resolve())
@@ -111,7 +111,7 @@ def test_a_fix_is_confirmed_before_the_remaining_findings_are_repeated(explore):
     Path("serve.sh").write_text("sleep 600")
     _, document, output = explore(LOST, "--runs", "1")
     assert len(document["findings"]) == 1
-    assert snapshot("Earlier finding 2 (lost write) has not recurred, but needs more repeats.") in output
+    assert snapshot("Earlier finding 2 (lost write) still counts") in output
     trials, _, output = explore(VALID, "--runs", "6")
     assert [trial.purpose for trial in trials if trial.purpose != "values"] == ["recheck"] * 6
     assert "Earlier finding 2 (lost write) no longer counts" in output
@@ -132,8 +132,8 @@ def test_the_end_of_the_budget_repeats_the_findings_even_in_the_first_pass(explo
     Path("plan.yaml").write_text("systems: mine.yaml\nworkloads: register\n")
     stale = replace(LOST, anomalies=["stale read"])
     trials, document, _ = explore(stale, "--runs", "12")
-    assert [trial.purpose for trial in trials if trial.purpose != "values"][-3:] == ["shape", *["repetition"] * 2]
-    assert document["findings"][0]["best"]["tried"] == 2
+    assert [trial.purpose for trial in trials if trial.purpose != "values"][-3:] == ["repetition"] * 3
+    assert document["findings"][0]["best"]["tried"] == 3
 
 
 def test_a_search_of_some_cases_does_not_clear_the_findings_of_the_others(explore):

@@ -239,9 +239,11 @@ def test_each_method_gets_one_meaning(tmp_path, methods, workloads):
 
 def test_a_workload_that_fails_without_faults_is_a_finding_and_gets_no_further_runs(tmp_path):
     search = search_of(describe(tmp_path, "read write append enqueue dequeue role"))
-    done = play(search, lambda case: LOST if case.workload.name == "log" else VALID, OPENING + 5)
-    assert [trial.purpose for trial, _ in done] == ["shape"] * (OPENING - 1) + ["first try"] * 2 + ["shape"] * 4
-    assert {case.workload.name for _, case in done[OPENING + 2 :]} == {"register", "queue"}
+    done = play(search, lambda case: LOST if case.workload.name == "log" else VALID, OPENING + 6)
+    assert [trial.purpose for trial, _ in done] == ["shape"] * OPENING + ["first try"] * 2 + ["repetition"] + [
+        "shape"
+    ] * 3
+    assert {case.workload.name for _, case in done[OPENING + 3 :]} == {"register", "queue"}
     assert (len(search.state.findings), search.outcome().exit_code) == (1, 1)
 
 
@@ -252,7 +254,7 @@ def test_a_workload_that_proves_nothing_makes_the_search_unknown_also_when_it_is
     search.state.set_aside_earlier_doubts()
     assert search.outcome().exit_code == 2
     assert search.outcome().tallies[0].reason == snapshot(
-        "the only run with the workload queue proved nothing; run 9: no enqueue succeeded"
+        "the only run with the workload queue proved nothing; run 10: no enqueue succeeded"
     )
 
 

@@ -8,8 +8,8 @@ next_trial = Search.next_trial
 
 
 def next_opening_trial(search, *arguments, **options):
-    has_opening = any(trial.is_opening for trial in search.patterns.first_pass())
-    return next_trial(search, *arguments, **options) if has_opening else None
+    trial = next_trial(search, *arguments, **options)
+    return trial if trial and (trial.is_opening or search.confirmations.pending) else None
 
 
 if __name__ == "__main__":

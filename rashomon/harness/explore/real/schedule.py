@@ -69,7 +69,7 @@ class Scheduler:
             ScheduleRow(repeats.trials, when=is_budget_ending),
             ScheduleRow(patterns.first_tries),
             ScheduleRow(patterns.value_tests, when=knows_workloads),
-            ScheduleRow(repeats.of_worst_finding, every=3),
+            ScheduleRow(repeats.of_worst_finding, every=4),
             ScheduleRow(points.promising_trials, every=3),
             ScheduleRow(triggers.trials, when="points" not in started and "moment" not in started),
             ScheduleRow(patterns.first_pass, when=knows_values),
@@ -78,7 +78,7 @@ class Scheduler:
             ScheduleRow(repeats.of_worst_finding, when=knows_values),
             ScheduleRow(repeats.reductions, every=2),
             ScheduleRow(points.trials, every=10),
-            ScheduleRow(triggers.trials, when=knows_values, every=3),
+            ScheduleRow(triggers.trials, when=knows_values, every=2),
             ScheduleRow(patterns.trials, when=knows_values),
             # If no pattern can run, the shares do not matter.
             ScheduleRow(points.promising_trials),

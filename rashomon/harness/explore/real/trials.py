@@ -125,7 +125,7 @@ class RunOutcome:
     acceptance: dict[ValueKind, Acceptance] = field(default_factory=dict)
     """How the system has treated each kind of value, if the run's purpose is `values`."""
     set_aside: SetAside | None = None
-    doubted: Sequence[Damage] = ()
+    doubted: list[Damage] = field(default_factory=list)
     """See `Run.doubted`."""
     missed_chance: str = ""
     """The warning that the run could not have seen a stale read, if it is valid and has that warning."""
