@@ -7,13 +7,26 @@ from dataclasses import replace
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.harness.checkers.result import Finding
 from rashomon.harness.crash_points import HeldCall
 from rashomon.harness.explore.real.point_runs import RUN_SECONDS
+from rashomon.harness.explore.real.reduce import next_candidate, record_attempt
 from rashomon.harness.explore.real.repeats import Repeats
-from rashomon.harness.explore.real.state import PointEvidence, RealFinding, Reduction, SearchState, Version
+from rashomon.harness.explore.real.state import (
+    PointEvidence,
+    RealFinding,
+    Reduction,
+    SearchState,
+    StepEvidence,
+    Version,
+)
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
+from rashomon.harness.report.explanation.request_steps import StepFinding
 from tests.support.search_runs import (
     KILL_ALL,
+    KILL_AT_STEP,
+    LOST_RESPONSE,
+    PARTITION,
     capable_machine,  # noqa: F401
     choice_of,
     damage,
@@ -148,3 +161,73 @@ def test_the_timer_hits_the_service_of_the_likeliest_crash(replica, is_possible)
 def test_an_isolation_keeps_the_duration_that_the_campaign_has_set():
     search, _ = isolating(keys={"duration_seconds": 12})
     assert advance(search, VALID).seconds == 12
+
+
+# ---- Steps, repetitions and other reductions
+
+UNKNOWN = replace(VALID, verdict="unknown")
+STALLED = violation(damage("no progress"))
+CONFIRMED = replace(LOST, step_findings={"lost write": StepFinding(Finding("records", "lost write", ""), None, True)})
+
+
+def attempts(finding, *outcomes):
+    """Record each outcome for the next candidate. Return the purpose and the number of faults of each run."""
+    runs = []
+    for outcome in outcomes:
+        candidate = next_candidate(finding, subject_of())
+        record_attempt(finding, subject_of(), Trial(candidate.purpose, 0, candidate.choice), outcome)
+        runs.append((candidate.purpose, len(candidate.choice.faults)))
+    return runs
+
+
+@pytest.mark.parametrize(
+    ("outcomes", "stage", "steps"),
+    [
+        ([LOST], "shown by control", 0),
+        ([UNKNOWN], "control", 2),
+        ([UNKNOWN, replace(STALLED, has_doubts=True)], "inconclusive", 2),
+        ([UNKNOWN, STALLED, VALID], "isolation", 2),
+        ([VALID, VALID, VALID], "finished", 2),
+        ([VALID, VALID, CONFIRMED], "finished", 1),
+        ([VALID, LOST, LOST], "isolation", 1),
+        ([VALID, LOST, LOST, LOST], "finished", 1),
+    ],
+)
+def test_the_isolation_of_a_step(outcomes, stage, steps):
+    finding = finding_of(choice_of(LOST_RESPONSE, KILL_AT_STEP), isolation=StepEvidence())
+    attempts(finding, *outcomes)
+    assert (finding.reduction.stage, len(finding.best.choice.faults), finding.changes) == (stage, steps, [])
+    assert next_candidate(finding, subject_of()).purpose == (
+        stage if stage in ("control", "isolation") else "repetition"
+    )
+
+
+def test_a_smaller_version_is_kept_if_it_shows_the_finding_as_often():
+    finding = finding_of(choice_of(PARTITION, KILL_ALL, seconds=7))
+    assert attempts(finding, LOST, LOST, VALID, LOST) == 4 * [("repetition", 2)]
+    assert attempts(finding, VALID, replace(LOST, folder="rejected"), VALID) == 3 * [("reduction", 1)]
+    assert (finding.reduction.rejected, finding.folder) == (["without partition"], "run")
+    attempts(finding, VALID, LOST, LOST, replace(LOST, folder="kept"))
+    assert (finding.changes, finding.best.choice.faults, finding.folder) == (["without kill"], [PARTITION], "kept")
+    assert next_candidate(finding, subject_of()) is None
+
+
+@pytest.mark.parametrize(("outcome", "rejected"), [(VALID, ["without kill"]), (LOST, [])])
+def test_one_run_rejects_the_version_without_faults(outcome, rejected):
+    finding = finding_of(choice_of(KILL_ALL))
+    attempts(finding, LOST, VALID, VALID, VALID, outcome)
+    assert finding.reduction.rejected == rejected
+
+
+def test_a_finding_that_never_recurs_is_not_reduced():
+    finding = finding_of(choice_of(KILL_ALL))
+    attempts(finding, *[VALID] * 4)
+    assert next_candidate(finding, subject_of()) is None
+
+
+def test_a_run_does_not_count_if_the_finding_has_started_over_meanwhile():
+    finding = finding_of(choice_of(KILL_ALL))
+    running = Trial("repetition", 0, finding.best.next_choice)
+    finding.start_over(choice_of(PARTITION))
+    record_attempt(finding, subject_of(), running, LOST)
+    assert finding.best == Version(choice=choice_of(PARTITION))

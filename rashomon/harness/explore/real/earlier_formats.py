@@ -1,4 +1,4 @@
-"""Reads saved searches, and translates format 1. No other module knows that format.
+"""Reads saved searches, and translates format 1.
 
 Format 1 stored each run as a whole campaign, and had separate records for isolating steps, isolating points, and reducing.
 The result is as untrusted as the file: its runs have to pass `fit_choice` before they are loaded.
@@ -66,7 +66,7 @@ def _choice_of(entry: Entry) -> dict[str, Any]:
         "system_options": system_options,
         "workload": workload,
         "workload_options": workload_options,
-        "replicas": entry["replicas"],
+        "replicas": entry.get("replicas"),
         "load": entry.get("clients", {}),
         "seconds": entry.get("duration_seconds", 0),
         "seed": entry["seeds"],

@@ -24,7 +24,8 @@ from rashomon.harness.explore.real.programs import digest_programs, has_guessed_
 from rashomon.harness.explore.real.relative_paths import relative_system
 from rashomon.harness.explore.real.saved_choices import fit_choice
 from rashomon.harness.explore.real.search import Search
-from rashomon.harness.explore.real.state import EarlierFinding, RealFinding, SearchState
+from rashomon.harness.explore.real.sightings import DamageSighting
+from rashomon.harness.explore.real.state import EarlierFinding, RealFinding, SearchState, Version
 from rashomon.harness.explore.real.subject import Subject, why_impossible
 from rashomon.harness.explore.real.trials import Trial
 from rashomon.harness.explore.saved_searches import (
@@ -258,36 +259,30 @@ def _rebuild_state(saved: SearchState, subjects: Sequence[Subject], directory: P
     state = saved.model_copy(deep=True)
     findings = [*state.findings, *(earlier.finding for earlier in state.earlier_findings)]
     numbers = {item.subject for items in (state.runs, findings, state.moments) for item in items}
+    numbers |= {sighting.key.subject for sighting in state.sightings}
     first_workloads = {f"{number} {next(iter(subject.workloads), '')}" for number, subject in enumerate(subjects)}
     if not numbers <= set(range(len(subjects))) or first_workloads & state.first_tries.keys():
         return None
-    for run in state.runs:
-        run.folder = str(directory.parent / Path(run.folder).name)
+    if any(finding.anchor is not None and finding.anchor >= len(state.sightings) for finding in state.findings):
+        return None
+    for items in (state.runs, findings, state.sightings):
+        for item in items:
+            item.folder = str(directory.parent / Path(item.folder).name)
     for event in state.moments:
         choice = fit_choice(event.seen_in, subjects[event.subject])
         if choice is None or event.trigger.keys() not in ({"log"}, {"file", "is"}):
             return None
         event.seen_in = choice
-    for finding in findings:
-        finding.folder = str(directory.parent / Path(finding.folder).name)
-        for version in filter(None, (finding.best, finding.reduction.smaller)):
-            choice = fit_choice(version.choice, subjects[finding.subject])
-            if choice is None or subjects[finding.subject].why_impossible(choice):
-                return None
-            version.choice = choice
-    return state if _rebuild_sightings(state, subjects, directory) else None
-
-
-def _rebuild_sightings(state: SearchState, subjects: Sequence[Subject], directory: Path) -> bool:
-    """Make the sightings refer to this checkout, since each may become a finding. Return whether they fit the subjects."""
-    for sighting in state.sightings:
-        number = sighting.key.subject
-        choice = fit_choice(sighting.choice, subjects[number]) if 0 <= number < len(subjects) else None
+    runs: list[tuple[int, DamageSighting | Version]] = [
+        (sighting.key.subject, sighting) for sighting in state.sightings
+    ]
+    runs += [(found.subject, run) for found in findings for run in (found.best, found.reduction.smaller) if run]
+    for number, run in runs:
+        choice = fit_choice(run.choice, subjects[number])
         if choice is None or subjects[number].why_impossible(choice):
-            return False
-        sighting.choice = choice
-        sighting.folder = str(directory.parent / Path(sighting.folder).name)
-    return all(finding.anchor is None or finding.anchor < len(state.sightings) for finding in state.findings)
+            return None
+        run.choice = choice
+    return state
 
 
 def _add_regressions(resumption: Resumption, searches: Sequence[SearchState], subjects: Sequence[Subject]) -> None:

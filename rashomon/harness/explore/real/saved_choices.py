@@ -31,10 +31,9 @@ def fit_choice(saved: RunChoice, subject: Subject, has_campaign_changed: bool = 
     If the campaign has changed, the run's faults must still be permitted, or else they could cause a false alarm.
     """
     try:
-        choice = _fit(saved, subject, has_campaign_changed)
+        return _fit(saved, subject, has_campaign_changed)
     except (AttributeError, LookupError, TypeError, ValueError):  # the run has an unexpected structure or choice
         return None
-    return None if has_campaign_changed and subject.why_impossible(choice) else choice
 
 
 def _fit(saved: RunChoice, subject: Subject, has_campaign_changed: bool) -> RunChoice:
