@@ -18,7 +18,7 @@ from rashomon.harness.explore.real.findings import (
     sighting_in,
     use_as_example,
 )
-from rashomon.harness.explore.real.state import EarlierFinding, PointEvidence, RealFinding, Run, SearchState, Version
+from rashomon.harness.explore.real.state import EarlierFinding, RealFinding, Run, SearchState, SuspectedPoints, Version
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.request_steps import TriedStep
 from rashomon.harness.report.explanation.request_steps import StepFinding
@@ -68,7 +68,7 @@ def state_after(*items, choice=PARTITIONED, purpose="shape", **fields):
 
 def state_at_points(item, choice):
     state = state_after(item, choice=choice)
-    state.findings[0].points = PointEvidence(suspects=[])
+    state.findings[0].points = SuspectedPoints(suspects=[])
     return state
 
 

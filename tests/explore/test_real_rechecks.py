@@ -16,10 +16,10 @@ from rashomon.harness.explore.real.rechecks import Rechecks, describe_recheck
 from rashomon.harness.explore.real.state import (
     REPETITIONS,
     EarlierFinding,
-    PointEvidence,
     RealFinding,
     Run,
     SearchState,
+    SuspectedPoints,
     Version,
 )
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
@@ -193,7 +193,7 @@ def crashes(*points):
 
 def at_points(patterns, suspects, confirmed=()):
     choice = choice_of({"kill": {"trigger": {"call": patterns}}}, seconds=9)
-    isolation = PointEvidence(suspects=[crashes(*points) for points in suspects], crashes=crashes(*confirmed))
+    isolation = SuspectedPoints(suspects=[crashes(*points) for points in suspects], crashes=crashes(*confirmed))
     earlier = earlier_loss(lost_under("crash"), choice=choice, points=isolation)
     earlier.known_points = [APPEND, SYNC, EARLY, IN_PLACE]
     return earlier
@@ -255,7 +255,7 @@ def test_a_finding_without_an_isolated_point_needs_the_likeliest_and_all_files()
 
 
 def test_a_finding_that_a_timer_shows_needs_no_point():
-    earlier = earlier_loss(points=PointEvidence(suspects=[crashes(EARLY)]))
+    earlier = earlier_loss(points=SuspectedPoints(suspects=[crashes(EARLY)]))
     repeat(earlier, VALID)
     assert earlier.valid == 1
 

@@ -10,12 +10,12 @@ from rashomon.harness.checkers.guarantees import READS_CURRENT, REPLICAS_RECOVER
 from rashomon.harness.crash_points import HeldCall
 from rashomon.harness.explore.real.state import (
     EarlierFinding,
-    PointEvidence,
     RealFinding,
     Reduction,
     Run,
     SearchState,
-    StepEvidence,
+    SuspectedPoints,
+    SuspectedStep,
     Version,
 )
 from rashomon.harness.outcome import ExecutedRun
@@ -42,7 +42,7 @@ def state_with(**fields):
 
 def at_points(count, crashes=(CRASH,)):
     fault = {"kill": {"trigger": {"call": [f"write {number}" for number in range(count)]}}}
-    return finding(choice=choice_of(fault), points=PointEvidence(suspects=[], crashes=list(crashes)))
+    return finding(choice=choice_of(fault), points=SuspectedPoints(suspects=[], crashes=list(crashes)))
 
 
 @pytest.mark.parametrize(
@@ -103,14 +103,14 @@ def test_only_a_few_isolated_crashes_are_named():
     ],
 )
 def test_the_stage_of_an_isolation_says_what_a_run_without_faults_has_shown(stage, is_absent, text):
-    isolated = finding("lost write", isolation=StepEvidence(), reduction=Reduction(stage=stage))
+    isolated = finding("lost write", isolation=SuspectedStep(), reduction=Reduction(stage=stage))
     assert isolated.absent_without_faults == (["lost write"] if is_absent else [])
     assert isolated.reproduction == f"not repeated yet; could not isolate the step{text}"
 
 
 def test_the_reproduction_of_a_finding_is_described():
     assert finding("lost write").absent_without_faults == []
-    confirmed = finding(tried=1, showed=[1], isolation=StepEvidence(is_confirmed=True))
+    confirmed = finding(tried=1, showed=[1], isolation=SuspectedStep(is_confirmed=True))
     findings = [finding(tried=4, showed=[1, 2]), confirmed, at_points(0), at_points(1), at_points(1, crashes=[])]
     findings.append(finding(choice=at_points(1).best.choice))
     assert [item.reproduction for item in findings] == snapshot(
@@ -180,8 +180,8 @@ def test_a_tally_has_the_runs_findings_and_expectation_of_its_system():
     ("mild", "worst", "reason"),
     [
         ({}, {}, "run 3: worst"),
-        ({"isolation": StepEvidence()}, {}, "run 3: worst"),
-        ({"isolation": StepEvidence(is_confirmed=True)}, {}, "run 2: mild"),
+        ({"isolation": SuspectedStep()}, {}, "run 3: worst"),
+        ({"isolation": SuspectedStep(is_confirmed=True)}, {}, "run 2: mild"),
         ({}, {"is_final": True}, "run 1: first"),
     ],
 )

@@ -13,11 +13,11 @@ from rashomon.harness.explore.real.point_runs import RUN_SECONDS
 from rashomon.harness.explore.real.reduce import next_candidate, record_attempt
 from rashomon.harness.explore.real.repeats import Repeats
 from rashomon.harness.explore.real.state import (
-    PointEvidence,
     RealFinding,
     Reduction,
     SearchState,
-    StepEvidence,
+    SuspectedPoints,
+    SuspectedStep,
     Version,
 )
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
@@ -67,7 +67,7 @@ def isolating(suspects=([A], [B], [A, B, C]), choice=AT_ANY_POINT, keys=(), cras
     """Return a search whose second finding is being isolated, and that finding."""
     search, state = search_of(**dict(keys))
     finding = finding_of(
-        choice, points=PointEvidence(suspects=suspects, crashes=crashes), reduction=Reduction(**progress)
+        choice, points=SuspectedPoints(suspects=suspects, crashes=crashes), reduction=Reduction(**progress)
     )
     state.findings = [finding_of(), finding]
     return search, finding
@@ -83,14 +83,14 @@ def advance(search, outcome):
 
 def test_only_the_findings_that_a_run_at_points_has_discovered_are_isolated():
     search, state = search_of()
-    begun = PointEvidence(suspects=[[B]])
+    begun = SuspectedPoints(suspects=[[B]])
     timed = choice_of(KILL_ALL)
     state.findings = [finding_of(), finding_of(choice_of(kill_at())), finding_of(points=begun), finding_of(timed)]
     search.note_suspects(Trial("points", 0, AT_ANY_POINT), LOST)
     assert state.findings[0].points is None
     for choice in (AT_ANY_POINT, timed):
         search.note_suspects(Trial("points", 0, choice), replace(LOST, suspects={0: [[A]]}))
-    assert [finding.points for finding in state.findings] == [PointEvidence(suspects=[[A]]), None, begun, None]
+    assert [finding.points for finding in state.findings] == [SuspectedPoints(suspects=[[A]]), None, begun, None]
 
 
 def test_no_point_is_blamed_if_a_timer_does_the_same_damage():
@@ -194,7 +194,7 @@ def attempts(finding, *outcomes):
     ],
 )
 def test_the_isolation_of_a_step(outcomes, stage, steps):
-    finding = finding_of(choice_of(LOST_RESPONSE, KILL_AT_STEP), isolation=StepEvidence())
+    finding = finding_of(choice_of(LOST_RESPONSE, KILL_AT_STEP), isolation=SuspectedStep())
     attempts(finding, *outcomes)
     assert (finding.reduction.stage, len(finding.best.choice.faults), finding.changes) == (stage, steps, [])
     assert next_candidate(finding, subject_of()).purpose == (

@@ -12,7 +12,7 @@ from rashomon.harness.explore.real.choice import FaultItem, RunChoice, schedule_
 from rashomon.harness.explore.real.plan import estimate_seconds
 from rashomon.harness.explore.real.point_runs import RUN_SECONDS, with_points
 from rashomon.harness.explore.real.point_suspects import Suspects
-from rashomon.harness.explore.real.state import PointEvidence, Purpose, RealFinding, StepEvidence, Version
+from rashomon.harness.explore.real.state import Purpose, RealFinding, SuspectedPoints, SuspectedStep, Version
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.text import join_names
 
@@ -28,7 +28,7 @@ _SECONDS_AFTER_FAULT = 4
 _TIMES = ("at_seconds", "for_seconds", "every_seconds", "first_seconds")
 
 
-class Candidate(NamedTuple):
+class ReductionCandidate(NamedTuple):
     """A version of a finding, and its next run."""
 
     purpose: Purpose
@@ -36,7 +36,7 @@ class Candidate(NamedTuple):
     choice: RunChoice
 
 
-def step_candidates(finding: RealFinding, evidence: StepEvidence, subject: Subject) -> Iterator[Candidate]:
+def step_candidates(finding: RealFinding, evidence: SuspectedStep, subject: Subject) -> Iterator[ReductionCandidate]:
     """Yield runs without faults as the control. Later, yield the step that the timing suggests, and then each half."""
     best = finding.best.choice
     is_control = finding.reduction.stage == "control"
@@ -48,7 +48,7 @@ def step_candidates(finding: RealFinding, evidence: StepEvidence, subject: Subje
     else:
         versions = [finding.best] * _TRIES
     for version in versions:
-        yield Candidate("control" if is_control else "isolation", version, version.next_choice)
+        yield ReductionCandidate("control" if is_control else "isolation", version, version.next_choice)
 
 
 def _without_faults(choice: RunChoice, operations: int, subject: Subject) -> Iterator[RunChoice]:
@@ -77,7 +77,7 @@ def _with_steps(choice: RunChoice, steps: list[FaultItem]) -> RunChoice:
     return choice.with_faults(name, steps).lasting_at_most(estimate_seconds(steps))
 
 
-def point_candidates(finding: RealFinding, evidence: PointEvidence, subject: Subject) -> Iterator[Candidate]:
+def point_candidates(finding: RealFinding, evidence: SuspectedPoints, subject: Subject) -> Iterator[ReductionCandidate]:
     """Yield runs with a timer as the control. Later, yield a short run for each set of suspects, and then a long one."""
     best = finding.best.choice
     tries: list[tuple[Suspects, int]]
@@ -95,7 +95,7 @@ def point_candidates(finding: RealFinding, evidence: PointEvidence, subject: Sub
         choice = replace(
             choice, seconds=min(seconds, subject.entry.get("duration_seconds", RUN_SECONDS)), seed=best.seed + number
         )
-        yield Candidate("point isolation", Version(choice=choice), choice)
+        yield ReductionCandidate("point isolation", Version(choice=choice), choice)
 
 
 def smaller_versions(choice: RunChoice) -> Iterator[tuple[str, RunChoice]]:

@@ -18,7 +18,7 @@ from rashomon.harness.checkers.guarantees import READS_CURRENT
 from rashomon.harness.explore.real.choice import split_named
 from rashomon.harness.explore.real.findings import planned_damage
 from rashomon.harness.explore.real.plan import Plan
-from rashomon.harness.explore.real.state import RealFinding, SearchState, StepEvidence, Version
+from rashomon.harness.explore.real.state import RealFinding, SearchState, SuspectedStep, Version
 from rashomon.harness.explore.real.steps import step_runs
 from rashomon.harness.explore.real.subject import WITHOUT_MODEL, Entry, Subject
 from rashomon.harness.runs.directories import referenced_files
@@ -100,7 +100,7 @@ def _forget_guess(state: SearchState, finding: RealFinding, step_run: str, subje
         if (run.purpose, run.verdict) == ("step", "violation"):
             run.reason = _without_cause(run.reason)
     finding.sentence = _without_cause(finding.sentence)
-    finding.isolation = StepEvidence()
+    finding.isolation = SuspectedStep()
 
 
 def _without_cause(sentence: str) -> str:

@@ -24,7 +24,7 @@ from rashomon.harness.explore.real.sightings import (
     may_be_load,
     rank_of,
 )
-from rashomon.harness.explore.real.state import RealFinding, SearchState, StepEvidence, Version
+from rashomon.harness.explore.real.state import RealFinding, SearchState, SuspectedStep, Version
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.run_result import Damage
@@ -229,7 +229,7 @@ def _add_finding(state: SearchState, anchor: int, trial: Trial) -> int:
         sentence=sighting.sentence,
         folder=sighting.folder,
         best=Version(choice=sighting.choice),
-        isolation=StepEvidence() if sighting.choice.has_steps else None,
+        isolation=SuspectedStep() if sighting.choice.has_steps else None,
         anchor=anchor,
     )
     state.findings.append(finding)

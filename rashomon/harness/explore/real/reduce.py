@@ -13,7 +13,12 @@ from __future__ import annotations
 
 from itertools import islice
 
-from rashomon.harness.explore.real.candidates import Candidate, point_candidates, smaller_versions, step_candidates
+from rashomon.harness.explore.real.candidates import (
+    ReductionCandidate,
+    point_candidates,
+    smaller_versions,
+    step_candidates,
+)
 from rashomon.harness.explore.real.findings import count_attempt, use_as_example
 from rashomon.harness.explore.real.state import REPETITIONS, RealFinding, Version
 from rashomon.harness.explore.real.subject import Subject
@@ -21,17 +26,17 @@ from rashomon.harness.explore.real.trials import ISOLATING, RunOutcome, Trial
 from rashomon.harness.run_result import Damage
 
 
-def next_candidate(finding: RealFinding, subject: Subject) -> Candidate | None:
+def next_candidate(finding: RealFinding, subject: Subject) -> ReductionCandidate | None:
     """Return the version of a finding to run next, or None if nothing is left to try."""
     if candidate := _next_isolation(finding, subject):
         return candidate
     if not finding.is_repeated:
-        return Candidate("repetition", finding.best, finding.best.next_choice)
+        return ReductionCandidate("repetition", finding.best, finding.best.next_choice)
     smaller = finding.reduction.smaller
-    return Candidate("reduction", smaller, smaller.next_choice) if smaller else None
+    return ReductionCandidate("reduction", smaller, smaller.next_choice) if smaller else None
 
 
-def _next_isolation(finding: RealFinding, subject: Subject) -> Candidate | None:
+def _next_isolation(finding: RealFinding, subject: Subject) -> ReductionCandidate | None:
     if finding.reduction.stage not in ("control", "isolation"):
         return None
     if finding.isolation:

@@ -11,7 +11,7 @@ from dataclasses import replace
 from rashomon.harness.explore.real.findings import sighting_in, use_as_example
 from rashomon.harness.explore.real.reduce import next_candidate, record_attempt
 from rashomon.harness.explore.real.sightings import may_be_load
-from rashomon.harness.explore.real.state import PointEvidence, Purpose, RealFinding, SearchState
+from rashomon.harness.explore.real.state import Purpose, RealFinding, SearchState, SuspectedPoints
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.explore.real.trials import ISOLATING, RunOutcome, Trial
 
@@ -84,7 +84,7 @@ class Repeats:
             is_new = finding.points is None and finding.best.choice == trial.choice and trial.choice.points
             sighting = sighting_in(finding, trial, outcome) if is_new else None
             if sighting and (suspects := outcome.suspects.get(sighting.finding)):
-                finding.points = PointEvidence(suspects=suspects)
+                finding.points = SuspectedPoints(suspects=suspects)
 
 
 def _is_run_of(finding: RealFinding, trial: Trial) -> bool:

@@ -145,7 +145,7 @@ class Reduction(BaseModel):
     """The changes that have made the finding rarer."""
 
 
-class StepEvidence(BaseModel):
+class SuspectedStep(BaseModel):
     """What is known about the step of a request that causes a finding."""
 
     suspect: int | None = None
@@ -170,7 +170,7 @@ class PointProgress(BaseModel):
     """Whether such runs have no points, or only repeat a finding."""
 
 
-class PointEvidence(BaseModel):
+class SuspectedPoints(BaseModel):
     """What is known about the crash points that cause a finding."""
 
     suspects: list[list[HeldCall]]
@@ -199,9 +199,9 @@ class RealFinding(BaseModel):
     changes: list[str] = []
     """The reductions that have led to `best`."""
     reduction: Reduction = Reduction()
-    isolation: StepEvidence | None = None
+    isolation: SuspectedStep | None = None
     """None unless a run with steps discovered the finding."""
-    points: PointEvidence | None = None
+    points: SuspectedPoints | None = None
     """None unless a run at crash points discovered the finding."""
     accompanying: list[str] = []
     """The other anomalies of the runs that showed the finding."""
