@@ -9,6 +9,7 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.explore.real.confirmations import ATTEMPTS, Confirmations
 from rashomon.harness.explore.real.consistency import table_of_search
+from rashomon.harness.explore.real.outcomes import after_announcement
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
@@ -46,6 +47,7 @@ def repeat_alone(search, *outcomes):
     "outcome",
     [
         RunOutcome("valid", "", ""),
+        after_announcement(RunOutcome("failed", "", "")),
         RunOutcome("unknown", "", "", set_aside="faults"),
         violation(damage("stale read"), order_anomalies=["stale read"]),
     ],
@@ -59,7 +61,8 @@ def test_load_excuses_no_wrong_order_and_spoils_no_valid_run(outcome):
 )
 def test_what_load_can_cause_is_set_aside(outcome):
     discounted = discount(outcome)
-    assert discounted == RunOutcome(
+    assert [item.anomaly for item in discounted.doubted] == list(outcome.anomalies)
+    assert replace(discounted, doubted=[]) == RunOutcome(
         "unknown", discounted.reason, "run", order_anomalies=outcome.order_anomalies, set_aside="load"
     )
     assert discounted.reason == snapshot("to be repeated without other clusters: reason")
@@ -70,7 +73,7 @@ def test_under_load_only_the_wrong_order_counts_and_no_guarantee_has_held():
     held = GuaranteeTest(guarantee="writes are kept", faults="crash", outcome="held")
     guarantees = replace(outcome.guarantees, tests=[held], passed={"writes are kept": ["crash"]})
     discounted = discount(replace(outcome, guarantees=guarantees))
-    assert discounted == replace(outcome, anomalies=["stale read"], set_aside="load")
+    assert discounted == replace(outcome, anomalies=["stale read"], set_aside="load", doubted=[damage("no progress")])
 
 
 def test_other_clusters_do_not_lower_the_load_of_later_runs():
@@ -112,9 +115,31 @@ def test_a_known_stall_does_not_explain_one_under_another_fault(search):
     assert [run.verdict for run in search.state.runs] == ["violation", "violation", "unknown"]
 
 
-def test_a_disturbed_test_of_values_teaches_nothing(search):
-    stalled = violation(damage("no progress"), acceptance={"unicode": "harmful"})
-    record_shared(search, stalled, Trial("values", 0, choice_of(), "register"))
-    assert not search.plans[0].learned.values
-    repeat_alone(search, replace(VALID, acceptance={"unicode": "accepted"}))
-    assert search.plans[0].learned.values == {"register": {"unicode": "accepted"}}
+def test_a_known_crash_does_not_explain_a_failed_start_with_a_new_error(search):
+    search.record(TRIAL, violation(damage("replica crashed", "crash")))
+    record_shared(search, violation(damage("replica crashed", "crash", cause="failed start: out of memory")))
+    assert [finding.cause for finding in search.state.findings] == [""]
+
+
+@pytest.mark.parametrize(("anomaly", "verdict"), [("lost write", "unknown"), ("no progress", "valid")])
+def test_the_next_invocation_forgets_only_a_doubted_stall(search, anomaly, verdict):
+    record_shared(search, violation(damage(anomaly, "crash")))
+    search.state.set_aside_earlier_doubts()
+    search.record(TRIAL, VALID)
+    assert search.outcome().verdict == verdict
+
+
+def test_a_run_that_also_fails_alone_is_set_aside(search):
+    failed = RunOutcome("failed", "no quorum", "run")
+    search.record(TRIAL, VALID)
+    record_shared(search, failed)
+    repeat_alone(search, failed)
+    assert search.outcome().verdict == "valid"
+
+
+@pytest.mark.parametrize(("kind", "is_doubted"), [("crash", False), ("pause", True)])
+def test_another_run_settles_a_doubt_only_under_the_same_faults(search, kind, is_doubted):
+    record_shared(search, LOST)
+    repeat_alone(search, *[VALID] * ATTEMPTS)
+    search.record(TRIAL, violation(damage("lost write", kind)))
+    assert bool(search.state.runs[0].doubted) == is_doubted

@@ -53,9 +53,6 @@ def print_estimate(out: Console, search: Search, budget: ExplorationBudget, clus
 
 def print_acceptance(out: Console, outcome: RunOutcome) -> None:
     """Print which kinds of value the search will write, and why it leaves out the others."""
-    if outcome.set_aside == "load":
-        out.print("  to be repeated without other clusters")
-        return
     if accepted := describe_kinds(kind for kind, result in outcome.acceptance.items() if result == "accepted"):
         print_indented(out, f"  accepted: {', '.join(accepted)}", "    ")
     if left_out := describe_left_out(outcome.acceptance):

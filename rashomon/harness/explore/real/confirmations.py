@@ -11,7 +11,6 @@ from __future__ import annotations
 from dataclasses import replace
 
 from rashomon.harness.checkers.guarantees import DATA_GUARANTEES
-from rashomon.harness.checkers.run.liveness import NO_PROGRESS
 from rashomon.harness.explore.real.choice import RunChoice
 from rashomon.harness.explore.real.findings import damage_of, new_damage
 from rashomon.harness.explore.real.sightings import kind_of
@@ -31,7 +30,7 @@ class Confirmations:
     def discount(self, trial: Trial, outcome: RunOutcome, may_share_files: bool = False) -> RunOutcome:
         """Return what counts of the outcome of a run next to other clusters."""
         outcome = replace(outcome, is_overloaded=False)  # later runs keep their load
-        if outcome.verdict == "valid" or outcome.set_aside in ("faults", "missing"):
+        if outcome.verdict == "valid" or outcome.set_aside in ("faults", "missing") or outcome.failed_after_violation:
             return outcome
         doubted: list[Damage] = []
         if outcome.verdict == "violation" and outcome.anomalies:
@@ -39,7 +38,6 @@ class Confirmations:
             doubted = [damage for damage in new_damage(self._state, trial, outcome) if damage.anomaly not in proved]
             if not doubted:
                 return outcome
-            doubted = [damage for damage in doubted if damage.anomaly != NO_PROGRESS]
             if proved:
                 guarantees = outcome.guarantees and replace(outcome.guarantees, tests=[], passed={})
                 return replace(outcome, anomalies=proved, set_aside="load", guarantees=guarantees, doubted=doubted)
@@ -65,31 +63,38 @@ class Confirmations:
         if repeated is not None:
             runs[-1].set_aside = None  # the doubt stands until the run has been repeated
             self.add(replace(trial, choice=repeated, confirms=len(runs) - 1))
-        if trial.confirms is None:
-            return repeated is not None
-        original = runs[trial.confirms]
-        doubted_before = original.doubted
+        original = None if trial.confirms is None else runs[trial.confirms]
+        worst = original.doubted[:1] if original else []
         self._settle_doubts(trial, outcome)
+        if original is None:
+            return repeated is not None
+        if outcome.verdict in ("valid", "violation") or repeated is not None:
+            original.dismiss_stall()
         if not original.doubted:
-            if outcome.verdict in ("valid", "violation") or repeated is not None:
-                original.set_aside = "load"
-        elif original.doubted[0] == doubted_before[0] and repeated is None and trial.attempt < ATTEMPTS:
+            original.set_aside = "load"
+        elif original.doubted[:1] == worst and repeated is None and trial.attempt < ATTEMPTS:
             self.add(replace(trial, attempt=trial.attempt + 1))
             return True
         return repeated is not None
 
     def _settle_doubts(self, trial: Trial, outcome: RunOutcome) -> None:
-        """Remove the doubts about the damage that has now occurred alone. The sources propose the other runs again."""
+        """Remove the doubts about the damage that counts in the latest run. The sources propose the doubted runs again."""
         shown = [damage for damage in damage_of(trial, outcome) if damage.is_confirmed]
-        for index, run in enumerate(self._state.runs):
+        for index, run in enumerate(self._state.runs[:-1]):
             if run.subject != trial.subject or not run.doubted:
                 continue
-            run.doubted = [damage for damage in run.doubted if not any(_is_like(damage, other) for other in shown)]
+            is_same = _is_alike if index == trial.confirms else _is_in_same_cells
+            run.doubted = [damage for damage in run.doubted if not any(is_same(damage, other) for other in shown)]
             if not run.doubted:
                 run.set_aside = "load"
                 self.pending = [waiting for waiting in self.pending if waiting.confirms != index]
 
 
-def _is_like(first: Damage, second: Damage) -> bool:
+def _is_alike(first: Damage, second: Damage) -> bool:
+    """Return whether one bug may have caused both, if their runs have the same faults."""
     has_same_kind = kind_of(first) == kind_of(second) or {first.guarantee, second.guarantee} <= {*DATA_GUARANTEES}
     return has_same_kind and (first.cause == second.cause or not (first.cause and second.cause))
+
+
+def _is_in_same_cells(first: Damage, second: Damage) -> bool:
+    return _is_alike(first, second) and (first.guarantee, first.faults) == (second.guarantee, second.faults)

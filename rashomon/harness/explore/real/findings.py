@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from rashomon.harness.checkers.guarantees import DELETES_KEPT, LOSSES, READS_CURRENT, guarantee_of
+from rashomon.harness.checkers.guarantees import DELETES_KEPT, LOSSES, READS_CURRENT, REPLICAS_RECOVER, guarantee_of
 from rashomon.harness.checkers.run.conditions import REPLICA_BEHIND
 from rashomon.harness.engine.phase_inputs import KnownDamage
 from rashomon.harness.explore.real.choice import RunChoice
@@ -116,8 +116,9 @@ def new_damage(state: SearchState, trial: Trial, outcome: RunOutcome) -> list[Da
         members = next(members for members in groups if sighting in members)
         earlier = [member.damage for member in members if member.run != run and member.damage.is_confirmed]
         damage = sighting.damage
-        if may_be_load(damage):
-            return any((known.anomaly, known.faults) == (damage.anomaly, damage.faults) for known in earlier)
+        if damage.guarantee == REPLICAS_RECOVER:  # load can cause similar damage
+            same = (known for known in earlier if (known.anomaly, known.cause) == (damage.anomaly, damage.cause))
+            return any(known.faults == damage.faults or not may_be_load(damage) for known in same)
         return bool(earlier)
 
     return [sighting.damage for sighting in latest if not is_known(sighting)]

@@ -154,7 +154,8 @@ def _ineffective_kinds(case: RunSpec, result: RunResult) -> list[str]:
 def after_announcement(outcome: RunOutcome) -> RunOutcome:
     """Return the outcome of a run whose violation was printed. If the run were set aside as failed, the search could pass."""
     if outcome.verdict == "failed":
-        return replace(outcome, verdict="unknown", reason=f"the run failed after its violation: {outcome.reason}")
+        reason = f"the run failed after its violation: {outcome.reason}"
+        return replace(outcome, verdict="unknown", reason=reason, failed_after_violation=True)
     return outcome
 
 

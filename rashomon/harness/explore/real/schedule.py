@@ -1,7 +1,12 @@
 """Decides which run on real replicas comes next: the first run of the first row of `Scheduler._table` that applies.
 
 Shares are counted in runs, so the order on a single cluster does not depend on the speed of the machine until the budget ends.
-`Plan.first_pass` orders the fault patterns, and `playbook.yaml` the runs at crash points.
+`playbook.yaml` orders the fault patterns and the runs at crash points. The opening (`Plan._opening`) takes these first:
+
+1. a partition, a crash, a power loss and a pause;
+2. the long outage;
+3. the first pattern of each other kind of fault: membership, clock, disk and restart;
+4. repeated failovers, the outages of a single replica, and the runs of `catch_up.py`.
 """
 
 from __future__ import annotations
@@ -54,7 +59,6 @@ class Scheduler:
     ) -> list[ScheduleRow]:
         patterns, points, repeats, triggers = self.patterns, self.points, self.repeats, self.triggers
         knows_workloads = all(trial.purpose != "first try" for trial in running)
-        knows_values = knows_workloads and all(trial.purpose != "values" for trial in running)
         return [
             # What is owed from earlier runs and invocations, and the finite searches of an application.
             ScheduleRow(lambda: self.confirmations.pending),
@@ -72,18 +76,18 @@ class Scheduler:
             ScheduleRow(repeats.of_worst_finding, every=4),
             ScheduleRow(points.promising_trials, every=3),
             ScheduleRow(triggers.trials, when="points" not in started and "moment" not in started),
-            ScheduleRow(patterns.first_pass, when=knows_values),
+            ScheduleRow(patterns.first_pass, when=knows_workloads),
             # The rest of the time.
-            ScheduleRow(repeats.trials, when=knows_values),
-            ScheduleRow(repeats.of_worst_finding, when=knows_values),
-            ScheduleRow(repeats.reductions, every=2),
+            ScheduleRow(repeats.trials, when=knows_workloads),
+            ScheduleRow(repeats.of_worst_finding, when=knows_workloads),
+            ScheduleRow(repeats.reductions, every=1 if is_budget_ending else 2),
             ScheduleRow(points.trials, every=10),
-            ScheduleRow(triggers.trials, when=knows_values, every=2),
-            ScheduleRow(patterns.trials, when=knows_values),
+            ScheduleRow(triggers.trials, when=knows_workloads, every=2),
+            ScheduleRow(patterns.trials, when=knows_workloads),
             # If no pattern can run, the shares do not matter.
             ScheduleRow(points.promising_trials),
-            ScheduleRow(triggers.trials, when=knows_values),
-            ScheduleRow(repeats.reductions, when=knows_values),
+            ScheduleRow(triggers.trials, when=knows_workloads),
+            ScheduleRow(repeats.reductions, when=knows_workloads),
         ]
 
     def next_trial(self, running: Collection[Trial] = (), *, is_budget_ending: bool = False) -> Trial | None:

@@ -57,10 +57,7 @@ class Search(Scheduler):
         state, learned = self.state, self.plans[trial.subject].learned
         self.confirmations.remove(trial)
         if trial.purpose == "values":
-            if outcome.set_aside == "load":
-                self.confirmations.add(trial)
-            else:
-                self.patterns.record(trial, outcome)
+            self.patterns.record(trial, outcome)
             return
         if trial.is_opening and learned.failover_seconds is None:
             learned.failover_seconds = outcome.failover_seconds

@@ -11,6 +11,7 @@ from pydantic import BaseModel, Field
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.checkers.guarantees import LOSSES, guarantee_of, severity_rank
 from rashomon.harness.checkers.result import Verdict
+from rashomon.harness.checkers.run.liveness import NO_PROGRESS
 from rashomon.harness.crash_points import HeldCall
 from rashomon.harness.explore.real.choice import RunChoice
 from rashomon.harness.explore.real.sightings import DamageSighting
@@ -95,6 +96,9 @@ class Run(BaseModel):
     """The indexes of the findings that the run showed, except those of flows. Earlier versions did not store them."""
     doubted: list[Damage] = []
     """The damage that the run showed next to other clusters, and that has not recurred alone. The worst comes first."""
+
+    def dismiss_stall(self) -> None:
+        self.doubted = [damage for damage in self.doubted if damage.anomaly != NO_PROGRESS]
 
     def as_executed(self, number: int) -> ExecutedRun:
         set_aside = self.set_aside if self.verdict in ("unknown", "failed") else None
@@ -426,4 +430,6 @@ class SearchState(BaseModel):
     def set_aside_earlier_doubts(self) -> None:
         """Keep a run that could not be checked, perhaps because the machine was busy, from deciding all later invocations."""
         for run in self.runs:
-            run.set_aside = run.set_aside or "earlier"
+            run.dismiss_stall()
+            if not run.doubted:
+                run.set_aside = run.set_aside or "earlier"

@@ -22,7 +22,7 @@ from rashomon.harness.run_result import Damage, RunGuarantees
 from rashomon.harness.workloads.value_kinds import ValueKind
 
 ISOLATING: tuple[Purpose, ...] = ("control", "isolation", "point isolation")
-_ALWAYS_ALONE: tuple[Purpose, ...] = ("flow", "step", "recheck", "regression")
+_ALWAYS_ALONE: tuple[Purpose, ...] = ("flow", "step", "recheck", "regression", "values")
 
 
 @dataclass(frozen=True)
@@ -141,6 +141,7 @@ class RunOutcome:
     was_interrupted: bool = False
     was_announced: bool = False
     """Whether a violation was printed while the run lasted."""
+    failed_after_violation: bool = False
     points: PointCoverage = field(default_factory=PointCoverage)
     suspects: Mapping[int, list[Suspects]] = field(default_factory=dict)
     """The result of `suspects_of` for the findings in `sentences`, if the run had crash points."""
