@@ -51,7 +51,7 @@ from rashomon.harness.cli.output.terminal import (
     print_plain,
     verdict_cell,
 )
-from rashomon.harness.errors import BadInput, RunFailed
+from rashomon.harness.errors import RunFailed
 from rashomon.harness.explore.coverage import Coverage
 from rashomon.harness.explore.exploration import CaseResult, DistinctFinding, Exploration, ExplorationBudget
 from rashomon.harness.explore.generate.option_values import describe_unrandomized_options
@@ -172,12 +172,12 @@ def explore_command(
     with json_output("explore", print_json) as fields:
         cases = _cases_in_virtual_time(campaign, only, cluster, dry_run)
         if cases is None:
-            if executor != "processes":
-                raise BadInput("real replicas run on this machine: remove --executor, or add --cluster simulated")
             from rashomon.harness.cli.explore_real import MINUTES, explore_real  # not on Windows
 
             budget = ExplorationBudget(runs, MINUTES if runs is None and minutes is None else minutes)
-            code = explore_real(campaign, only, budget, seed, results, fields, dry_run=dry_run, jobs=jobs)
+            code = explore_real(
+                campaign, only, budget, seed, results, fields, dry_run=dry_run, jobs=jobs, executor=executor
+            )
             if fields.get("verdict") == "violation":
                 offer_virtual_time(console(), campaign, only)
             sys.exit(code)

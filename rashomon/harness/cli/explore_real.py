@@ -18,7 +18,7 @@ from rashomon.harness.campaign.consistency import suggest_eventual_consistency
 from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.checkers.guarantees import READS_CURRENT
 from rashomon.harness.cli.check_client import PrintedClientCheck, check_new_clients
-from rashomon.harness.cli.options import interruptible, select_cases
+from rashomon.harness.cli.options import executor_and_jobs, interruptible, select_cases
 from rashomon.harness.cli.output.ci import (
     announce_exploration,
     publish_blocked,
@@ -67,10 +67,13 @@ def explore_real(
     *,
     dry_run: bool,
     jobs: int | None = None,
+    executor: str = "processes",
 ) -> int:
     """Explore external systems, and return the exit code. `campaign` is a campaign file or a system description."""
     out = console(quiet=dry_run)
     subjects = _subjects(out, campaign, only)
+    if executor != "processes":
+        _require_movable_clusters(subjects)
     if jobs not in (None, 1):
         _require_separate_clusters(subjects)
     first = subjects[0].cases[0]
@@ -87,7 +90,7 @@ def explore_real(
         return EXIT_AS_EXPECTED
     announce_exploration(first.campaign, [subject.name for subject in subjects], results)
     check_requirements([case for subject in subjects for case in subject.cases])
-    with interruptible() as interrupt:
+    with executor_and_jobs(executor, jobs) as (remote, _), interruptible() as interrupt:
         code, client_bugs = check_new_clients(
             out, [subject.case_for_client_check for subject in subjects], results, interrupt
         )
@@ -103,7 +106,9 @@ def explore_real(
             printer = FindingPrinter(out, search, directory, campaign)
             failures = 0
             try:
-                runner = SearchRunner(out, search, budget, directory, printer, results, interrupt, client_bugs, jobs)
+                runner = SearchRunner(
+                    out, search, budget, directory, printer, results, interrupt, client_bugs, jobs, remote
+                )
                 failures = runner.run()
             finally:
                 outcome = search.outcome(interrupt.is_set(), EXIT_RUN_FAILED if failures else 0)
@@ -145,6 +150,15 @@ def _check_clients_after(out: Console, search: Search, results: Path) -> dict[st
     cases = [case for plan in search.plans for case in plan.subject.cases]
     with interruptible() as interrupt:
         return PrintedClientCheck(out, results, interrupt).check_after(runs, cases)
+
+
+def _require_movable_clusters(subjects: Sequence[Subject]) -> None:
+    for subject in subjects:
+        if not subject.starts_local_clusters or subject.description_file is None:
+            raise BadInput(
+                f"{subject.name} cannot run on other machines, because a worker needs a description with `run` or `start`, "
+                "and cannot use containers or a cluster that is already running: remove --executor"
+            )
 
 
 def _require_separate_clusters(subjects: Sequence[Subject]) -> None:

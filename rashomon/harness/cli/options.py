@@ -137,7 +137,7 @@ executor_option = click.option(
     metavar="WHERE",
     default="processes",
     show_default=True,
-    help="Where to run simulations: `processes` on this machine, or `dask:ADDRESS` on the workers of a Dask scheduler, "
+    help="Where to execute runs: `processes` on this machine, or `dask:ADDRESS` on the workers of a Dask scheduler, "
     "as in dask:tcp://scheduler:8786.",
 )
 first_seed_option = click.option(

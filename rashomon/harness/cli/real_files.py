@@ -13,6 +13,7 @@ from rashomon.harness.cli.case import RunProgress
 from rashomon.harness.cli.output.terminal import print_indented
 from rashomon.harness.clusters.power import why_no_tracing
 from rashomon.harness.clusters.tracing.used_files import UsedFiles
+from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real.loaded_files import (
     OBSERVED_SECONDS,
     directory_to_observe,
@@ -54,6 +55,24 @@ class FileSurvey:
         if trial.subject not in self.is_separate:
             self.is_separate[trial.subject] = self._has_separate_files(trial)
         return self.is_separate[trial.subject]
+
+    def require_known_files(self, trial: Trial) -> None:
+        """Raise `BadInput` unless the programs of a system are known, and its clusters can share a worker."""
+        subject = self.search.subjects[trial.subject]
+        knows_programs = directory_to_observe(subject) is None or trial.subject in self.search.state.loaded_files
+        if not (knows_programs and subject.system.has_private_files):
+            assert subject.description_file is not None
+            start = f"{subject.name} cannot run on other machines, because"
+            if (used := self._used_files(trial)) is None:
+                if self.interrupt.is_set():
+                    return
+                reason = why_no_tracing() or "the watched run failed"
+                raise BadInput(f"{start} the files of its replicas are unknown ({reason}): try it without --executor")
+            if shared := shared_files(used, subject.description_file.parent):
+                raise BadInput(
+                    f"{start} a replica wrote {shared[0]} outside its directory: fix that, or remove --executor"
+                )
+        self.is_separate[trial.subject] = True
 
     def may_share_files(self, trial: Trial) -> bool:
         """Return whether rare code could use a file that the watched run has not shown."""

@@ -32,8 +32,9 @@ from rashomon.harness.cli.output.real_progress import (
 )
 from rashomon.harness.cli.output.terminal import LiveDisplay, print_indented
 from rashomon.harness.cli.real_files import FileSurvey
+from rashomon.harness.errors import BadInput, RashomonError, RunFailed
 from rashomon.harness.explore.capacity import Capacity
-from rashomon.harness.explore.executor import Caller, as_rashomon_error
+from rashomon.harness.explore.executor import Caller, RemoteCallFailed, RemoteExecutor, WorkersLost, as_rashomon_error
 from rashomon.harness.explore.exploration import ExplorationBudget
 from rashomon.harness.explore.real.execution import RunRequest, execute, execute_in_worker
 from rashomon.harness.explore.real.findings import known_damage
@@ -43,6 +44,7 @@ from rashomon.harness.explore.real.outcomes import (
     discount_own_clients,
 )
 from rashomon.harness.explore.real.pattern_search import with_verdict
+from rashomon.harness.explore.real.remote import RemoteSystem
 from rashomon.harness.explore.real.resume import save_state
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.subject import load_entry
@@ -53,6 +55,7 @@ from rashomon.harness.runs.directories import make_results_directory, make_run_d
 
 _MAX_CONSECUTIVE_FAILURES = 3
 _MAX_CLUSTERS_PER_CORE = 4
+_MAX_THREADS = 4096  # each waits for one run, and starts on demand
 _RUNS_BEFORE_ESTIMATE = 3
 _SIGNAL_SECONDS = 0.25  # the maximum delay before Ctrl-C is noticed
 _SHARE_FOR_REPETITIONS = 0.2
@@ -90,6 +93,8 @@ class SearchRunner:
     client_bugs: Mapping[str, str]
     jobs: int | None
     """The user's limit on the number of clusters, if any."""
+    remote: RemoteExecutor | None = None
+    """The machines that execute all runs except those that must be alone."""
 
     def __post_init__(self) -> None:
         self._began = time.monotonic()
@@ -101,6 +106,8 @@ class SearchRunner:
         self._files = FileSurvey(self.out, self.search, self.results, self.interrupt, is_trusted=self.jobs is not None)
         self._capacity = Capacity(self.jobs or _MAX_CLUSTERS_PER_CORE * usable_cores())
         self._workers = WorkerProcesses()
+        self._remote_systems: dict[int, RemoteSystem] = {}
+        self._worker_error: RashomonError | None = None
         self._output_lock = threading.Lock()
         self._cancel_checks = threading.Event()
 
@@ -117,6 +124,7 @@ class SearchRunner:
             while trial := self._next_trial([]):
                 began = time.monotonic()
                 self._files.note_loaded_files(trial)
+                self._prepare_machines(trial)
                 is_shared = self._wants_other_clusters(trial) and self._files.allows_other_clusters(trial)
                 self._began += (
                     time.monotonic() - began
@@ -127,6 +135,8 @@ class SearchRunner:
                     self._run_alone(trial)
         self.search.patterns.give_back([*self._interrupted, *self.search.confirmations.pending])
         save_state(self.directory, state, self.search.subjects)
+        if self._worker_error and not self.interrupt.is_set():
+            raise self._worker_error
         if self._failures >= _MAX_CONSECUTIVE_FAILURES or (0 < self._failures == self._new_runs < len(state.runs)):
             self.out.print(
                 f"[bold red]{describe_failures(self._failures)}[/]: fix that first. If the system is a single server, use "
@@ -145,7 +155,7 @@ class SearchRunner:
         return self._began + share * self.budget.minutes * 60 - time.monotonic()
 
     def _next_trial(self, running: Sequence[Trial]) -> Trial | None:
-        if self._failures >= _MAX_CONSECUTIVE_FAILURES or self.interrupt.is_set():
+        if self._failures >= _MAX_CONSECUTIVE_FAILURES or self.interrupt.is_set() or self._worker_error:
             return None
         started = self._new_runs + sum(trial.purpose != "values" for trial in running)
         is_used_up = (started and self._seconds_left <= 0) or started >= (self.budget.runs or math.inf)
@@ -157,6 +167,19 @@ class SearchRunner:
         runs, minutes = self.budget.runs, self.budget.minutes
         has_few_runs = runs is not None and runs - started <= _SHARE_FOR_REPETITIONS * runs
         return has_few_runs or (minutes is not None and self._seconds_left <= _SHARE_FOR_REPETITIONS * minutes * 60)
+
+    def _prepare_machines(self, trial: Trial) -> None:
+        """Before the first run of a system, raise `BadInput` if the remote machines cannot execute it."""
+        if self.remote is None or trial.subject in self._remote_systems:
+            return
+        self._files.require_known_files(trial)
+        loaded = self.search.state.loaded_files.get(trial.subject)
+        system = RemoteSystem(self.remote, self.search.subjects[trial.subject], loaded)
+        system.check_workers(Caller(self.out.print, self.interrupt, cancel_checks=self.interrupt))
+        self._remote_systems[trial.subject] = system
+
+    def _has_room(self, running: int) -> bool:
+        return running < self.remote.jobs if self.remote else self._capacity.has_room()
 
     def _wants_other_clusters(self, trial: Trial) -> bool:
         """Return whether further runs could overlap with a run. The first run measures the undisturbed system."""
@@ -179,20 +202,20 @@ class SearchRunner:
             lines = [f"  running: {describe_trial(self.search, trial)}" for trial in list(running.values())]
             return Text("\n".join(lines), style="dim", no_wrap=True, overflow="ellipsis")
 
-        with LiveDisplay(self.out, view), ThreadPoolExecutor(self._capacity.limit) as pool, self._cancelling_checks():
+        with LiveDisplay(self.out, view), ThreadPoolExecutor(_MAX_THREADS) as pool, self._cancelling_checks():
             may_start = True
             while running or may_start:
-                if may_start and self._capacity.has_room():
+                if may_start and self._has_room(len(running)):
                     trial = self._next_trial([*running.values()])
                     if trial and trial.may_share_machine and self._files.is_separate.get(trial.subject):
                         self._capacity.add_cluster()
                         running[pool.submit(copy_context().run, self._execute, trial, False)] = trial
-                        overlapping.update(running if len(running) > 1 else ())
+                        overlapping.update(running if len(running) > 1 or self.remote else ())
                     else:
                         may_start = False
                     continue
                 for future in wait(running, _SIGNAL_SECONDS, FIRST_COMPLETED).done:
-                    self._finish_shared(running.pop(future), future.result(), has_overlapped=future in overlapping)
+                    self._finish_shared(running.pop(future), future, has_overlapped=future in overlapping)
                     overlapping.discard(future)
                     may_start = True
 
@@ -205,8 +228,14 @@ class SearchRunner:
             self._cancel_checks.set()
             raise
 
-    def _finish_shared(self, trial: Trial, outcome: RunOutcome, has_overlapped: bool) -> None:
+    def _finish_shared(self, trial: Trial, future: Future[RunOutcome], has_overlapped: bool) -> None:
         self._capacity.remove_cluster()
+        try:
+            outcome = future.result()
+        except (BadInput, WorkersLost) as error:  # the other runs are still recorded
+            self._worker_error = error if isinstance(error, BadInput) else RunFailed(f"{error}: the search is saved")
+            self._interrupted.append(trial)
+            return
         with self._output_lock:
             if has_overlapped:
                 outcome = self.search.confirmations.discount(trial, outcome, self._files.may_share_files(trial))
@@ -253,8 +282,10 @@ class SearchRunner:
     def _execute_in_worker(self, request: RunRequest, progress: RunProgress) -> RunOutcome:
         caller = Caller(lambda report: report.show(progress), self.interrupt, self._cancel_checks)
         try:
+            if self.remote:
+                return self._remote_systems[request.trial.subject].execute(request, caller)
             return self._workers.call(partial(execute_in_worker, request), caller)
-        except ProcessExpired as error:
+        except (ProcessExpired, RemoteCallFailed) as error:
             return RunOutcome("failed", str(as_rashomon_error(error)), str(request.directory))
 
     def _request(self, trial: Trial) -> RunRequest:
@@ -329,4 +360,5 @@ class SearchRunner:
             runs_left = self.budget.runs and self.budget.runs - self._new_runs
             minutes_left = self.budget.minutes and self._seconds_left / 60
             clusters = self._capacity.expected_clusters() if any(self._files.is_separate.values()) else 1
+            clusters = self.remote.jobs if self.remote else clusters
             print_estimate(self.out, search, ExplorationBudget(runs_left, minutes_left), clusters)

@@ -8,6 +8,9 @@
 Each task costs the scheduler several milliseconds, so calls are sent in batches that take about half a second to
 execute. A worker executes them just as this machine would: in separate processes, with the same time limits. Any user
 modules that this process has imported are sent along. If a worker dies, Dask reassigns its batches to another worker.
+
+A long call, such as a run on a real cluster, is a task of its own. Its reports and the requests to stop it pass through the
+scheduler.
 """
 
 from __future__ import annotations
@@ -26,33 +29,40 @@ import tempfile
 import threading
 import time
 import uuid
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from concurrent.futures import Future
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
 from functools import lru_cache, partial
+from itertools import takewhile
 from pathlib import Path
-from typing import Any, NamedTuple, ParamSpec, TypeVar
+from typing import Any, NamedTuple, ParamSpec, TypeVar, cast
 
 from pebble import ProcessExpired
 
 from rashomon.harness.errors import BadInput, RashomonError
 from rashomon.harness.explore.executor import (
+    POLL_SECONDS,
+    Caller,
     LocalExecutor,
     RemoteCallFailed,
     RemoteExecutor,
     WorkersLost,
     describe_error,
 )
+from rashomon.harness.explore.worker_processes import WorkerProcesses
 from rashomon.harness.files import PACKAGE_DIRECTORY
 from rashomon.harness.sources import files_of_system, hash_command
 from rashomon.harness.spec.run import RunSpec
 
 CONNECT_SECONDS = 10.0
 WORKER_SECONDS = 60.0  # how long to wait for the first worker: some clusters start workers only when they are needed
+CANCEL_SECONDS = 30.0  # how long a cancelled call may take to stop its cluster and return its files
 BATCH_SECONDS = 0.5
 MAX_BATCH = 50  # calls
 GATHER_SECONDS = 0.005  # how long a batch waits for more calls
 IDLE_SECONDS = 60.0  # After this idle time a worker stops its processes, in case the submitting machine has gone away.
+_CLUSTER_LOST = "the Dask cluster was lost"
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -107,15 +117,22 @@ class DaskExecutor(RemoteExecutor):
         self._calls: queue.SimpleQueue[tuple[Call, Future[Any]] | None] = queue.SimpleQueue()
         self._seconds_per_call = BATCH_SECONDS
         self._jobs, self._jobs_known_until = 1, 0.0
+        self._addresses: set[str] = set()
+        self._reports_by_call: dict[str, queue.SimpleQueue[bytes]] = {}
+        self._client.subscribe_topic(self._token, self._receive_report)
         self._sender = threading.Thread(target=self._send_batches, daemon=True)
         self._sender.start()
 
     @property
     def jobs(self) -> int:
-        if time.monotonic() > self._jobs_known_until:  # the value is cached, because querying the scheduler is slow
-            self._jobs = max(1, sum(self._query_cluster(self._client.nthreads, {}).values()))
-            self._jobs_known_until = time.monotonic() + 1
+        self._update_workers()
         return self._jobs
+
+    def _update_workers(self) -> None:
+        if time.monotonic() > self._jobs_known_until:  # the value is cached, because querying the scheduler is slow
+            threads: dict[str, int] = self._query_cluster(self._client.nthreads, {})
+            self._jobs, self._addresses = max(1, sum(threads.values())), set(threads)
+            self._jobs_known_until = time.monotonic() + 1
 
     @property
     def calls_ahead(self) -> int:
@@ -136,6 +153,71 @@ class DaskExecutor(RemoteExecutor):
         future: Future[T] = Future()
         self._calls.put((pickle.dumps((fn, args, kwargs)), future))
         return future
+
+    def call(self, function: Callable[[Caller], T], caller: Caller, worker: str | None = None) -> T:
+        name = uuid.uuid4().hex
+        session = ExecutorSession(self._token, code_digest(), self.timeout_seconds, _imported_from_user())
+        task = pickle.dumps(_Task(execute_long_call, (session, name, pickle.dumps(function))))
+        self._reports_by_call[name] = queue.SimpleQueue()
+        submit = self._client.get_executor(pure=False, workers=worker).submit
+        if (future := self._query_cluster(partial(submit, pickle.loads, task), None)) is None:
+            raise WorkersLost(_CLUSTER_LOST)
+        try:
+            received = self._follow_call(name, future, caller, worker)
+        finally:
+            future.cancel()
+            del self._reports_by_call[name]
+        if future.cancelled():
+            raise WorkersLost(_CLUSTER_LOST)
+        if (error := future.exception()) is not None:
+            raise _batch_error(error)
+        value, failure, reports = future.result()
+        for report in reports:
+            if report not in received:  # the result has overtaken it
+                caller.report(pickle.loads(report))
+        if failure is not None:
+            raise failure
+        return cast(T, value)
+
+    def call_everywhere(self, function: Callable[[Caller], object], caller: Caller) -> None:
+        def call_on(worker: str) -> None:
+            with suppress(WorkersLost):  # the worker has left
+                self.call(function, caller, worker)
+
+        self._update_workers()
+        with ThreadPoolExecutor(self._jobs) as pool:
+            list(pool.map(call_on, sorted(self._addresses)))
+
+    def _follow_call(self, name: str, future: Future[Any], caller: Caller, worker: str | None) -> set[bytes]:
+        """Pass on reports and requests to stop until a long call ends. Return the reports."""
+        from distributed import Event
+
+        received: set[bytes] = set()
+        sent: set[str] = set()
+        last_with_worker = last_wanted = time.monotonic()
+        while not future.done():
+            with suppress(queue.Empty):
+                received.add(report := self._reports_by_call[name].get(timeout=POLL_SECONDS))
+                caller.report(pickle.loads(report))
+            for request in caller.stop_requests() - sent:
+                self._query_cluster(Event(f"{name} {request}", self._client).set, None)
+                sent.add(request)
+            self._update_workers()
+            now = time.monotonic()
+            if worker in self._addresses or (self._addresses and not worker):
+                last_with_worker = now
+            elif worker or sent or now > last_with_worker + WORKER_SECONDS:
+                raise WorkersLost("the Dask cluster has no workers left")
+            if not caller.cancel_checks.is_set():
+                last_wanted = now
+            elif now > last_wanted + CANCEL_SECONDS:
+                raise WorkersLost("a Dask worker does not respond")
+        return received
+
+    def _receive_report(self, event: tuple[float, tuple[str, bytes]]) -> None:
+        name, report = event[1]
+        if reports := self._reports_by_call.get(name):
+            reports.put(report)
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
         self._calls.put(None)
@@ -182,7 +264,7 @@ class DaskExecutor(RemoteExecutor):
     def _send(self, session: ExecutorSession, calls: Sequence[Call], futures: Sequence[Future[Any]]) -> None:
         def on_done(done: Future[tuple[float, Results]]) -> None:
             if done.cancelled():
-                results: Results = [(None, WorkersLost("the Dask cluster was lost"))] * len(futures)
+                results: Results = [(None, WorkersLost(_CLUSTER_LOST))] * len(futures)
             elif (error := done.exception()) is not None:
                 results = [(None, _batch_error(error))] * len(futures)
             else:
@@ -194,8 +276,9 @@ class DaskExecutor(RemoteExecutor):
                     future.set_exception(failure)
 
         # The scheduler imports everything that a task refers to, but may not have Rashomon installed. The task is
-        # therefore just `pickle.loads`, and unpickling the `_Batch` on the worker executes the calls.
-        self._batches.submit(pickle.loads, pickle.dumps(_Batch(session, calls))).add_done_callback(on_done)
+        # therefore just `pickle.loads`, and unpickling the `_Task` on the worker executes the calls.
+        task = pickle.dumps(_Task(execute_batch, (session, calls)))
+        self._batches.submit(pickle.loads, task).add_done_callback(on_done)
 
 
 def _batch_error(error: BaseException) -> Exception:
@@ -251,14 +334,14 @@ class ExecutorSession:
     """The contents of the user's Python modules, keyed by relative file path."""
 
 
-class _Batch(NamedTuple):
-    """A batch of calls. Unpickling it runs `execute_batch` and yields that function's result."""
+class _Task(NamedTuple):
+    """Unpickling a task calls its function, and yields the result."""
 
-    session: ExecutorSession
-    calls: Sequence[Call]
+    function: Callable[..., Any]
+    arguments: tuple[Any, ...]
 
     def __reduce__(self) -> tuple[Callable[..., Any], tuple[Any, ...]]:
-        return execute_batch, (self.session, self.calls)
+        return self.function, self.arguments
 
 
 class _Processes:
@@ -278,11 +361,13 @@ class _Processes:
         self.executor = LocalExecutor(
             get_worker().state.nthreads, session.timeout_seconds, _call, self.module_directory
         )
+        self.for_long_calls = WorkerProcesses(self.module_directory)
         self.batches = 0
         self.timer: threading.Timer | None = None
 
     def end(self) -> None:
         self.executor.shutdown(cancel_futures=True)
+        self.for_long_calls.close()
         shutil.rmtree(self.module_directory, ignore_errors=True)
 
 
@@ -293,6 +378,54 @@ _lock = threading.Lock()
 
 def execute_batch(session: ExecutorSession, calls: Sequence[Call]) -> tuple[float, Results]:
     """Execute a batch of calls on this worker. Return the average seconds per call, and the result or error of each call."""
+    with _using_processes(session) as processes:
+        began = time.monotonic()
+        futures = [processes.executor.submit(_call, call) for call in calls]
+        results = [_result(future) for future in futures]
+        return (time.monotonic() - began) / len(calls), results
+
+
+def execute_long_call(session: ExecutorSession, name: str, function: Call) -> tuple[Any, Exception | None, list[bytes]]:
+    """Execute a long call on this worker. Return its result, its error and its reports."""
+    from distributed import get_worker
+
+    worker = get_worker()
+    reports: list[bytes] = []
+
+    def report(message: object) -> None:
+        reports.append(pickle.dumps(message))
+        worker.log_event(session.token, (name, reports[-1]))
+
+    with _using_processes(session) as processes:
+        try:
+            value = processes.for_long_calls.call(partial(_long_call, function), _RemoteCaller(report, name=name))
+        except RashomonError as error:
+            return None, BadInput(f"the Dask worker {worker.address} cannot be used: {error}"), reports
+        except (ProcessExpired, RemoteCallFailed) as error:
+            return None, RemoteCallFailed(describe_error(error)), reports
+        return value, None, reports
+
+
+@dataclass(frozen=True)
+class _RemoteCaller(Caller):
+    name: str = field(kw_only=True)
+
+    def stop_requests(self) -> set[str]:
+        from distributed import Event, get_worker
+
+        worker = get_worker()
+        task = worker.state.tasks.get(worker.get_current_task())
+        if task is None or task.state == "cancelled":  # the caller is gone
+            return set(self.stop_events)
+        return set(takewhile(lambda request: Event(f"{self.name} {request}").is_set(), self.stop_events))
+
+
+def _long_call(function: Call, caller: Caller) -> Any:
+    return pickle.loads(function)(caller)
+
+
+@contextmanager
+def _using_processes(session: ExecutorSession) -> Iterator[_Processes]:
     if session.code != code_digest():  # a worker that joined later
         raise RuntimeError("it has a different version of Rashomon")
     key = session.token, session.timeout_seconds
@@ -304,10 +437,7 @@ def execute_batch(session: ExecutorSession, calls: Sequence[Call]) -> tuple[floa
         if processes.timer is not None:
             processes.timer.cancel()
     try:
-        began = time.monotonic()
-        futures = [processes.executor.submit(_call, call) for call in calls]
-        results = [_result(future) for future in futures]
-        return (time.monotonic() - began) / len(calls), results
+        yield processes
     finally:
         with _lock:
             processes.batches -= 1

@@ -118,6 +118,16 @@ class RemoteExecutor(Executor):
     def check_programs(self, specs: Iterable[RunSpec]) -> None:
         """Raise `BadInput` if a remote machine lacks a program that these runs execute."""
 
+    def call(self, function: Callable[[Caller], T], caller: Caller) -> T:
+        """Like `WorkerProcesses.call`, on any machine and without a time limit. If the machine dies, another one repeats the
+        call. Raises `WorkersLost` if none is left.
+        """
+        raise NotImplementedError
+
+    def call_everywhere(self, function: Callable[[Caller], object], caller: Caller) -> None:
+        """Like `call`, once on each of the current machines."""
+        raise NotImplementedError
+
 
 def executor_or_local(
     executor: Executor | None, jobs: int, timeout_seconds: float, preload: Callable[..., object]

@@ -28,6 +28,7 @@ The modules:
     repeats          repeats and reduces findings
     confirmations    repeats alone the runs that other clusters may have disturbed
     execution        executes one run
+    remote           executes it on another machine
     schedule         decides which run is next
     search           records the outcome of each run
     state            the runs and findings so far, as they are stored

@@ -20,6 +20,7 @@ from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.explore.saved_searches import Digests, digest_file, digest_settings
 from rashomon.harness.report.run_directory import is_run_directory
 from rashomon.harness.sources import source_of
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.compose.format import ComposeService, Project, as_list, as_mapping
 from rashomon.harness.systems.compose.system import ComposeSystem
 from rashomon.harness.systems.external import ExternalSystem
@@ -34,8 +35,12 @@ _MAX_FILES = 20_000
 
 def digest_programs(subjects: Sequence[Subject], results: Path) -> Digests:
     """Return the digest of each program, directory of code and image, by its name. Those that are missing are left out."""
+    return digest_programs_of_cases([subject.cases[0] for subject in subjects], results)
+
+
+def digest_programs_of_cases(cases: Sequence[RunSpec], results: Path) -> Digests:
     digests: Digests = {}
-    for spec in (subject.cases[0].system for subject in subjects):
+    for spec in (case.system for case in cases):
         if (description := source_of(spec.name).copied_file) is None:
             continue
         system_class = load_external_system(str(description))
