@@ -94,7 +94,7 @@ SPECIAL_CASES = {
     ("compose", "faults/processes.py"): 1,
     ("compose", "harness/api/machine.py"): 1,
     ("compose", "harness/campaign/validate.py"): 1,
-    ("compose", "harness/cli/explore_real.py"): 1,
+    ("compose", "harness/explore/real/subject.py"): 1,
     ("compose", "harness/clusters/capabilities.py"): 5,
     ("compose", "harness/runner/choice.py"): 1,
 }

@@ -31,7 +31,7 @@ from rashomon.harness.cli.output.real_progress import (
     print_outcome,
 )
 from rashomon.harness.cli.output.terminal import LiveDisplay, print_indented
-from rashomon.harness.cli.real_files import FileSurvey
+from rashomon.harness.cli.real_files import WatchedFiles
 from rashomon.harness.errors import BadInput, RashomonError, RunFailed
 from rashomon.harness.explore.capacity import Capacity
 from rashomon.harness.explore.executor import Caller, RemoteCallFailed, RemoteExecutor, WorkersLost, as_rashomon_error
@@ -103,7 +103,9 @@ class SearchRunner:
         self._failures = 0
         self._has_printed_finding = False
         self._interrupted: list[Trial] = []
-        self._files = FileSurvey(self.out, self.search, self.results, self.interrupt, is_trusted=self.jobs is not None)
+        self._files = WatchedFiles(
+            self.out, self.search, self.results, self.interrupt, is_trusted=self.jobs is not None
+        )
         self._capacity = Capacity(self.jobs or _MAX_CLUSTERS_PER_CORE * usable_cores())
         self._workers = WorkerProcesses()
         self._remote_systems: dict[int, RemoteSystem] = {}
@@ -126,9 +128,7 @@ class SearchRunner:
                 self._files.note_loaded_files(trial)
                 self._prepare_machines(trial)
                 is_shared = self._wants_other_clusters(trial) and self._files.allows_other_clusters(trial)
-                self._began += (
-                    time.monotonic() - began
-                )  # like the check of the client, a watched run is not in the budget
+                self._began += time.monotonic() - began  # a watched run does not count toward the budget
                 if is_shared:
                     self._run_together()
                 else:
