@@ -95,6 +95,7 @@ class RealCluster:
         self._replicas = replica_set(host, system, replica_names(replicas))
         self._membership = ClusterMembership(self._replicas, lambda: reported_members(self))
         self.change_together = self._replicas.change_together
+        self.have_all_exited = self._replicas.have_all_exited
         self.scripts = ClusterScripts(self._replicas)
         self.supervisor = supervise(self._replicas) if supervise else None
         """Starts and restarts the containers of a Compose project. None for any other cluster."""

@@ -390,6 +390,18 @@ class ReplicaSet:
             finally:
                 self._locks[replica].release()
 
+    def have_all_exited(self) -> bool:
+        """Return whether each replica is known to have exited by itself, and only a fault could start it again."""
+        return all(map(self._has_exited_for_good, self.names))
+
+    def _has_exited_for_good(self, replica: str) -> bool:
+        if not self._locks[replica].acquire(blocking=False):
+            return False
+        try:
+            return replica in self._dead and not (self.policy and self.policy.will_restart(replica))
+        finally:
+            self._locks[replica].release()
+
     def forget_deaths(self) -> None:
         self._unreported_deaths.clear()
         self._failing_to_start.clear()

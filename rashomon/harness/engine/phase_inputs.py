@@ -23,6 +23,8 @@ class PhaseEnvironment(NamedTuple):
     """Tells clients where the leader is, if they cannot find it themselves. `monitoring` keeps it up to date."""
     is_traced: bool = False
     """Whether the replicas run under `strace`, and so need more time for healing and recovery."""
+    have_all_exited: Callable[[], bool] = lambda: False
+    """Returns whether no operation can succeed any more, unless a fault restarts a replica."""
 
 
 class KnownDamage(NamedTuple):

@@ -122,6 +122,7 @@ class Phases:
         self._known_damage = controls.known_damage
         self._leaders = environment.leaders
         self._is_traced = environment.is_traced
+        self._have_all_exited = environment.have_all_exited
         self._healing_seconds = HEALING_SECONDS + _POWER_SECONDS if environment.is_traced else HEALING_SECONDS
         self._cluster = cluster
         self.serving_replicas: Sequence[str] = getattr(cluster, "serving_replicas", cluster.replicas)
@@ -243,7 +244,7 @@ class Phases:
         """
         outcomes = self.clients.outcomes
         outcomes.watch_for_recovery(since)
-        self._runtime.wait(seconds, lambda: outcomes.recovered_at is not None, self._tick)
+        self._runtime.wait(seconds, lambda: outcomes.recovered_at is not None, self._tick_until_all_exit)
         return outcomes.recovered_at
 
     def _work(self) -> None:
@@ -268,7 +269,7 @@ class Phases:
 
     def _recover(self) -> bool:
         """Let the system recover after healing, and return whether the run continues to the final reads."""
-        if not self._scripts.recover(self._tick):
+        if not self._scripts.recover(self._tick_until_all_exit):
             return False
         if self._spec.clients.idle:
             return True  # no operation can show a recovery
@@ -354,6 +355,8 @@ class Phases:
 
     @property
     def _stall_sentence(self) -> str:
+        if self._have_all_exited():
+            return "no operation succeeded after everything was healed, because all replicas had exited"
         return f"no operation succeeded within {self._spec.recovery_seconds:g} s after everything was healed"
 
     def _not_running(self) -> list[str]:
@@ -388,7 +391,9 @@ class Phases:
             self._history.append(condition_event(WORKS_AGAIN, problem))
 
     def _record_no_recovery(self) -> None:
-        problem = f"{self._stall_sentence}: raise `recovery_seconds` if the system needs more time"
+        problem = self._stall_sentence
+        if not self._have_all_exited():
+            problem += ": raise `recovery_seconds` if the system needs more time"
         has_final_reads = bool(self._workload.final_operations(self.clients.used_keys(), self.clients.present_replicas))
         self._history.append(condition_event(WORKS_AGAIN, problem))
         for condition in (DATA_SEEN_AGAIN, CAUGHT_UP):
@@ -445,10 +450,15 @@ class Phases:
         """
         if self._unusable is not None and not self._unusable.may_be_temporary:
             return True
+        if self.seconds["recovery"] is not None and self._have_all_exited():
+            return True
         return bool(self._runtime.interrupted or self._history.error or self._runtime.error or self._is_enough())
 
     def _active_faults(self) -> list[str]:
         return self.nemesis.active()
+
+    def _tick_until_all_exit(self, seconds_left: float) -> bool:
+        return self._tick(seconds_left) and not self._have_all_exited()
 
     def _tick(self, seconds_left: float) -> bool:
         if faults := self._active_faults():

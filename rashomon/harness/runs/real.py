@@ -177,6 +177,9 @@ class RealRun:
         def is_work_done() -> bool:
             return self._has_new_violation(watch) or any(stream.lacks_points() for stream in point_streams)
 
+        def have_all_exited() -> bool:
+            return death.is_set() and not system.is_embedded and cluster.have_all_exited()
+
         def is_enough() -> bool:
             if may_end_points and death.is_set():
                 return True
@@ -190,7 +193,13 @@ class RealRun:
             spec,
             workload,
             PhaseEnvironment(
-                cluster, history, runtime, monitoring, leaders if follows_leader else None, self._is_traced
+                cluster,
+                history,
+                runtime,
+                monitoring,
+                leaders if follows_leader else None,
+                self._is_traced,
+                have_all_exited,
             ),
             PhaseControls(
                 order=order,
