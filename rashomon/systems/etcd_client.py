@@ -5,7 +5,8 @@ from __future__ import annotations
 import base64
 import json
 import math
-from http.client import HTTPConnection
+import re
+from http.client import HTTPConnection, HTTPResponse, RemoteDisconnected
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -14,6 +15,22 @@ PORT_BY_REPLICA: dict[str, int] = {}
 """The replicas that do not listen on `PORT`, as in `{"n2": 22379}`."""
 API = "/v3/"
 """The path of the gateway, which is `/v3beta/` in etcd 3.3."""
+USUAL_HEAD = re.compile(rb"HTTP/1\.1 200 OK\r\n(?:(?:Access|Content-Type|Date|Grpc).*\n)*Content-Length: (\d+)\r\n\r\n")
+
+
+class GatewayResponse(HTTPResponse):
+    """Skips the usual headers of a success. Parsing them would be the largest cost of an operation."""
+
+    def begin(self) -> None:
+        if not (received := self.fp.peek()):
+            raise RemoteDisconnected("Remote end closed connection without response")
+        if (head := USUAL_HEAD.match(received)) is None:
+            super().begin()
+            return
+        self.fp.read(head.end())
+        self.status = 200
+        self.length = int(head[1])
+        self.chunked = self.will_close = False
 
 
 class Etcd:
@@ -21,6 +38,7 @@ class Etcd:
 
     def connect(self, host: str, timeout: float) -> None:
         self.http = HTTPConnection(host, PORT_BY_REPLICA.get(host, PORT), timeout=timeout)
+        self.http.response_class = GatewayResponse
         self.http.connect()
 
     def read(self, key: str) -> Any:

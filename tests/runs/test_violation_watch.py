@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from rashomon.harness.campaign.checks import check_options
-from rashomon.harness.history.events import HistoryWriter
+from rashomon.harness.history.events import HistoryWriter, SavedHistory
 from rashomon.harness.runs.violation_watch import ViolationWatch
 from tests.support.specs import spec_of
 from tests.support.waiting import wait_for
@@ -69,6 +70,17 @@ def test_transactions_are_held_to_the_level_that_is_demanded(tmp_path: Path) -> 
     finally:
         watch.stop()
         history.close()
+
+
+@pytest.mark.parametrize(("result", "is_valid"), [(1, True), (None, False)])
+def test_a_new_read_is_checked_against_the_earlier_writes(tmp_path: Path, result: int | None, is_valid: bool) -> None:
+    spec = spec_of()
+    with closing(HistoryWriter(tmp_path / "history.jsonl")) as writer:
+        for f, key, value in (("write", "x", 1), ("write", "y", 2), ("read", "x", None)):
+            writer.append({"type": "invoke", "process": 0, "f": f, "key": key, "value": value})
+            writer.append({"type": "ok", "process": 0, "f": f, "key": key, "value": value, "result": result})
+    watch = ViolationWatch(spec, writer.path)
+    assert watch._is_still_valid(SavedHistory(writer.path), 5, check_options(spec)) == is_valid
 
 
 def test_other_runs_are_not_watched(tmp_path: Path) -> None:

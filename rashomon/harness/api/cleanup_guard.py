@@ -24,7 +24,7 @@ def cleanup_guard() -> AbstractContextManager[object]:
     # PYTHONPATH would be simpler, but it would break docker-compose 1, which is a Python program with its own packages.
     import_path = [str(Path(path).absolute()) for path in sys.path]
     program = f"import sys; sys.path[:] = {import_path!r}; import {__name__} as guard; guard.main({os.getpid()})"
-    return closing(Guard(["-c", program]))
+    return closing(Guard([sys.executable, "-c", program]))
 
 
 def main(pid: int) -> None:

@@ -25,14 +25,16 @@ _START_SECONDS = 0.5
 """The delay between the guard's two searches for processes to stop. The second search finds a process that the harness
 was still starting when it died.
 """
+_AT_END_OF_INPUT = ("/bin/sh", "-c", 'read -r line; exec "$@"', "guard")
+"""Delays the start of Python, which most guards never need."""
 
 
 class Guard:
-    """A Python process whose standard input closes when this process exits. `arguments` are those of the interpreter."""
+    """A process whose standard input closes when this process exits."""
 
-    def __init__(self, arguments: Sequence[str], environment: Mapping[str, str] | None = None) -> None:
+    def __init__(self, command: Sequence[str], environment: Mapping[str, str] | None = None) -> None:
         self._process = subprocess.Popen(
-            [sys.executable, *arguments],
+            command,
             stdin=subprocess.PIPE,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
@@ -48,7 +50,8 @@ class Guard:
 
 def start_guard(record: ClusterRecord) -> Guard:
     """Start the guard that stops the recorded cluster if this process exits."""
-    return Guard(["-m", __name__, str(record.path)], {**os.environ, "PYTHONPATH": python_path()})
+    command = [*_AT_END_OF_INPUT, sys.executable, "-m", __name__, str(record.path)]
+    return Guard(command, {**os.environ, "PYTHONPATH": python_path()})
 
 
 def main() -> None:

@@ -105,12 +105,15 @@ def allow_open_files(needed: int) -> None:
 
 
 def _process_info(pid: int) -> _ProcessInfo | None:
-    return _info_from_proc(pid) if (_PROC / "self" / "stat").exists() else _info_from_ps(pid)
+    if info := _info_from_proc(pid):
+        return info
+    return None if (_PROC / "self" / "stat").exists() else _info_from_ps(pid)
 
 
 def _info_from_proc(pid: int) -> _ProcessInfo | None:
     try:
-        text = (_PROC / str(pid) / "stat").read_text("utf-8", "replace")
+        with open(f"{_PROC}/{pid}/stat", "rb", buffering=0) as file:  # noqa: PTH123 (paths are slow to create)
+            text = file.read(4096).decode("utf-8", "replace")
     except OSError:
         return None
     # The format is `pid (name) state ppid ...`. The name may contain spaces and parentheses, so split at the last `)`.

@@ -62,7 +62,8 @@ FINAL_READS = "the final reads begin"
 """The text of the note that marks the start of the final reads. Stored runs are searched for it, so it must not change."""
 
 _MAX_KEPT = 100_000  # the number of events that are cached in memory, which take about 60 MB
-_encode = json.JSONEncoder(separators=(",", ":")).encode
+_encode_by_json = json.JSONEncoder(separators=(",", ":")).encode
+_PLAIN_TYPES = frozenset((str, int, bool, type(None)))
 
 _RECENT_BYTES = 2**21
 
@@ -109,7 +110,7 @@ class HistoryWriter:
                 return event
             index, now = self._count, self.now()
             try:
-                self._write(self._file, f'{{"index":{index},"time":{now},{body}\n'.encode())
+                self._write(self._file, b'{"index":%d,"time":%d,%b\n' % (index, now, body))
             except OSError as error:
                 self._stop(self._file, error)
                 return event
@@ -136,7 +137,7 @@ class HistoryWriter:
                 lines = os.pread(file.fileno(), size - start, start).splitlines()
         except OSError:
             return []
-        return list(map(_parse_by_json, lines[1:] if start else lines))
+        return list(map(_parse_by_either, lines[1:] if start else lines))
 
     def __len__(self) -> int:
         return self._count
@@ -163,6 +164,17 @@ class HistoryWriter:
         self._file = None
 
 
+def _encode(event: Event) -> bytes:
+    """Encode an event as `json` does. `msgspec` is much faster, but differs for floats and for text that is not ASCII."""
+    if _PLAIN_TYPES.issuperset(map(type, event.values())):
+        try:
+            if (line := msgspec.json.encode(event)).isascii():
+                return line
+        except (UnicodeError, OverflowError):
+            pass
+    return _encode_by_json(event).encode()
+
+
 class BadHistory(ValueError):
     """Raised if events do not form a valid history, or a history file cannot be parsed. The message says where."""
 
@@ -187,22 +199,33 @@ class SavedHistory(Sequence[Event]):
         """The function that parses a line. `msgspec` is three times faster than `json`, but rejects some lines that
         `json` accepts.
         """
-        offset = 0
-        with path.open("rb") as lines:
-            for number, line in enumerate(lines, 1):
+        self._scanned_bytes = 0
+        self._scanned_lines = 0
+        self.refresh()
+
+    @property
+    def is_cached(self) -> bool:
+        return self._cached_events is not None
+
+    def refresh(self) -> None:
+        """Add the events that have been appended to the file since it was last scanned. Raises `OSError`."""
+        with self.path.open("rb") as lines:
+            lines.seek(self._scanned_bytes)
+            for line in lines:
                 if line.strip():
                     try:
                         event = self._parse_first(line)
                     except BadHistory as error:
                         if line.endswith(b"\n"):
-                            self.error = f"{path}:{number}: {error}"
+                            self.error = f"{self.path}:{self._scanned_lines + 1}: {error}"
                         return
-                    self._offsets.append(offset)
+                    self._offsets.append(self._scanned_bytes)
                     if self._cached_events is not None:
                         self._cached_events.append(event)
                         if len(self._cached_events) > _MAX_KEPT:
                             self._cached_events = None
-                offset += len(line)
+                self._scanned_bytes += len(line)
+                self._scanned_lines += 1
 
     def _parse_first(self, line: bytes) -> Event:
         """Parse a line during the initial scan, and switch to the slower parser if the line needs it.
@@ -261,6 +284,13 @@ def read_history(path: Path) -> SavedHistory:
     if history.error is not None:
         raise BadHistory(history.error)
     return history
+
+
+def _parse_by_either(line: bytes) -> Any:
+    try:
+        return msgspec.json.decode(line)
+    except (msgspec.MsgspecError, UnicodeError):
+        return _parse_by_json(line)
 
 
 def _parse_by_json(line: bytes) -> Any:

@@ -136,18 +136,22 @@ _INVISIBLE = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u061c\u200b-\u200f\u2028-\
 
 def visible(text: str) -> str:
     """Replace invisible characters by escapes such as `\\u202e`. Tabs and newlines are kept."""
+    if text.isascii() and text.isprintable():
+        return text
     return _INVISIBLE.sub(lambda match: f"\\u{ord(match.group()):04x}", text)
 
 
 def shorten_with_length(text: str, limit: int) -> str:
     """Truncate a string to `limit` characters and append its original length, unless the result would be no shorter."""
+    if len(text) <= limit:
+        return text
     return min(text, f"{text[:limit]}… ({len(text):,} characters)", key=len)
 
 
 def value_text(value: Any, limit: int = 300) -> str:
     """Format any value as JSON in one line."""
     try:
-        text = json.dumps(value, ensure_ascii=False)
+        text = str(value) if type(value) is int else json.dumps(value, ensure_ascii=False)
     except RecursionError:
         return "(nested too deeply to be shown)"
     except (TypeError, ValueError):

@@ -13,6 +13,7 @@ from rashomon.harness.campaign.expectation import anomalies_of
 from rashomon.harness.checkers.checker import Checker, CheckOptions, Limits, run_checker
 from rashomon.harness.checkers.isolation.of_runs import Isolation
 from rashomon.harness.checkers.linearizable.checker import Linearizable
+from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.client_errors import ClientErrors
 from rashomon.harness.history.events import Event, SavedHistory
@@ -72,16 +73,31 @@ class ViolationWatch:
 
     def _watch(self) -> None:
         pause = _PAUSE_SECONDS
+        history = SavedHistory(self._history)
+        valid_events = 0
         while not self._stop.wait(pause):
             began = time.monotonic()
             limits = Limits(time_seconds=10, cancelled=self._stop.is_set, jobs=1)
-            history, options = SavedHistory(self._history), check_options(self._spec, limits)
-            if (violation := self._find(history, options)) is not None:
+            options = check_options(self._spec, limits)
+            history.refresh()
+            if self._is_still_valid(history, valid_events, options):
+                valid_events = len(history)
+            elif (violation := self._find(history, options)) is not None:
                 self.found.set()
                 if self._announce:
                     self._announce(violation)
                 return
             pause = max(_PAUSE_SECONDS, (time.monotonic() - began) / _MAX_CHECKING_FRACTION)
+
+    def _is_still_valid(self, history: SavedHistory, valid_events: int, options: CheckOptions) -> bool:
+        """Check only the keys that were used after the first `valid_events`. False means that a full check is needed."""
+        if options.model is None or type(options.model).partition is not Model.partition:
+            return False
+        if not history.is_cached or not all(isinstance(checker, Linearizable) for checker in self._checkers()):
+            return False
+        keys = {str(event.get("key")) for event in history[valid_events:]}
+        events = [event for event in history if str(event.get("key")) in keys]
+        return run_checker(Linearizable(verdict_only=True), events, options).verdict == "valid"
 
     def _find(self, history: Sequence[Event], options: CheckOptions) -> CheckResult | None:
         """Return the result of a checker that has found a violation that counts, or None.

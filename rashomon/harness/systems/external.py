@@ -220,7 +220,7 @@ class ExternalSystem(System):
         )
 
     def serves_clients(self, replica: str) -> bool:
-        return self._kind_of(replica).clients
+        return not self.description.kinds or self._kind_of(replica).clients
 
     def required_software(self) -> Sequence[Software]:
         programs = PROGRAMS_BY_SYSTEM.get(self.path.stem, []) if self._is_builtin else []

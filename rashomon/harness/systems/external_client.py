@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
+import os
 import socket
 import uuid
 import zlib
@@ -35,6 +37,8 @@ _SEARCH_SECONDS = 10.0
 """The time limit for searching the client process for state that is shared between clients."""
 _MAX_ERROR_LENGTH = 300
 """Error messages are truncated to this length."""
+_UUID_NAMESPACE = uuid.NAMESPACE_OID.bytes
+_CHUNK_BYTES = 2**16
 
 
 class OperationFormat:
@@ -49,7 +53,7 @@ class OperationFormat:
         self._run_suffix = run and f"-{zlib.crc32(run.encode()):08x}"
 
     def request(self, operation: Operation, request: RequestId) -> dict[str, Any]:
-        request_id = str(uuid.uuid5(uuid.NAMESPACE_OID, f"{self._run} {request.client} {request.sequence}"))
+        request_id = _uuid_of(f"{self._run} {request.client} {request.sequence}")
         if operation["f"] == TRANSACTION:
             steps = [[f, self._key_prefix + key, value] for f, key, value in operation["value"]]
             return {"f": TRANSACTION, "value": steps, "request_id": request_id}
@@ -70,6 +74,13 @@ class OperationFormat:
                 else Outcome.ok(result)
             )
         return Outcome.fail(response["fail"]) if "fail" in response else Outcome.info(response["info"])
+
+
+def _uuid_of(name: str) -> str:
+    """Return `str(uuid.uuid5(uuid.NAMESPACE_OID, name))`, without the cost of a `UUID` object."""
+    digits = hashlib.sha1(_UUID_NAMESPACE + name.encode(), usedforsecurity=False).hexdigest()
+    variant = "89ab"[int(digits[16], 16) % 4]
+    return f"{digits[:8]}-{digits[8:12]}-5{digits[13:16]}-{variant}{digits[17:20]}-{digits[20:32]}"
 
 
 def _presumed(operation: Operation, result: Any, read_as: str, **fields: Any) -> PresumedOutcome:
@@ -99,6 +110,7 @@ class ExternalClient(Client):
         self._options = {**(options or {})}
         self._socket = socket.socket(socket.AF_UNIX)
         self._path = path
+        self._has_timed_out = False
 
     def open(self, address: str, timeout_seconds: float) -> None:
         self._response_timeout_seconds = response_seconds(timeout_seconds)
@@ -125,7 +137,6 @@ class ExternalClient(Client):
             raise ConnectionError(ENDED) from error
         except (BlockingIOError, TimeoutError) as error:
             raise BlockingIOError(BACKLOG_FULL) from error
-        self._stream = self._socket.makefile("rwb")
 
     def invoke(self, operation: Operation, request: RequestId) -> Outcome:
         if operation["f"] == TRANSACTION:  # after an error, the client has to reconnect first
@@ -159,17 +170,32 @@ class ExternalClient(Client):
         self._socket.close()
 
     def _request(self, request: Mapping[str, Any]) -> dict[str, Any]:
+        if self._has_timed_out:  # the late response would pass for the response to this request
+            raise TimeoutError(OVERRUN)
         try:
-            self._stream.write(json.dumps(request).encode() + b"\n")
-            self._stream.flush()
-            line = self._stream.readline()
+            self._send_line(request)
+            line = self._receive_line()
         except TimeoutError as error:
+            self._has_timed_out = True
             raise TimeoutError(OVERRUN) from error
         except ConnectionError as error:  # it would look like a replica's reset
             raise ConnectionError(ENDED) from error
-        if not line:
-            raise ConnectionError(ENDED)
         return parse_response(line)
+
+    def _send_line(self, message: Mapping[str, Any]) -> None:
+        line = json.dumps(message).encode() + b"\n"
+        written = os.write(self._socket.fileno(), line)  # `sendall` would first poll, although the buffer is empty
+        if written < len(line):
+            self._socket.sendall(line[written:])
+
+    def _receive_line(self) -> bytes:
+        """Return the response to the last message. The process sends nothing else."""
+        chunks = []
+        while chunk := self._socket.recv(_CHUNK_BYTES):
+            chunks.append(chunk)
+            if chunk.endswith(b"\n"):
+                return b"".join(chunks)
+        raise ConnectionError(ENDED)
 
 
 def response_seconds(timeout_seconds: float) -> float:
@@ -179,7 +205,9 @@ def response_seconds(timeout_seconds: float) -> float:
 
 def parse_response(line: bytes) -> dict[str, Any]:
     """Parse a response of the client process. An error message is redacted and truncated."""
-    response = json.loads(line)
+    response: dict[str, Any] = json.loads(line.decode())
+    if len(response) == 1 and "ok" in response:
+        return response
     learn_secrets(response.pop("secrets", ()))
     return {
         key: value if key in ("ok", NEW_RESPONSE) else redact(value)[:_MAX_ERROR_LENGTH]

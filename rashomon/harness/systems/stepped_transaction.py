@@ -19,7 +19,6 @@ import select
 from collections.abc import Mapping, Sequence
 from typing import Any, Literal
 
-from rashomon.harness.history.operation_errors import ENDED
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.external_client import ExternalClient
 from rashomon.node.protocol import Outcome
@@ -65,9 +64,7 @@ class SteppedTransaction(ExternalClient):
             return True
         if not select.select([self._socket], [], [], seconds)[0]:
             return False
-        line = self._stream.readline()
-        if not line:
-            raise ConnectionError(ENDED)
+        line = self._receive_line()
         self._is_working = False
         response = json.loads(line)
         if "ok" in response:
@@ -78,6 +75,5 @@ class SteppedTransaction(ExternalClient):
         return True
 
     def _send(self, message: Mapping[str, Any]) -> None:
-        self._stream.write(json.dumps(message).encode() + b"\n")
-        self._stream.flush()
+        self._send_line(message)
         self._is_working = True

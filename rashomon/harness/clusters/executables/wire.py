@@ -84,6 +84,7 @@ _TUNSETIFF, _IFF_TUN, _IFF_NO_PI = 0x400454CA, 0x0001, 0x1000
 _SIOCSIFFLAGS, _SIOCSIFADDR, _SIOCSIFNETMASK, _SIOCSIFMTU = 0x8914, 0x8916, 0x891C, 0x8922
 _IFF_UP = 0x1
 _BATCH = 64  # maximum packets read from one member before serving the next member
+_MAX_EVENTS = 40  # the default makes each poll allocate 12 kB
 _MAX_CONNECTIONS = 500_000
 _MAX_BACKLOG_SECONDS = 1.0  # queue limit of a bandwidth-limited link; further packets are dropped
 
@@ -104,10 +105,11 @@ class PacketForwarder:
         self.write_packet: Callable[[int, bytes], int] = os.write
         """The functions that read and write a device. A subclass replaces them to translate addresses."""
         self.epoll = select.epoll()
-        self.handlers: dict[int, Callable[[], None]] = {}
+        self.handlers: dict[int, Callable[[], object]] = {}
         """The function to call for each file descriptor when it becomes readable or writable."""
         self.namespaces: dict[str, int] = {}
         self.devices: dict[Address, int] = {}
+        self.client_device: int | None = None
         self.rules: dict[tuple[Address, Address], Rule] = {}
         self.free_at: dict[tuple[Address, Address, bool], float] = {}
         """For each direction of a bandwidth-limited link, the time at which all its queued packets will have been sent.
@@ -153,12 +155,14 @@ class PacketForwarder:
         _unshare(CLONE_NEWNET)
         self.namespaces[name] = os.open("/proc/self/ns/net", os.O_RDONLY)
         device = self.devices[address] = open_device(socket.inet_ntoa(address), mtu=self.mtu)
+        if name == _CLIENT:
+            self.client_device = device
         self.watch(device, partial(self.forward_from, device))
         listener = socket.create_server(("0.0.0.0", ECHO_PORT), backlog=256)
         listener.setblocking(False)
         self.watch(listener.fileno(), partial(self.echo, listener))
 
-    def watch(self, descriptor: int, handler: Callable[[], None], events: int = 0) -> None:
+    def watch(self, descriptor: int, handler: Callable[[], object], events: int = 0) -> None:
         self.handlers[descriptor] = handler
         self.epoll.register(descriptor, events or select.EPOLLIN)  # not a default value, since macOS lacks the name
 
@@ -168,32 +172,41 @@ class PacketForwarder:
 
     # Packets
 
-    def forward_from(self, device: int) -> None:
-        read, write, devices, rules, log = self.read_packet, self.write_packet, self.devices, self.rules, self.log
-        is_client = device == devices.get(self.addresses.get(_CLIENT, b""))
-        for _ in range(_BATCH):
-            try:
-                packet = read(device, 65_536)
-            except BlockingIOError:
-                return
-            target = devices.get(packet[16:20])
-            if target is None or packet[0] >> 4 != 4:
-                continue  # IPv6, or an unknown address
-            start = (packet[0] & 15) * 4
-            if is_client and self.is_request(packet, start):
-                self.requests[packet[16:20]] += 1
-            if packet[9] == _TCP and packet[start + 13] & (_SYN | _ACK) == _SYN:
-                self.open_connection(packet[12:20], packet[start : start + 4])
-                if self.forwarder:
-                    self.open_port(packet[16:20], packet[start + 2 : start + 4], self.forwarder)
-            has_rules = rules or self.tracker.recorder or self.tracker.follows_always
-            if log:
-                log.add(time.monotonic_ns(), packet_log.SENT if has_rules else _PASSED, packet)
-            if has_rules:
-                self.forward_by_rules(packet, start, target)
-            else:
-                with suppress(OSError):  # as in `self.write`
-                    write(target, packet)
+    def forward_from(self, device: int) -> bool:
+        """Forward one packet, and return whether there was one. Looking for a second packet would mostly be in vain."""
+        try:
+            packet = self.read_packet(device, 65_536)
+        except BlockingIOError:
+            return False
+        source, destination = packet[12:16], packet[16:20]
+        target = self.devices.get(destination)
+        if target is None or packet[0] >> 4 != 4:
+            return True  # IPv6, or an unknown address
+        start = (packet[0] & 15) * 4
+        if device == self.client_device and self.is_request(packet, start):
+            self.requests[destination] += 1
+        if packet[9] == _TCP and packet[start + 13] & (_SYN | _ACK) == _SYN:
+            self.open_connection(packet[12:20], packet[start : start + 4])
+            if self.forwarder:
+                self.open_port(destination, packet[start + 2 : start + 4], self.forwarder)
+        has_rule = self.rules and ((source, destination) in self.rules or (destination, source) in self.rules)
+        is_examined = has_rule or self.tracker.recorder or self.tracker.follows_always
+        if self.log:
+            self.log.add(time.monotonic_ns(), packet_log.SENT if is_examined else _PASSED, packet)
+        if is_examined:
+            self.forward_by_rules(packet, start, target)
+            return True
+        try:  # noqa: SIM105 (`suppress` is slow)
+            self.write_packet(target, packet)
+        except OSError:  # as in `self.write`
+            pass
+        return True
+
+    def forward_waiting_packets(self) -> None:
+        for device in self.devices.values():
+            for _ in range(_BATCH):
+                if not self.forward_from(device):
+                    break
 
     def is_request(self, packet: bytes, start: int) -> bool:
         """Return whether a packet from the client may contain a request, that is, it carries data and is not a ping or
@@ -479,6 +492,7 @@ class PacketForwarder:
                     os._exit(0)
                 self.unwatch(0)
             *lines, pending = (pending + data).split(b"\n")
+            self.forward_waiting_packets()  # a request must not overtake them
             for line in lines:
                 self.handle_request(json.loads(line))
 
@@ -486,7 +500,7 @@ class PacketForwarder:
         print(json.dumps({"namespaces": self.namespaces}), flush=True)
         while True:
             wait_seconds = max(0.0, self.timers[0][0] - time.monotonic()) if self.timers else -1
-            for descriptor, _ in self.epoll.poll(wait_seconds):
+            for descriptor, _ in self.epoll.poll(wait_seconds, _MAX_EVENTS):
                 if handler := self.handlers.get(descriptor):
                     handler()
             while self.timers and self.timers[0][0] <= time.monotonic():
@@ -668,6 +682,10 @@ def run(network: PacketForwarder) -> NoReturn:
     network.serve()
 
 
-if __name__ == "__main__":
+def main() -> None:
     options = dict(option.partition("=")[::2] for option in sys.argv[2:])
     run(PacketForwarder(json.loads(sys.argv[1]), int(options["forwarder"]) if "forwarder" in options else None))
+
+
+if __name__ == "__main__":
+    main()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import re
 import shutil
 import subprocess
 from collections.abc import Callable, Mapping, Sequence
@@ -30,7 +29,6 @@ from rashomon.harness.systems.system import Place, Programs, System
 
 _ASSEMBLE = "assemble"
 _CALL_SERVER = "calls"
-_REPLICA = re.compile(r"n\d+")
 
 Enter = Callable[[str, Programs], list[str]]
 """A function that returns the command line for running programs in a replica's network namespace."""
@@ -47,6 +45,7 @@ class Processes(Host):
         self._clocks: ShiftedClocks | None = None
         self._server: CallConnection | None = None
         self._disks = LocalDisks()
+        self._log_by_replica: dict[str, Path] = {}
         self._log_offsets: dict[str, int] = {}
         """Where the log of each replica's current start begins, if earlier starts have received injected disk errors.
         Their messages would make a later crash look as if this machine's disk were full.
@@ -68,6 +67,7 @@ class Processes(Host):
 
     def place(self, place: Place) -> Place:
         children = self._children
+        self._log_by_replica[place.replica] = children.log_path(place.replica)
         directory, ends_with_stdin = (
             children.directory / place.replica,
             self._enter is None and not children.is_detached,
@@ -223,8 +223,11 @@ class Processes(Host):
         return self._children.log_path(replica), self._children.directory / replica
 
     def log_sizes(self) -> dict[str, int]:
-        logs = self._children.directory.glob("n*.log")
-        return {log.stem: log.stat().st_size for log in logs if _REPLICA.fullmatch(log.stem)}
+        size_by_replica = {}
+        for replica, log in self._log_by_replica.copy().items():
+            with contextlib.suppress(FileNotFoundError):
+                size_by_replica[replica] = log.stat().st_size
+        return size_by_replica
 
     def listening_ports(self, replica: str) -> list[int]:
         child = self._children.get(replica)

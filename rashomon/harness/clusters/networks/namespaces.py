@@ -38,7 +38,7 @@ from rashomon.faults.cluster import (
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.networks.exchange_watch import ExchangeWatch
 from rashomon.harness.clusters.networks.network import ClusterNetwork
-from rashomon.harness.clusters.networks.wire_process import EXECUTABLES_DIRECTORY, WireNetwork, inside_command
+from rashomon.harness.clusters.networks.wire_process import WireNetwork, executable_command, inside_command
 from rashomon.harness.clusters.recording import FinishRecording
 from rashomon.harness.files import python_path
 from rashomon.harness.systems.death import last_line
@@ -95,7 +95,7 @@ class Namespaces(ClusterNetwork):
             (directory / "nsswitch.conf").write_text("\n".join([*others, "hosts: files dns", ""]), "utf-8")
 
     def _wire_command(self, addresses: Mapping[str, str]) -> list[str]:
-        return [sys.executable, "-I", str(EXECUTABLES_DIRECTORY / "wire.py"), json.dumps(addresses)]
+        return [*executable_command("wire"), json.dumps(addresses)]
 
     def _start_wire(self, addresses: Mapping[str, str], *options: str, files: Sequence[int] = ()) -> None:
         """Start `wire.py` with the given options, and let it inherit the file descriptors `files`."""

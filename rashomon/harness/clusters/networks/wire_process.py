@@ -40,12 +40,18 @@ EXECUTABLES_DIRECTORY = Path(__file__).parents[1] / "executables"
 _CALL_SECONDS = 5.0
 
 
+def executable_command(module: str) -> list[str]:
+    """Return the command that calls `main` in a module of `executables/`. A script would be compiled at every start."""
+    program = f"import sys; sys.path.append({str(EXECUTABLES_DIRECTORY)!r}); import {module}; {module}.main()"
+    return [sys.executable, "-ISc", program]
+
+
 @cache
 def why_no_namespaces() -> str | None:
     """Return why this machine cannot give replicas their own network namespaces, or None if it can."""
     if sys.platform != "linux":
         return "network namespaces need Linux"
-    command = [sys.executable, "-I", str(EXECUTABLES_DIRECTORY / "wire.py"), json.dumps({"n1": "10.77.0.1"})]
+    command = [*executable_command("wire"), json.dumps({"n1": "10.77.0.1"})]
     pipe = subprocess.PIPE
     with subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, text=True) as network:
         assert network.stdin and network.stdout and network.stderr
@@ -93,7 +99,7 @@ def inside_command(
         "view": view,
         "daemons": daemons,
     }
-    return [sys.executable, "-I", str(EXECUTABLES_DIRECTORY / "inside.py"), json.dumps(config)]
+    return [*executable_command("inside"), json.dumps(config)]
 
 
 class WireNetwork:

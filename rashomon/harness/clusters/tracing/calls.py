@@ -18,6 +18,7 @@ import re
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass
+from functools import lru_cache
 from pathlib import Path
 from typing import NamedTuple
 
@@ -88,11 +89,14 @@ class LoggedCall:
 def parse_descriptor(text: bytes) -> Descriptor:
     """Parse the descriptor at the start of `text`."""
     match = _DESCRIPTOR.match(text)
-    if match is None:
-        return Descriptor(-1, "", False)
-    number = int(match[1], 0) if match[1].isdigit() or re.fullmatch(rb"0x[\da-f]+", match[1]) else -1
-    path = match[2] if match[2] and match[2].startswith(b"/") else b""
-    is_deleted = bool(match[3]) or path.endswith(_DELETED)  # before version 5.19 the marker is part of the path
+    return Descriptor(-1, "", False) if match is None else _descriptor_of(*match.groups(b""))
+
+
+@lru_cache(maxsize=1024)
+def _descriptor_of(digits: bytes, target: bytes, marker: bytes) -> Descriptor:
+    number = int(digits, 0) if digits.isdigit() or re.fullmatch(rb"0x[\da-f]+", digits) else -1
+    path = target if target.startswith(b"/") else b""
+    is_deleted = bool(marker) or path.endswith(_DELETED)  # before version 5.19 the marker is part of the path
     return Descriptor(number, parse_path(path.removesuffix(_DELETED)), is_deleted)
 
 

@@ -6,13 +6,14 @@ from __future__ import annotations
 
 import gzip
 import io
+import re
 import select
 import socket
 import time
 import zlib
 from contextlib import suppress
 from functools import cache
-from http.client import HTTPConnection, HTTPMessage, HTTPResponse, IncompleteRead
+from http.client import HTTPConnection, HTTPMessage, HTTPResponse, IncompleteRead, RemoteDisconnected
 from typing import Any, NamedTuple
 
 MAX_BODY_BYTES = 64 * 2**20
@@ -20,6 +21,7 @@ MAX_BODY_BYTES = 64 * 2**20
 _CHUNK_BYTES = 2**16
 _TICKET_MILLISECONDS = 50
 """How long a request waits for the session ticket with which most servers follow a handshake of TLS 1.3."""
+_PLAIN_HEAD = re.compile(rb"HTTP/1\.1 (?!204)([245]\d\d) [ -~]*\r\n((?:[\w-]+:[ -~]*\r\n){1,90})\r\n")
 
 
 class UnusableResponse(Exception):
@@ -52,11 +54,36 @@ class _DeadlineSocket(socket.socket):
 class _FinalResponse(HTTPResponse):
     """Skips all interim responses, such as `103 Early Hints`. The base class skips only `100 Continue`."""
 
+    _method: str
+
     def begin(self) -> None:
+        if self._begin_plain_response():
+            return
         super().begin()
         while self.status < 200 and self.status != 101:
             self.headers = None  # type: ignore[assignment]  # makes `begin` read the next response
             super().begin()
+
+    def _begin_plain_response(self) -> bool:
+        """Read a usual head without the slow parser of the base class. For any other head, read nothing and return False."""
+        if not (received := self.fp.peek()):
+            raise RemoteDisconnected("Remote end closed connection without response")
+        if (head := _PLAIN_HEAD.match(received)) is None or self._method == "HEAD":
+            return False
+        headers = HTTPMessage()
+        for line in head[2].decode().splitlines():
+            name, _, value = line.partition(":")
+            headers.set_raw(name, value.lstrip())
+        length = headers.get("Content-Length", "")
+        if not length.isdigit() or "Transfer-Encoding" in headers:
+            return False
+        self.fp.read(head.end())
+        self.status = int(head[1])
+        self.headers = headers
+        self.length = int(length)
+        self.chunked = False
+        self.will_close = "close" in headers.get("Connection", "").lower()
+        return True
 
 
 class DeadlineConnection(HTTPConnection):
