@@ -67,7 +67,7 @@ def test_ctrl_c_keeps_a_finding_and_its_campaign_shows_it(tmp_path):
     trial, command = prepare(
         tmp_path, f"run: exec python3 {SERVER} 0.0.0.0 8000\n{HTTP}", 5
     )  # it keeps nothing on disk
-    with ended(trial.begin(*command, "--runs", "5")) as process:
+    with ended(trial.begin(*command, "--runs", "5", "--jobs", "1")) as process:
         assert any(line.startswith("run 2  finding 1 again") for line in process.stdout)
         process.send_signal(signal.SIGINT)
         output = process.stdout.read()

@@ -22,7 +22,8 @@ _START_SECONDS = 4.0
 _BUSY_SHARE = 0.9
 _MIN_CORES = 0.15
 _MAX_CORES = 2.0
-"""The most that a cluster is assumed to need. The measurement includes the load of other programs."""
+_MAX_SHARE = 0.25
+"""A new cluster is assumed to need at most `_MAX_CORES`, and this share of all. The measurement includes the load of other programs."""
 _MIN_BYTES = 256 * 2**20
 _MEMORY_MARGIN = 2
 
@@ -98,9 +99,13 @@ class Capacity:
             if self._clusters >= self.limit or not (seconds := last.time - first.time):
                 return False
             unmeasured = 1 + sum(max(0.0, 1 - (last.time - start) / _START_SECONDS) for start in self._starts)
-            spare_cores = (_BUSY_SHARE * pool.cores - pool.busy_seconds / seconds for pool in _used(first, last))
-            has_cores = min(spare_cores, default=0) >= unmeasured * self._cores_per_cluster
+            pools = _used(first, last)
+            has_cores = bool(pools) and all(self._has_cores(pool, seconds, unmeasured) for pool in pools)
             return has_cores and last.free_bytes >= unmeasured * _MEMORY_MARGIN * self._bytes_per_cluster
+
+    def _has_cores(self, pool: CpuPool, seconds: float, clusters: float) -> bool:
+        spare_cores = _BUSY_SHARE * pool.cores - pool.busy_seconds / seconds
+        return spare_cores >= clusters * min(self._cores_per_cluster, _MAX_SHARE * pool.cores)
 
     def expected_clusters(self) -> float:
         """Estimate the average number of clusters, if there is always another run to start."""
