@@ -51,7 +51,7 @@ def test_what_load_could_explain_counts_only_if_it_recurs_alone(
 
     monkeypatch.setattr(explore_real, "check_new_clients", lambda *arguments: (0, {}))
     monkeypatch.setattr(Capacity, "has_room", lambda self: True)
-    monkeypatch.setattr(real_runs.WatchedFiles, "_watch", lambda *arguments: None)
+    monkeypatch.setattr(real_runs.SystemFileUse, "_watch", lambda *arguments: None)
     monkeypatch.setattr(real_runs.SearchRunner, "_execute", execute)
     arguments = [
         str(describe(tmp_path)),
@@ -81,7 +81,7 @@ def test_a_replica_that_writes_outside_its_directory_gets_one_cluster_at_a_time(
     alone = []
     monkeypatch.setattr(explore_real, "check_new_clients", lambda *arguments: (0, {}))
     monkeypatch.setattr(
-        real_runs.WatchedFiles, "_used_files", lambda *arguments: UsedFiles(written={tmp_path / written})
+        real_runs.SystemFileUse, "_used_files", lambda *arguments: UsedFiles(written={tmp_path / written})
     )
     monkeypatch.setattr(real_runs.SearchRunner, "_execute", lambda _, trial, is_alone: alone.append(is_alone) or VALID)
     arguments = [str(describe(tmp_path)), "--runs", "3", "--results", str(tmp_path / "results")]

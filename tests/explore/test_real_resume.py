@@ -34,7 +34,7 @@ def explore(tmp_path, monkeypatch):
     describe(Path())
     Path("plan.yaml").write_text(CAMPAIGN % "kill: {power: false}")
     monkeypatch.setattr(explore_real, "check_new_clients", lambda *arguments: (0, {}))
-    monkeypatch.setattr(real_runs.WatchedFiles, "_watch", lambda *arguments: None)
+    monkeypatch.setattr(real_runs.SystemFileUse, "_watch", lambda *arguments: None)
 
     def invoke(outcome, *arguments):
         trials = []

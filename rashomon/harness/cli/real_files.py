@@ -26,7 +26,7 @@ from rashomon.harness.explore.real.trials import Trial
 
 
 @dataclass
-class WatchedFiles:
+class SystemFileUse:
     """Executes at most one watched run for each system. If that run fails, the next invocation tries again."""
 
     out: Console

@@ -31,7 +31,7 @@ from rashomon.harness.cli.output.real_progress import (
     print_outcome,
 )
 from rashomon.harness.cli.output.terminal import LiveDisplay, print_indented
-from rashomon.harness.cli.real_files import WatchedFiles
+from rashomon.harness.cli.real_files import SystemFileUse
 from rashomon.harness.errors import BadInput, RashomonError, RunFailed
 from rashomon.harness.explore.capacity import Capacity
 from rashomon.harness.explore.executor import Caller, RemoteCallFailed, RemoteExecutor, WorkersLost, as_rashomon_error
@@ -103,7 +103,7 @@ class SearchRunner:
         self._failures = 0
         self._has_printed_finding = False
         self._interrupted: list[Trial] = []
-        self._files = WatchedFiles(
+        self._files = SystemFileUse(
             self.out, self.search, self.results, self.interrupt, is_trusted=self.jobs is not None
         )
         self._capacity = Capacity(self.jobs or _MAX_CLUSTERS_PER_CORE * usable_cores())

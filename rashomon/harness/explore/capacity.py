@@ -23,7 +23,7 @@ _BUSY_SHARE = 0.9
 _MIN_CORES = 0.15
 _MAX_CORES = 2.0
 _MAX_SHARE = 0.25
-"""A new cluster is assumed to need at most `_MAX_CORES`, and this share of all. The measurement includes the load of other programs."""
+"""A new cluster is assumed to need at most `_MAX_CORES`, and this share of all. The measurement includes other programs."""
 _MIN_BYTES = 256 * 2**20
 _MEMORY_MARGIN = 2
 
