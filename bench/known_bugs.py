@@ -72,7 +72,7 @@ CRASH_CASES: dict[str, Any] = {
     for bug in re.findall(r"^\| `(\S+)`", (CRASH_STORE / "README.md").read_text("utf-8"), re.MULTILINE)
 }
 VIOLATION = re.compile(r"\s+violation\b")
-END_OF_ISOLATION = re.compile(r"run \d+  (?!finding \d+ again, with kill)")
+END_OF_ISOLATION = re.compile(r"run \d+  finding \d+ again, with seed")
 NAMED_POINT = re.compile(r"  \S+ was killed (during|between|before) ")
 
 

@@ -33,6 +33,7 @@ INSIDE = "inside.py"
 CLIENTS = "clients"
 PATTERN_BY_PROGRAM = {
     MAIN: r"-m rashomon explore",
+    "worker processes": r"explore\.worker_processes",
     "strace": r"^strace ",
     INSIDE: r'\binside\b.* \{"network"',
     CLIENTS: r"executables/clients\.py",
