@@ -29,7 +29,7 @@ CellState = Literal["violated", "missing", "silent", "measured", "held", "unknow
 _MISSING = "missing"
 _NO_SUCH_FAULT = "No run has had such a fault. Add one to `faults`, or let a search run longer."
 _EARLIER_RULES = "recorded by version 0.4.0, whose rules were weaker"
-_ONLY_WITH_OTHERS = "A violation occurred next to other clusters, but not alone. Search again with --jobs 1 --seed N."
+_ONLY_WITH_OTHERS = "A violation has occurred only next to other clusters so far. Search again with --jobs 1 --seed N."
 _NO_REASON = "Version 0.4.0 recorded no reason. Run again."
 
 
