@@ -17,7 +17,7 @@ from rashomon.harness.examples.candidates import (
     write_candidates,
 )
 from rashomon.harness.examples.command_sender import CommandExampleSender
-from rashomon.harness.examples.commands import find_commands, with_all_servers
+from rashomon.harness.examples.commands import find_commands
 from rashomon.harness.examples.forms import LearnedOperation, StoreForms
 from rashomon.harness.examples.ignored_lines import IgnoredLines, UsualResponses
 from rashomon.harness.examples.sender import Attempt
@@ -153,8 +153,8 @@ def test_all_operations_get_the_server_and_administration_is_left_out():
 
 
 def test_a_list_of_servers_can_be_restored():
-    (example,) = with_all_servers(find("kv -s localhost:1001,localhost:1002 put a 1").usable)
-    assert example.request == "kv -s localhost:1001,localhost:1002 put a 1"
+    (example,) = find("kv -s localhost:1001,localhost:1002 put a 1").usable
+    assert example.with_all_servers().request == "kv -s localhost:1001,localhost:1002 put a 1"
 
 
 @pytest.mark.parametrize(("option", "name"), [("--ttl=30s", "ttl"), ("EX 30", "EX")])

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
 from dataclasses import replace
 from itertools import compress
 from typing import Any
@@ -11,8 +10,7 @@ from typing import Any
 from rashomon.faults import timing
 from rashomon.faults.cluster import Mode
 from rashomon.faults.parallel import in_parallel
-from rashomon.harness.examples.candidates import matching_reads
-from rashomon.harness.examples.example import Example
+from rashomon.harness.examples.lines import LabelledLines
 from rashomon.harness.examples.requests_search import WorkingRequests
 from rashomon.harness.examples.sender import ExampleSender
 from rashomon.harness.examples.variations import OMITTED, amount_of, other_fields, with_amount
@@ -57,11 +55,9 @@ def _expires(sender: ExampleSender, requests: WorkingRequests) -> bool:
     return bool(sender.send(requests.reader, requests.section, "read", key).outcome.result != value)
 
 
-def with_strongest_read(
-    sender: ExampleSender, requests: WorkingRequests, examples: Sequence[Example]
-) -> WorkingRequests:
+def with_strongest_read(sender: ExampleSender, requests: WorkingRequests, lines: LabelledLines) -> WorkingRequests:
     """Of several working reads, prefer one that a replica does not serve while it is cut off."""
-    reads = matching_reads(examples, requests.write)
+    reads = lines.alternative_reads(requests.write)
     best_by_line = {read.example.line: read for read in reversed(reads)}
     choices = [replace(requests, read=read) for read in reads if read in (requests.read, *best_by_line.values())]
     others = [replica for replica in sender.replicas if replica != requests.writer]

@@ -6,27 +6,26 @@ import json
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import permutations
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from pydantic import ValidationError
 
 from rashomon.harness.examples.administration import DELETING, is_administration, is_deletion, words_of
-from rashomon.harness.examples.credentials import escape_variables
 from rashomon.harness.examples.curl import FoundExamples
 from rashomon.harness.examples.example import CommandExample, Example
+from rashomon.harness.examples.lines import Candidate
 from rashomon.harness.examples.request_words import (
     MARK_BY_PLACEHOLDER,
     USUAL_HEADERS,
     RequestWord,
     has_json,
     overlap,
-    request_keys,
+    placeholders_of,
+    template_of,
     with_mark,
     words_in,
     words_in_headers,
 )
-from rashomon.harness.systems.command.description import CommandOperation
-from rashomon.harness.systems.http.operation import HttpOperation
 
 _MAX_WRITES = 40
 _MAX_READS = 12
@@ -54,19 +53,6 @@ _NAME_OF_COMMAND = re.compile(r"op|operation|action|cmd|command|method|type|k|na
 _LARGE_NUMBER = re.compile(r"[4-9]|\d\d")
 _TERM = re.compile(r"""[^\W_]+|[^\w\s/?&=:,"'{}\[\].-]""")
 """Matches a word of a request, or a character that is more than a separator."""
-
-
-class Candidate(NamedTuple):
-    """A request that may read or change a key."""
-
-    operation: dict[str, Any]
-    """The keys of an `HttpOperation` or a `CommandOperation`."""
-    example: Example
-    needs_strings: bool = False
-    """Whether the example sends its value as a JSON string."""
-    sample_key: str = ""
-    """The word of the example that `{key}` has replaced."""
-    sample_value: str = ""
 
 
 class _KeyPlace(NamedTuple):
@@ -456,14 +442,10 @@ def _candidate(example: Example, **word_by_placeholder: RequestWord) -> Candidat
     is_command = isinstance(example, CommandExample)
     if re.search(r"(?<!\S)<\w" if is_command else r"[${<]", marked.path) or is_administration(marked):
         return None
-    operation = request_keys(marked, has_json(example))
-    filled = escape_variables(json.dumps(operation, ensure_ascii=False))
-    for name, mark in MARK_BY_PLACEHOLDER.items():
-        filled = filled.replace(mark, f"{{{name}}}")
     values = [(word, mark) for word, mark in marks if mark != MARK_BY_PLACEHOLDER["key"]]
     is_quoted = any(not word.is_literal and f'"{mark}"' in (marked.body or "") for word, mark in values)
     candidate = Candidate(
-        json.loads(filled),
+        template_of(marked, has_json(example)),
         example,
         is_command or (has_json(example) and is_quoted),
         key.text if key else "",
@@ -488,10 +470,6 @@ def _repetitions(example: Example, key: RequestWord | None, taken: Collection[Re
 
 def _is_valid(candidate: Candidate) -> bool:
     try:
-        if isinstance(candidate.example, CommandExample):
-            placeholders = CommandOperation.model_validate(candidate.operation).placeholders - {"host", "port"}
-        else:
-            placeholders = HttpOperation.model_validate(candidate.operation).placeholders
-        return placeholders <= MARK_BY_PLACEHOLDER.keys()
+        return placeholders_of(candidate.example, candidate.operation) <= MARK_BY_PLACEHOLDER.keys()
     except ValidationError:
         return False

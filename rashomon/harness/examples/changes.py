@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from rashomon.harness.examples.candidates import Candidate, cas_candidates, delete_candidates, mentions_cas
 from rashomon.harness.examples.deletes import learn_delete
-from rashomon.harness.examples.example import Example
 from rashomon.harness.examples.forms import LearnedOperation, StoreForms, is_listed, quote
 from rashomon.harness.examples.key_probe import KeyProbe, LearnedChange, Unconfirmed
+from rashomon.harness.examples.lines import Candidate, LabelledLines
 from rashomon.harness.examples.requests_search import WorkingRequests
 from rashomon.harness.examples.responses import NOT_FOUND, FaultResponses, ResponseMeanings
 from rashomon.harness.examples.swaps import MISMATCH_STATUSES, learn_cas
@@ -46,21 +45,16 @@ class LearnedChanges:
         return operations
 
 
-def learn_changes(
-    probe: KeyProbe | None, requests: WorkingRequests, examples: Sequence[Example], deletions: Sequence[Example]
-) -> LearnedChanges:
+def learn_changes(probe: KeyProbe | None, requests: WorkingRequests, lines: LabelledLines) -> LearnedChanges:
     """Try the candidates for each operation. `probe` is None if the responses to writes and reads are not understood."""
     changes = LearnedChanges()
 
-    def learn(
-        f: str,
-        experiment: Callable[[KeyProbe, Candidate], LearnedChange],
-        candidates: Sequence[Candidate],
-        likely: Sequence[Example],
-        lack: str,
-    ) -> None:
+    known = [requests.write, requests.read]
+
+    def learn(f: str, experiment: Callable[[KeyProbe, Candidate], LearnedChange], lack: str) -> None:
+        likely = [example for example in lines.shown(f) if all(example != request.example for request in known)]
         reasons = []
-        for candidate in map(requests.variation.apply, candidates):
+        for candidate in map(requests.variation.apply, lines.candidates(f, known)):
             try:
                 if probe is None:
                     raise Unconfirmed("it cannot be tried before writes and reads work")
@@ -68,15 +62,12 @@ def learn_changes(
                 return
             except Unconfirmed as reason:
                 if candidate.example in likely:
-                    reasons.append(f"`{candidate.operation['request']}` (line {candidate.example.line}): {reason}")
+                    reasons.append(f"{candidate}: {reason}")
         if likely:
             changes.left_out[f] = reasons[0] if reasons else f"{likely[0]} (line {likely[0].line}): {lack}"
 
-    known = [requests.write, requests.read]
-    learn("delete", learn_delete, delete_candidates(deletions, known), deletions, _UNSAFE_DELETE)
+    learn("delete", learn_delete, _UNSAFE_DELETE)
     if probe and (delete := changes.by_function.get("delete")):
         probe = probe.describing("delete", delete.operation(probe.sender.forms).keys)
-    others = [example for example in examples if example not in (requests.write.example, requests.read.example)]
-    likely = list(filter(mentions_cas, others))
-    learn("cas", learn_cas, cas_candidates(others, known), likely, "it lacks a key, an expected value or a new value")
+    learn("cas", learn_cas, "it lacks a key, an expected value or a new value")
     return changes

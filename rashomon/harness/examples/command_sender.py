@@ -13,10 +13,10 @@ from rashomon.faults import timing
 from rashomon.faults.cluster import CLEAR, CLIENT, Condition, Link, Mode
 from rashomon.faults.parallel import in_parallel
 from rashomon.harness.errors import BadInput
-from rashomon.harness.examples.candidates import Candidate, write_candidates
-from rashomon.harness.examples.example import CommandExample, Example
+from rashomon.harness.examples.example import CommandExample
 from rashomon.harness.examples.forms import LearnedOperation
 from rashomon.harness.examples.ignored_lines import IgnoredLines, UsualResponses
+from rashomon.harness.examples.lines import Candidate, LabelledLines
 from rashomon.harness.examples.sender import TIMEOUT_SECONDS, Attempt, ExampleSender
 from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.history.response_forms import without_numbers
@@ -57,12 +57,12 @@ class CommandExampleSender(ExampleSender):
         draft: str,
         likely_ports: Sequence[Sequence[int]],
         may_use_any_port: bool,
-        examples: Sequence[Example],
+        lines: LabelledLines,
         outcome_lines: Collection[str],
     ) -> None:
         """`outcome_lines` are the lines that must not be ignored, according to earlier experiments."""
         super().__init__(draft, likely_ports, may_use_any_port)
-        self._writes = write_candidates(examples)
+        self._writes = lines.first_writes
         self._listening: dict[str, list[int]] = {}
         self._learned: dict[str, Any] = {}
         """The keys of the section that the experiments here have found."""

@@ -68,6 +68,8 @@ def join_arguments(words: Sequence[str]) -> str:
         name, equals, value = word.partition("=")
         if re.fullmatch(r"""[^\s'"\\]+""", word):
             return word
+        if "'" in word and set(word).isdisjoint('"\\'):
+            return f'"{word}"'
         return f"{name}={shlex.quote(value)}" if equals and re.fullmatch(r"[A-Z\d_]+", name) else shlex.quote(word)
 
     return " ".join(map(quoted, words))

@@ -26,8 +26,9 @@ from rashomon.harness.examples.curl import (
     find_credentials,
     shell_words,
 )
-from rashomon.harness.examples.curl_options import MAX_COMMAND_LENGTH
-from rashomon.harness.examples.example import CommandExample, Example
+from rashomon.harness.examples.curl_options import MAX_COMMAND_LENGTH, LeftOut
+from rashomon.harness.examples.example import CommandExample
+from rashomon.harness.systems.executables.command_operations import split_command
 from rashomon.harness.systems.start_lines.procfile import SHELL_PROMPT
 
 _MAX_TYPED_WORDS = 8
@@ -68,8 +69,8 @@ class _Call(NamedTuple):
 
 def find_commands(text: str, program: str, is_own_host: Callable[[str], bool]) -> FoundExamples:
     """Return the examples that call a program, which may have arguments of its own, as in `python3 client.py`."""
-    reader = _CommandReader(shlex.split(program), is_own_host)
-    for number, line in _joined_lines(as_typed(text)):
+    reader = CommandReader(shlex.split(program), is_own_host)
+    for number, line in joined_lines(as_typed(text)):
         if len(reader.examples) >= MAX_COMMANDS:
             reader.found.left_out.append(f"everything after line {number}: the limit is {MAX_COMMANDS} commands")
             break
@@ -84,20 +85,7 @@ def find_commands(text: str, program: str, is_own_host: Callable[[str], bool]) -
     return reader.found
 
 
-def with_all_servers(examples: Sequence[Example]) -> list[Example]:
-    """Return the examples with their lists of servers as they were written."""
-
-    def restored(example: Example) -> Example:
-        if not (isinstance(example, CommandExample) and example.server_list):
-            return example
-        if example.is_session:
-            return replace(example, call=example.server_list)
-        return replace(example, path=example.server_list)
-
-    return list(map(restored, examples))
-
-
-def _joined_lines(text: str) -> Iterator[tuple[int, str]]:
+def joined_lines(text: str) -> Iterator[tuple[int, str]]:
     """Yield each line with its number, joined with the lines that continue it."""
     parts: list[str] = []
     for number, line in enumerate(text.split("\n"), 1):
@@ -107,12 +95,12 @@ def _joined_lines(text: str) -> Iterator[tuple[int, str]]:
             parts = []
 
 
-class _CommandReader:
+class CommandReader:
     def __init__(self, program: list[str], is_own_host: Callable[[str], bool]) -> None:
         self._program = program
         self._name = PurePath(program[-1]).name
         self._is_own_host = is_own_host
-        self._values: dict[str, str] = {}
+        self.values: dict[str, str] = {}
         self._exported: dict[str, str] = {}
         self._session: CommandExample | None = None
         """The latest call without an operation. It may have started an interactive program."""
@@ -120,11 +108,29 @@ class _CommandReader:
         self.examples: list[CommandExample] = []
         self.found = FoundExamples()
 
-    def read(self, number: int, line: str) -> None:
+    def read_assignment(self, line: str) -> None:
         for name, value in ASSIGNMENT.findall(line):
-            self._values[name] = expand(value, self._values)
+            self.values[name] = expand(value, self.values)
             if "export " in line:
-                self._exported[name] = self._values[name]
+                self._exported[name] = self.values[name]
+
+    def exact_call(self, number: int, text: str) -> CommandExample:
+        """Return the command of a labelled line, which may also call another program. Raises `LeftOut`."""
+        find_credentials(text, self.values, self.found.credentials)
+        pipe = next((match for match in _SEPARATOR.finditer(text) if match[1] == "|"), None)
+        piped = _printed_by(self._words_of(text[: pipe.start()])) if pipe else None
+        words = self._words_of(text[pipe.end() :] if pipe and piped else text, is_exact=True)
+        variables, others = split_command(shlex.join(words))
+        exported = [f"{name}={value}" for name, value in self._exported.items()]
+        if call := self._as_call(words, piped):
+            return self._example_of(number, call._replace(variables=[*exported, *variables]), self._program)
+        return self._example_of(number, _Call([*exported, *variables], [], others[1:], "", piped), others[:1])
+
+    def _words_of(self, command: str, is_exact: bool = False) -> list[str]:
+        return [expand(word, self.values) for word in shell_words(command, is_exact)]
+
+    def read(self, number: int, line: str) -> None:
+        self.read_assignment(line)
         for snippet in _INLINE_CODE.findall(line) if not line.lstrip().startswith("$") else ():
             self._read_snippet(number, snippet)
         if not self._add_asked_value(number, line):
@@ -152,7 +158,7 @@ class _CommandReader:
             if _CONNECT.match(typed) and (server := with_one_server(typed.split(), self._is_own_host)).port:
                 self._session = replace(self._session, opening=" ".join(server.words), port=server.port)
             elif is_request and len(typed.split()) <= _MAX_TYPED_WORDS and typed.isprintable():
-                self.examples.append(_typed_in(self._session, typed, number))
+                self.examples.append(typed_in(self._session, typed, number))
 
     def _calls(self, text: str) -> Iterator[_Call]:
         piped = None
@@ -161,10 +167,10 @@ class _CommandReader:
         for end in [*ends, None]:
             command = text[position : end.start() if end else len(text)]
             if self._name in command:
-                find_credentials(command, self._values, self.found.credentials)
+                find_credentials(command, self.values, self.found.credentials)
             if (build := _UNNAMED_BUILD.search(command)) and may_be_operation(command[build.end() :]):
                 command = f"{command[: build.start()]}{shlex.quote(self._name)} {command[build.end() :]}"
-            words = [expand(word, self._values) for word in shell_words(command)]
+            words = self._words_of(command)
             if call := self._as_call(words, piped):
                 yield call
             piped = _printed_by(words) if end and end[1] == "|" else None
@@ -172,7 +178,7 @@ class _CommandReader:
 
     def _as_call(self, words: list[str], piped: str | None) -> _Call | None:
         """Return a command as a call of the program, if only variables and a known launcher precede the program's name."""
-        for index in (index for index, word in enumerate(words) if self._is_program(word)):
+        for index in (index for index, word in enumerate(words) if self.is_program(word)):
             assignments = [word for word in words[:index] if re.match(r"\w+=", word)]
             launcher = " ".join(word for word in words[:index] if word not in (*assignments, "sudo", "env", "time"))
             container = _CONTAINER.match(launcher)
@@ -184,40 +190,47 @@ class _CommandReader:
                 exported = [f"{name}={value}" for name, value in self._exported.items()]
                 variables = [word for word in (*exported, *assignments) if _VARIABLE.fullmatch(word)]
                 ignored = [word.partition("=")[0] for word in assignments if word not in variables]
-                arguments = [word for word in arguments if not _OPTIONAL_ARGUMENT.fullmatch(word)]
                 return _Call(variables, ignored, arguments, container[1] if container else "", piped)
         return None
 
-    def _is_program(self, word: str) -> bool:
+    def is_program(self, word: str) -> bool:
         """Return whether a word names the program, or the Go source from which it is built."""
-        path = PurePath(word)
+        path = PurePath(word.removesuffix(".exe"))
         names = (path.name, path.stem, path.parent.name) if path.suffix == ".go" else (path.name,)
-        return self._name in names
+        return self._name.removesuffix(".exe") in names
 
-    def _add_call(self, number: int, call: _Call) -> None:
+    def _example_of(self, number: int, call: _Call, program: Sequence[str]) -> CommandExample:
+        """Return a call with placeholders for its server. Raises `LeftOut`."""
         words = [*call.variables, *call.arguments]
         self._find_named_credentials(number, words)
         if any(map(_UNIX_SOCKET.search, words)):
-            self.found.left_out.append(f"line {number}: it names a Unix socket, which may lead to your own server")
-            return
-        for name in call.ignored_variables:
-            self.found.remarks.append(
-                f"line {number}: the value of {name} is ignored, because it may select other code. If the program needs it, "
-                "give --command a script of the same name that sets it"
-            )
+            raise LeftOut("it names a Unix socket, which may lead to your own server")
         variables = with_one_server(call.variables, self._is_own_host)
         arguments = with_one_server(call.arguments, self._is_own_host)
-        example = CommandExample(
+        return CommandExample(
             number,
             "GET",
             join_arguments(arguments.words),
             arguments.port or variables.port,
             body=call.piped,
             caption=self._caption,
-            call=join_arguments([*variables.words, *self._program]),
+            call=join_arguments([*variables.words, *program]),
             server_list=join_arguments(call.arguments) if arguments.has_several else "",
             service=call.service,
         )
+
+    def _add_call(self, number: int, call: _Call) -> None:
+        arguments = [word for word in call.arguments if not _OPTIONAL_ARGUMENT.fullmatch(word)]
+        try:
+            example = self._example_of(number, call._replace(arguments=arguments), self._program)
+        except LeftOut as reason:
+            self.found.left_out.append(f"line {number}: {reason}")
+            return
+        for name in call.ignored_variables:
+            self.found.remarks.append(
+                f"line {number}: the value of {name} is ignored, because it may select other code. If the program needs it, "
+                "give --command a script of the same name that sets it"
+            )
         is_typed_line = may_be_operation(call.piped or "") and (call.piped or "").endswith("\n")
         if may_be_operation(example.path) or not is_typed_line:
             self.examples += (
@@ -226,7 +239,7 @@ class _CommandReader:
         else:
             # A program such as `nc` may not end with its input, and another one may not respond before.
             lines = filter(None, map(str.strip, (call.piped or "").split("\n")))
-            self.examples += [_typed_in(example, line, number) for line in lines]
+            self.examples += [typed_in(example, line, number) for line in lines]
             self.examples.append(example)
         if not may_be_operation(example.path) and call.piped is None:
             self._session = example
@@ -240,7 +253,7 @@ class _CommandReader:
                     self.found.remarks.append(f"line {number}: `{name}` is too short to be redacted")
 
 
-def _typed_in(start: CommandExample, line: str, number: int) -> CommandExample:
+def typed_in(start: CommandExample, line: str, number: int) -> CommandExample:
     server_list = start.server_list and f"{start.call} {start.server_list}"
     return replace(
         start, line=number, path=line, body=None, call=start.request, is_session=True, server_list=server_list

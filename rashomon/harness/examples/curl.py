@@ -115,12 +115,19 @@ def _unescape(string: re.Match[str]) -> str:
     return shlex.quote(re.sub(r"""\\(x[\da-fA-F]{2}|u[\da-cA-C][\da-fA-F]{3}|[nrt'"\\])""", character, string[1]))
 
 
-def shell_words(text: str) -> Iterator[str]:
+def shell_words(text: str, is_exact: bool = False) -> Iterator[str]:
+    """Yield the words of the first command in a text. With `is_exact`, raise `LeftOut` if more than a comment follows."""
     text = _ESCAPED_STRING.sub(_unescape, _CONTINUATION.sub(" ", text))
     position = 0
     while word := _WORD.match(text, position):
         yield "".join(shlex.split(word[1]))
         position = word.end()
+    rest = text[position:].strip()
+    if is_exact and (not position or (rest and not rest.startswith("#"))):
+        raise LeftOut(
+            f"cannot read it from column {position + 1} of its command: close its quotes, and remove pipes and "
+            "redirections, because it does not run in a shell"
+        )
 
 
 def expand(word: str, variables: dict[str, str]) -> str:

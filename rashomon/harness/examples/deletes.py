@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from functools import partial
 
-from rashomon.harness.examples.candidates import Candidate
 from rashomon.harness.examples.forms import is_listed, quote
 from rashomon.harness.examples.key_probe import SAMPLES, KeyProbe, LearnedChange, Unconfirmed, successful_response
+from rashomon.harness.examples.lines import Candidate
 from rashomon.harness.examples.sender import Attempt
 from rashomon.harness.examples.survey import responses_of
 from rashomon.harness.history.new_responses import PresumedOutcome

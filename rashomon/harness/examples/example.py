@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from rashomon.harness.text import shorten
 
@@ -35,6 +35,13 @@ class Example:
     """The text of the body. A multipart form is written like a URL-encoded one."""
     caption: str = field(default="", kw_only=True)
     """The comment in the line before the command."""
+    label: str = field(default="", kw_only=True)
+    """What the user says that the request does, such as `read`. The request then has placeholders, or their marks."""
+    has_quoted_value: bool = field(default=False, kw_only=True)
+    """Whether a labelled request sends its value as a JSON string."""
+
+    def with_all_servers(self) -> Example:
+        return self
 
     @property
     def route(self) -> str:
@@ -72,6 +79,12 @@ class CommandExample(Example):
     @property
     def request(self) -> str:
         return self.path if self.is_session else f"{self.call} {self.path}".strip()
+
+    def with_all_servers(self) -> Example:
+        """Return the example with its list of servers as it was written."""
+        if not self.server_list:
+            return self
+        return replace(self, call=self.server_list) if self.is_session else replace(self, path=self.server_list)
 
     @property
     def lists_servers(self) -> bool:

@@ -8,8 +8,8 @@ from typing import Any, NamedTuple
 
 from rashomon.faults import timing
 from rashomon.faults.parallel import in_parallel
-from rashomon.harness.examples.candidates import Candidate
 from rashomon.harness.examples.forms import LearnedOperation, StoreForms, is_listed
+from rashomon.harness.examples.lines import Candidate
 from rashomon.harness.examples.sender import Attempt, ExampleSender
 from rashomon.harness.examples.survey import responses_of
 from rashomon.harness.systems.http.observed import ObservedResponse

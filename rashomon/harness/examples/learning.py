@@ -2,22 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any
 
 from rashomon.harness.errors import BadInput
 from rashomon.harness.examples.adjustments import with_strongest_read, without_expiry
-from rashomon.harness.examples.candidates import Candidate, without_route, write_candidates
 from rashomon.harness.examples.changes import learn_changes
 from rashomon.harness.examples.command_sender import CommandExampleSender
-from rashomon.harness.examples.commands import with_all_servers
 from rashomon.harness.examples.credentials import Credentials
-from rashomon.harness.examples.example import CommandExample, Example
+from rashomon.harness.examples.example import CommandExample
 from rashomon.harness.examples.fault_trials import FaultTrials
 from rashomon.harness.examples.forms import LearnedOperation, quote, without_zeros
 from rashomon.harness.examples.key_probe import KeyProbe
+from rashomon.harness.examples.lines import Candidate, LabelledLines
 from rashomon.harness.examples.requests_search import RequestSearch, WorkingRequests
 from rashomon.harness.examples.responses import FaultResponses, ResponseMeanings, survey_until_settled
 from rashomon.harness.examples.roles import LearnedRole, RoleSearch
@@ -36,13 +35,12 @@ class Lesson:
 
     draft: str
     """The path of a description that starts the cluster."""
-    examples: list[Example]
+    lines: LabelledLines
     likely_ports: list[list[int]]
     """The candidates for each replica, or one list for all."""
     may_use_any_port: bool
     host_names: list[str]
     """The service of each replica in a Compose project."""
-    deletions: list[Example] = field(default_factory=list, kw_only=True)
     credentials: Credentials = field(default_factory=Credentials, kw_only=True)
     outcome_lines: list[str] = field(default_factory=list, kw_only=True)
     """The lines of a command's output that looked like a log, until an experiment showed that they report a success."""
@@ -68,21 +66,19 @@ class _OutcomeIgnored(Exception):
 def learn(lesson: Lesson) -> LearnedDescription:
     """Start the cluster, and learn its API. Raises `BadInput` if no example works, or `ClusterError`."""
     learn_secrets(credential.value for credential in lesson.credentials.known)
-    if isinstance(lesson.examples[0], CommandExample):
+    if isinstance(lesson.lines.examples[0], CommandExample):
         sender: ExampleSender = CommandExampleSender(
-            lesson.draft, lesson.likely_ports, lesson.may_use_any_port, lesson.examples, lesson.outcome_lines
+            lesson.draft, lesson.likely_ports, lesson.may_use_any_port, lesson.lines, lesson.outcome_lines
         )
     else:
         sender = ExampleSender(lesson.draft, lesson.likely_ports, lesson.may_use_any_port)
     sender.forms.names.update(lesson.host_names)
-    repetition = replace(
-        lesson, examples=with_all_servers(lesson.examples), deletions=with_all_servers(lesson.deletions)
-    )
-    has_lists = repetition.examples != lesson.examples
+    repetition = replace(lesson, lines=lesson.lines.with_all_servers())
+    has_lists = repetition.lines != lesson.lines
     learned = unreplicated = None
     with sender.started():
         try:
-            requests = _find_requests(sender, lesson.examples)
+            requests = _find_requests(sender, lesson.lines)
             if not (has_lists and sender.waits_for_leader):
                 learned, unreplicated = _experiment(sender, lesson, requests)
         except _OutcomeIgnored as ignored:
@@ -92,18 +88,18 @@ def learn(lesson: Lesson) -> LearnedDescription:
     if learned is None or (learned.problems and has_lists):
         # With its list of servers, the program may itself look for the leader, or replicate or distribute the keys.
         return learn(repetition)
-    if unreplicated and write_candidates(others := without_route(lesson.examples, unreplicated)):
+    if unreplicated and (others := lesson.lines.without_route(unreplicated)):
         # The examples may also show the requests that a coordinator sends to a single replica.
         with suppress(BadInput):
-            other = learn(replace(lesson, examples=others))
+            other = learn(replace(lesson, lines=others))
             return learned if other.problems else other
     return learned
 
 
-def _find_requests(sender: ExampleSender, examples: Sequence[Example]) -> WorkingRequests:
-    requests = RequestSearch(sender, examples).run()
+def _find_requests(sender: ExampleSender, lines: LabelledLines) -> WorkingRequests:
+    requests = RequestSearch(sender, lines).run()
     if sender.examine_client(requests.section, requests.writer, requests.reader):
-        return RequestSearch(sender, examples).run()
+        return RequestSearch(sender, lines).run()
     return requests
 
 
@@ -112,17 +108,18 @@ def _experiment(
 ) -> tuple[LearnedDescription, Candidate | None]:
     """Return what was learned, and its write if that reaches only one replica."""
     forms = sender.forms
-    requests = without_expiry(sender, requests)
-    requests = with_strongest_read(sender, requests, lesson.examples)
+    if lesson.lines.are_guessed:
+        requests = without_expiry(sender, requests)
+    requests = with_strongest_read(sender, requests, lesson.lines)
     survey = survey_until_settled(sender, requests.section)
     meanings = ResponseMeanings(forms, requests.section, survey, FaultResponses())
     probe = KeyProbe(sender, meanings.section, survey.writers)
-    changes = learn_changes(None if meanings.problems else probe, requests, lesson.examples, lesson.deletions)
+    changes = learn_changes(None if meanings.problems else probe, requests, lesson.lines)
     for f, change in changes.by_function.items():
         probe = probe.describing(f, change.operation(forms).keys, change.candidate.needs_strings)
     roles = RoleSearch(sender, lesson.host_names)
     if len(sender.replicas) > 1 and sender.can_poll_role:
-        roles.examine(lesson.examples, meanings, survey.writers)
+        roles.examine(lesson.lines, meanings, survey.writers)
     trials = FaultTrials(probe, survey)
     if sender.can_inject_faults and not meanings.problems:
         trials.crash(roles.leader or survey.writers[0], roles.examine_failover)

@@ -9,7 +9,10 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 from urllib.parse import parse_qsl
 
+from rashomon.harness.examples.credentials import escape_variables
 from rashomon.harness.examples.example import ARGUMENT, CommandExample, Example, names_server
+from rashomon.harness.systems.command.description import CommandOperation
+from rashomon.harness.systems.http.operation import HttpOperation
 
 USUAL_HEADERS = ("Accept", "Authorization", "Content-Type")
 _MAX_WORDS = 40
@@ -21,7 +24,10 @@ _FORM = re.compile(r"[^\s={]+=[^&]*(&[^\s=]+=[^&]*)*")
 _OPTION_AND_VALUE = re.compile(
     r"""(?P<quote>['"]?)(?:--?(?P<option>[A-Za-z][\w-]*)(?P<equals>=?))?(?P<value>.*)(?P=quote)""", re.DOTALL
 )
-MARK_BY_PLACEHOLDER = {"key": "\ue000", "value": "\ue001", "old": "\ue002", "new": "\ue003"}
+MARK_BY_PLACEHOLDER = {
+    name: chr(0xE000 + index)
+    for index, name in enumerate(["key", "value", "old", "new", "request_id", "request_number"])
+}
 
 
 class RequestWord(NamedTuple):
@@ -160,8 +166,23 @@ def with_mark(example: Example, word: RequestWord, mark: str) -> Example:
     )
 
 
-def request_keys(example: Example, is_json: bool) -> dict[str, Any]:
-    """Return the keys of an operation that sends an example."""
+def template_of(marked: Example, is_json: bool) -> dict[str, Any]:
+    """Return the keys of an operation that sends an example, with placeholders for its marks."""
+    text = escape_variables(json.dumps(_request_keys(marked, is_json), ensure_ascii=False))
+    for name, mark in MARK_BY_PLACEHOLDER.items():
+        text = text.replace(mark, f"{{{name}}}")
+    operation: dict[str, Any] = json.loads(text)
+    return operation
+
+
+def placeholders_of(example: Example, operation: dict[str, Any]) -> set[str]:
+    """Return the placeholders in an operation for an example, other than its server. Raises `ValidationError`."""
+    if isinstance(example, CommandExample):
+        return CommandOperation.model_validate(operation).placeholders - {"host", "port"}
+    return HttpOperation.model_validate(operation).placeholders
+
+
+def _request_keys(example: Example, is_json: bool) -> dict[str, Any]:
     if not isinstance(example, CommandExample):
         return {"request": f"{example.method} {example.path}", **_body_keys(example, is_json)}
     session = example.call if example.is_session else ""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Container, Iterator
 from dataclasses import dataclass, field, replace
 from http import HTTPStatus
 from typing import Any
@@ -11,8 +11,7 @@ from typing import Any
 from rashomon.faults import timing
 from rashomon.faults.parallel import in_parallel
 from rashomon.harness.errors import BadInput
-from rashomon.harness.examples.candidates import Candidate, read_candidates, write_candidates
-from rashomon.harness.examples.example import Example
+from rashomon.harness.examples.lines import Candidate, LabelledLines
 from rashomon.harness.examples.sender import Attempt, ExampleSender
 from rashomon.harness.examples.variations import Variation, variations_of
 from rashomon.harness.history.operation_errors import OperationError
@@ -104,10 +103,10 @@ class _WriteTrial:
 
 
 class RequestSearch:
-    def __init__(self, sender: ExampleSender, examples: Sequence[Example]) -> None:
+    def __init__(self, sender: ExampleSender, lines: LabelledLines) -> None:
         self._sender = sender
-        self._examples = examples
-        writes = write_candidates(examples)
+        self._lines = lines
+        writes = lines.first_writes
         self._trials = [_WriteTrial(write, variation) for write in writes for variation in variations_of(write)]
         self._began = timing.monotonic()
 
@@ -181,7 +180,7 @@ class RequestSearch:
         pairs = [
             (writer, reader) for writer in key_by_writer for reader in dict.fromkeys([writer, *self._sender.replicas])
         ]
-        for read in read_candidates(self._examples, trial.write):
+        for read in self._lines.candidates("read", [trial.write]):
             requests = WorkingRequests(trial.write, trial.variation, read)
             for writer, reader in pairs:
                 if self._seconds > SEARCH_SECONDS and trial.first_read:
@@ -205,7 +204,7 @@ class RequestSearch:
         start = (
             f"`{write.operation['request']}` (line {write.example.line}) on port {self._sender.port} got {responses}"
         )
-        reads = read_candidates(self._examples, write)
+        reads = self._lines.candidates("read", [write])
         if trial.problem:
             return (
                 f"{start}, but {trial.problem}. Add an example that overwrites a key, and check by hand that it works"

@@ -10,9 +10,8 @@ from typing import Any, NamedTuple
 
 from rashomon.faults import timing
 from rashomon.faults.parallel import in_parallel
-from rashomon.harness.examples.candidates import status_candidates
-from rashomon.harness.examples.example import Example
 from rashomon.harness.examples.forms import LearnedOperation, ListedResponse, is_listed, quote
+from rashomon.harness.examples.lines import LabelledLines
 from rashomon.harness.examples.responses import ResponseMeanings
 from rashomon.harness.examples.sender import Attempt, ExampleSender
 from rashomon.harness.examples.survey import responses_of
@@ -79,9 +78,9 @@ class RoleSearch:
         self.leader: str | None = None
         """The replica that is most likely to be the leader."""
 
-    def examine(self, examples: Sequence[Example], meanings: ResponseMeanings, writers: Sequence[str]) -> None:
+    def examine(self, lines: LabelledLines, meanings: ResponseMeanings, writers: Sequence[str]) -> None:
         """Examine the healthy cluster."""
-        requests = [candidate.operation for candidate in status_candidates(examples)]
+        requests = [candidate.operation for candidate in lines.candidates("leader")]
         earlier = [guess.field for request in requests for guess in self._guesses_from(request)]
         self._find_sole_acceptor(meanings, meanings.write, "acknowledged")
         if self.leader:  # a read disturbs the store less than a write

@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, NamedTuple
 
-from rashomon.harness.examples.candidates import Candidate
+from rashomon.harness.examples.lines import Candidate
 from rashomon.harness.examples.request_words import USUAL_HEADERS
 from rashomon.harness.systems.executables.templates import placeholders_in
 
@@ -32,11 +32,17 @@ class Variation(NamedTuple):
         return self._replace(replacements={**self.replacements, name: value})
 
     def apply(self, candidate: Candidate) -> Candidate:
+        if not self.replacements:
+            return candidate
         return candidate._replace(operation=_map_fields(candidate.operation, self.replacements.get))
 
 
 def variations_of(write: Candidate) -> Iterator[Variation]:
     """Yield the ways to send a write, with the closest to its example first."""
+    if write.example.label:
+        yield from map(Variation, ("any", "alphanumeric", "numbers"))
+        yield from (Variation(keys, encodes_values=True) for keys in ("base64", "any"))
+        return
     if _is_base64(write.sample_value):
         yield Variation("base64" if _is_base64(write.sample_key) else "any", encodes_values=True)
     if ids := {name: _fresh_id(value) for name, value in other_fields(write).items() if _REQUEST_ID.search(name)}:

@@ -16,11 +16,14 @@ from rashomon.harness.cli.new_system.clients import NewClient
 from rashomon.harness.cli.new_system.replicas import ReplicaSetup
 from rashomon.harness.cli.new_system.templates import DELETES, as_yaml
 from rashomon.harness.errors import BadInput
-from rashomon.harness.examples.candidates import admit_ordinary_keys, write_candidates
+from rashomon.harness.examples.candidates import admit_ordinary_keys
 from rashomon.harness.examples.commands import find_commands
 from rashomon.harness.examples.curl import FoundExamples, find_examples
 from rashomon.harness.examples.example import CommandExample, Example
+from rashomon.harness.examples.guesses import GuessedLines
+from rashomon.harness.examples.labels import has_labels, read_labelled
 from rashomon.harness.examples.learning import LearnedDescription, Lesson, learn
+from rashomon.harness.examples.lines import LabelledLines
 from rashomon.harness.history.formats.text import open_text
 from rashomon.harness.history.values import visible
 from rashomon.harness.runner.choice import runner_for_systems
@@ -43,7 +46,7 @@ def suggest_examples(start: ReplicaSetup, directory: Path) -> str | None:
     """Return a sentence that suggests `--examples`, if a README in the directory has a command that may write a key."""
     for path in sorted(directory.glob("[Rr][Ee][Aa][Dd][Mm][Ee]*")):
         try:
-            if write_candidates(_find_in_file(path, start).usable):
+            if _lines_of(_find_in_file(path, start)).first_writes:
                 option = f"--examples {shlex.quote(str(path))}"
                 return f"{path} has `curl` commands. To learn the requests from them, remove the new files and add {option}."
         except BadInput:
@@ -62,7 +65,8 @@ def client_from_examples(path: Path, start: ReplicaSetup, port: int | None, *, p
     learn_secrets(credential.value for credential in found.credentials.known)
     _list(f"Left out of {path}:", found.left_out)
     _list("Not sent as written:", found.remarks)
-    if not write_candidates(found.usable):
+    lines = _lines_of(found)
+    if not lines.first_writes:
         lack = f"call of {program}" if program else "`curl` command for this machine or project"
         two_lines = f"{program} put foo bar` and `{program} get foo" if program else _TWO_LINES
         lack = "command that seems to write a key that another command reads" if found.usable else f"usable {lack}"
@@ -70,7 +74,7 @@ def client_from_examples(path: Path, start: ReplicaSetup, port: int | None, *, p
     commands = counted(len(found.usable) + len(found.deletions), "command")
     if "addresses" in start.keys:
         # Other ports of these hosts may belong to other services. Every port leads to an address that has one.
-        ports = [port, start.port, *_stated_ports(found.usable), 443 if found.usable[0].is_tls else 80]
+        ports = [port, start.port, *_stated_ports(lines), 443 if found.usable[0].is_tls else 80]
         port = next(candidate for candidate in ports if isinstance(candidate, int))
         addresses = [
             address if re.search(r":\d+$", address) else f"{address}:{port}" for address in start.keys["addresses"]
@@ -134,9 +138,16 @@ def _find_in_file(path: Path, start: ReplicaSetup, program: str = "") -> FoundEx
             f"{path} has more than {_MAX_CHARACTERS:,} characters: copy its example commands to a smaller file"
         )
     is_own_host = partial(_is_own_host, start)
+    if has_labels(text):
+        return read_labelled(text, path, program, is_own_host)
     found = find_commands(text, program, is_own_host) if program else find_examples(text, path.parent, is_own_host)
     admit_ordinary_keys(found)
     return found
+
+
+def _lines_of(found: FoundExamples) -> LabelledLines:
+    examples = [*found.usable, *found.deletions]
+    return LabelledLines(examples) if any(example.label for example in examples) else GuessedLines(examples)
 
 
 def _list(title: str, phrases: Sequence[str]) -> None:
@@ -171,27 +182,26 @@ def _ask_before_writing(addresses: Sequence[str], commands: str) -> None:
 
 def _learn(start: ReplicaSetup, found: FoundExamples, port: int | None) -> LearnedDescription:
     """Run the experiments on a draft description, in the runner container if the Compose project needs it."""
-    examples = found.usable
+    lines = _lines_of(found)
     instances = (
         [service for service in start.compose.replicas for _ in range(service.instances)] if start.compose else []
     )
-    ports_of_instances = [_likely_ports(start, examples, service) for service in instances]
-    likely_ports = [[port]] if port else ports_of_instances or [_likely_ports(start, examples, None)]
+    ports_of_instances = [_likely_ports(start, lines, service) for service in instances]
+    likely_ports = [[port]] if port else ports_of_instances or [_likely_ports(start, lines, None)]
     if start.lines:
         likely_ports = likely_ports_of_replicas(start.lines, likely_ports[0])
     # The paths in a description are relative to its directory.
     with tempfile.NamedTemporaryFile("w", encoding="utf-8", dir=".", prefix="draft-", suffix=".yaml") as draft:
-        draft.write(as_yaml({**start.keys, **_draft_of_client(start, examples)}))
+        draft.write(as_yaml({**start.keys, **_draft_of_client(start, found.usable)}))
         draft.flush()
         name = str(Path(draft.name).resolve())
         hosts = [service.name for service in instances]
         lesson = Lesson(
             name,
-            examples,
+            lines,
             likely_ports,
             not port,
             hosts,
-            deletions=found.deletions,
             credentials=found.credentials,
         )
         if runner := runner_for_systems([name], [], _say):
@@ -201,14 +211,14 @@ def _learn(start: ReplicaSetup, found: FoundExamples, port: int | None) -> Learn
         return learn(lesson)
 
 
-def _stated_ports(examples: Sequence[Example]) -> list[int]:
-    writes_first = [*(write.example for write in write_candidates(examples)), *examples]
+def _stated_ports(lines: LabelledLines) -> list[int]:
+    writes_first = [*(write.example for write in lines.first_writes), *lines.examples]
     return [example.port for example in writes_first if example.port]
 
 
-def _likely_ports(start: ReplicaSetup, examples: Sequence[Example], service: ComposeService | None) -> list[int]:
+def _likely_ports(start: ReplicaSetup, lines: LabelledLines, service: ComposeService | None) -> list[int]:
     """Return the ports on which a replica may serve the examples, with the most likely one first."""
-    stated = _stated_ports(examples)
+    stated = _stated_ports(lines)
     if service is None or start.compose is None:
         return list(dict.fromkeys([*stated, *_USUAL_PORTS]))
     target_by_published = published_ports(service.keys)
