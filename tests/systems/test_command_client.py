@@ -101,6 +101,52 @@ def test_a_learned_description_marks_a_new_output_but_never_presumes_from_an_err
     assert (error.name, error.has_response, error.http_status) == ("exit 1", True, None)
 
 
+@pytest.mark.parametrize(
+    ("f", "reply", "meaning"),
+    [
+        ("write", "OK (queued)", "acknowledged"),
+        ("write", "(error) the cluster is down", None),
+        ("write", "BROKEN", None),
+        ("write", "", None),
+        ("read", r"redirected\n4711001", "acknowledged"),
+        ("read", r"redirected\n(nil)", "missing"),
+        ("read", "(error) slot 12 is not served", None),
+    ],
+)
+def test_a_new_reply_suggests_only_a_result_whose_words_it_has(client, f, reply, meaning):
+    program = script(f"while printf '> '; read -r line; do printf '{reply}\\n'; done")
+    read = {
+        "session": program,
+        "request": "get {key}",
+        "result": "stdout",
+        "result_text": "{value}",
+        "acknowledged": [{"status": "reply", "like": {"stdout": "<value>"}}],
+        "missing": [{"status": "reply", "like": {"stdout": "(nil)"}}],
+    }
+    write = {"session": program, "request": "put {key} {value}", "acknowledged": REPLY}
+    with client({"write": write, "read": read}, prompt="> ", learned=True) as session:
+        outcome = call(session, f, 1 if f == "write" else None)
+    assert outcome.get("new_response", {}).get("read_as") == meaning
+    assert ("info" in outcome) == (meaning is None)
+
+
+@pytest.mark.parametrize(
+    ("first", "output"),
+    [
+        ("db:7000> ", r"OK\ndb:7001> "),
+        ("db:7000> ", r"OK\nnot connected> "),
+        ("1> ", r"OK\n11> "),
+        ("[9]> ", "OK[10]> "),
+        ("> ", "OK> "),
+    ],
+)
+def test_a_prompt_that_changes_is_no_part_of_the_response(client, first, output):
+    program = script(f"printf '{first}'; while read -r line; do printf '{output}'; done")
+    write = {"session": program, "request": "put {key} {value}", "acknowledged": REPLY}
+    with client({"write": write}, prompt="> ") as session:
+        assert call(session, "write", 1) == {"ok": None}
+
+
 def is_gone(pid):
     status = Path(f"/proc/{pid}/stat")
     return not status.exists() or ") Z " in status.read_text()

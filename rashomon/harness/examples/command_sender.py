@@ -24,12 +24,14 @@ from rashomon.harness.history.response_patterns import REPLY
 from rashomon.harness.systems.client import RequestId
 from rashomon.harness.systems.command.client import timeout_for
 from rashomon.harness.systems.command.description import CommandDescription
+from rashomon.harness.systems.death import last_lines
 from rashomon.harness.systems.executables.command_operations import CPU_SECONDS, GREETING, IGNORED
 from rashomon.harness.systems.external_client import ExternalClient
 from rashomon.harness.systems.http.observed import ObservedResponse
 
 _CONTACT_SECONDS = 15.0
 """The time within which a command must have sent something to a replica."""
+_REOPENING_SECONDS = 10.0
 _MAX_TIMEOUT_SECONDS = 10.0
 _MAX_DEFAULT_PORTS = 4
 _KEYS_PER_ROUTE = 5
@@ -68,6 +70,7 @@ class CommandExampleSender(ExampleSender):
         """The keys of the section that the experiments here have found."""
         self._lines = IgnoredLines(self.forms, outcome_lines)
         self._has_route = False
+        self._last_listened: dict[str, float] = {}
         self._starts = 0
 
     @property
@@ -137,7 +140,21 @@ class CommandExampleSender(ExampleSender):
             self._system.last_error = f"nothing listens at port {likely[0]}"
             return False
         self._port_by_replica[replica] = port
+        self._last_listened[replica] = timing.monotonic()
         return True
+
+    def _describe_closed_port(self) -> str | None:
+        """Return a message if a replica is still running, but has not listened for some time."""
+        for replica, last_listened in self._last_listened.items():
+            is_closed = self._port_by_replica[replica] not in self._listening[replica]
+            if is_closed and timing.monotonic() - last_listened > _REOPENING_SECONDS:
+                log = self._cluster.host.log_file(replica).read_text(encoding="utf-8", errors="replace")
+                ending = f"ends with: {last_lines(log, 2)}" if log.strip() else "is empty"
+                return (
+                    f"{replica} has stopped listening at port {self._port_by_replica[replica]}. Check that it survives a "
+                    f"connection that is closed without a request, which is how its health is checked. Its log {ending}"
+                )
+        return None
 
     def check_replicas(self) -> str | None:
         """Also find out how the program reaches a replica. Raises `BadInput` if it never does."""
@@ -149,7 +166,7 @@ class CommandExampleSender(ExampleSender):
             if write.example.line == self._writes[0].example.line
         }
         writes = cycle(sorted(alike.values(), key=self._writes.index))
-        while not (death := super().check_replicas()) and not self._has_route:
+        while not (death := super().check_replicas() or self._describe_closed_port()) and not self._has_route:
             write = next(writes)
             attempt = self._find_route(write)
             self._measure_cost()

@@ -25,7 +25,8 @@ from rashomon.harness.examples.forms import (
 from rashomon.harness.examples.sender import ExampleSender
 from rashomon.harness.examples.survey import Survey, responses_of, take_survey
 from rashomon.harness.history.operation_errors import OperationError
-from rashomon.harness.history.response_forms import ResponseForm
+from rashomon.harness.history.response_forms import ResponseForm, ResponsePattern
+from rashomon.harness.history.response_patterns import REPLY, contains_words_of
 from rashomon.harness.systems.http.observed import ObservedResponse
 from rashomon.harness.systems.http.refusals import FormDifference, refusal_patterns
 
@@ -197,6 +198,8 @@ class ResponseMeanings:
             return False
         if form.shape in self._stored_shapes and not all(difference.negates for difference in differences):
             return False
+        if response.status == REPLY and not _resembles_any(response, [success.pattern for success in successes]):
+            return True
         return all(
             difference.denies(is_healthy and difference.has_other_fields, is_also_for_reads)
             for difference in differences
@@ -234,6 +237,9 @@ class ResponseMeanings:
     def _refuses_read(self, read: ObservedResponse) -> bool:
         if self._is_also_for_writes(read) and is_listed(read, self.write.lists["refused"]):
             return True
+        results = [entry.pattern for entry in (*self.read.lists["acknowledged"], *self._missing)]
+        if read.status == REPLY and not _resembles_any(read, results):
+            return True
         form = self._forms.of(read)
         for missing in (ResponseForm(**entry.pattern) for entry in self._missing if entry.sample.status == read.status):
             difference = FormDifference(form, missing)
@@ -264,6 +270,10 @@ class ResponseMeanings:
                 f"No replica returned a value that was written through another: {quote(lacking[0])}. Check that the "
                 "replicas have formed a cluster. If they have, a run will report this as a violation"
             )
+
+
+def _resembles_any(reply: ObservedResponse, patterns: Sequence[ResponsePattern]) -> bool:
+    return any(contains_words_of(pattern, reply.body, reply.key) for pattern in patterns)
 
 
 def _suggests_result(response: ObservedResponse) -> bool:

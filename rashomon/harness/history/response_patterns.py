@@ -108,6 +108,25 @@ def regex_of(like: str, key: str, is_output: bool) -> str:
     return "".join(regex_by_wildcard.get(part) or re.escape(part.replace(KEY, key)) for part in WILDCARD.split(like))
 
 
+def contains_words_of(pattern: Mapping[str, Any], output: Mapping[str, Any], key: str) -> bool:
+    """Return whether a command's output has all words of a pattern, and a value if the pattern has one.
+
+    A pattern with neither says nothing by which another output could resemble it.
+    """
+    like = pattern.get("like", ANY)
+    streams = like.values() if isinstance(like, dict) else [like]
+    expected = "\n".join([pattern.get("text", ""), *map(as_text, streams)])
+    text = "\n".join(map(as_text, output.values())).replace(key, "")
+    words = _words_of(WILDCARD.sub(" ", expected))
+    words = {word for word in words if not word.isdecimal()} or words  # a term may change during a fault
+    has_content = may_be_value(text, key) if VALUE in expected else bool(words)
+    return has_content and words <= _words_of(text)
+
+
+def _words_of(text: str) -> set[str]:
+    return set(re.findall(r"\w+", text.lower()))
+
+
 def is_count(value: Any) -> bool:
     return type(value) in (int, float) and value >= 0
 

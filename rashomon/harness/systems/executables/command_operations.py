@@ -210,6 +210,22 @@ class CommandOperations(http_operations.DescribedOperations):
             return False  # an error stands where the value should be
         return True
 
+    def _meaning_of_new_form(self, function: str, response: ServiceResponse, key: str) -> str | None:
+        """Like the base class, but the words decide if errors have the same status as successes."""
+        meaning = super()._meaning_of_new_form(function, response, key)
+        if meaning is None or not self._is_status_of_errors(response.ending):
+            return meaning
+        output = http_operations.parsed_body(response)
+        for name in ("acknowledged", "mismatch", "missing"):
+            patterns = self.options["operations"][function][name]
+            if any(response_patterns.contains_words_of(pattern, output, key) for pattern in patterns):
+                return name
+        return None
+
+    def _is_status_of_errors(self, status: str) -> bool:
+        refusals = (pattern for operation in self.options["operations"].values() for pattern in operation["refused"])
+        return status == response_patterns.REPLY or any(pattern["status"] == status for pattern in refusals)
+
     def _result(self, function: str, response: ServiceResponse, key: str) -> Any:
         """Return the value in the last line that is like `result_text`. Other lines may repeat the key, or be a log."""
         operation = self.options["operations"][function]

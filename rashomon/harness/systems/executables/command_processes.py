@@ -207,6 +207,16 @@ class TerminalSession:
         self._read_until(is_complete, deadline)
         while not prompt and time.monotonic() < deadline and self._read(quiet_seconds):
             pass
-        text = without_echo(visible_text(self._output))
-        ending = self._first_prompt if text.endswith(self._first_prompt) else prompt
-        return text[: len(text) - len(ending)]
+        return self._without_prompt(without_echo(visible_text(self._output)))
+
+    def _without_prompt(self, text: str) -> str:
+        """Remove the prompt from the end of a text. It may have a counter, or name another server after a redirect.
+
+        A prompt that differs from the first in more than its numbers is taken to be the whole last line.
+        """
+        if text.endswith(self._first_prompt) and not self._first_prompt[:1].isdecimal():
+            return text[: len(text) - len(self._first_prompt)]
+        last_line = text.rpartition("\n")[2]
+        with_any_numbers = r"\d+".join(map(re.escape, re.split(r"\d+", self._first_prompt)))
+        prompt = re.search(f"{with_any_numbers}$", last_line[-_TAIL_BYTES:])
+        return text[: len(text) - len(prompt[0] if prompt else last_line)]
