@@ -124,9 +124,11 @@ class GuaranteeTest:
     faults: str
     """The kind of fault, such as `network` or `no fault`."""
     outcome: Literal["held", "unknown", "measured", "silent"] = "unknown"
-    """`measured` applies to stale reads that are allowed, and `silent` to replicas that never served again."""
+    """`measured` applies to anomalies that are allowed, and `silent` to replicas that never served again."""
     stale_ms: float = 0.0
     """With `measured`, the staleness of the worst read, in milliseconds."""
+    elements: int = 0
+    """With `measured`, the number of a queue's elements that were duplicated, or out of order."""
     replicas: list[str] = field(default_factory=list)
     """With `silent`, the replicas."""
     reason: str = ""

@@ -212,6 +212,7 @@ def workload_options(system: System, workload: Named) -> dict[str, Any]:
     model = workload_class.Options
     client = system.client_interface
     defaults = dict(workload_class.defaults_for_client(client.methods) if client and client.methods else {})
+    defaults |= {name: value for name, value in system.workload_defaults.items() if name in model.model_fields}
     if system.consistency == EVENTUAL:
         defaults |= workload_class.eventual_options
     if "odd_values" in model.model_fields and not system.takes_odd_values:

@@ -18,6 +18,8 @@ def with_system_promises(case: RunSpec, system: System) -> Named:
     """
     workload, workload_class, name = case.workload, WORKLOADS[case.workload.name], short_name(case.system.name)
     options = dict(workload.options)
+    if system.workload_defaults.get("single_queue") and not options.get("single_queue", True):
+        raise validation_error(f"the requests of {name} have no {{key}}: remove `single_queue`", "workloads")
     for option in workload_class.options_from_system:
         if system.needs_state_machine:
             if options.get(option):

@@ -8,6 +8,7 @@ CHECKERS = Registry(
     "checker",
     {
         "assertions": "rashomon.harness.checkers.run.assertions:Assertions",
+        "at-least-once": "rashomon.harness.checkers.models.queue.at_least_once:AtLeastOnce",
         "availability": "rashomon.harness.checkers.run.availability:Availability",
         "bank": "rashomon.harness.checkers.bank:Bank",
         "causal": "rashomon.harness.checkers.causal:Causal",

@@ -14,6 +14,8 @@ INVARIANTS_HOLD: Final = "invariants hold"
 ASSERTIONS_HOLD: Final = "assertions hold"
 REPLICAS_RECOVER: Final = "replicas recover"
 READS_CURRENT: Final = "reads are current"
+DELIVERED_ONCE: Final = "elements arrive once"
+ORDER_KEPT: Final = "elements arrive in order"
 LIMITS_MET: Final = "limits are met"
 
 DATA_GUARANTEES: Final = (
@@ -25,7 +27,7 @@ DATA_GUARANTEES: Final = (
     ASSERTIONS_HOLD,
 )
 """The guarantees whose violation means that data is lost or wrong."""
-GUARANTEES: Final = (*DATA_GUARANTEES, REPLICAS_RECOVER, READS_CURRENT, LIMITS_MET)
+GUARANTEES: Final = (*DATA_GUARANTEES, REPLICAS_RECOVER, READS_CURRENT, DELIVERED_ONCE, ORDER_KEPT, LIMITS_MET)
 """All guarantees, beginning with those whose violation is worst."""
 
 LOSSES: Final = frozenset({"lost write", "lost element", "lost entry", "lost mail"})

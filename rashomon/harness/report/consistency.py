@@ -15,7 +15,9 @@ from dataclasses import asdict, dataclass, field
 from typing import Any, Literal, NamedTuple
 
 from rashomon.harness.checkers.guarantees import (
+    DELIVERED_ONCE,
     INVARIANTS_HOLD,
+    ORDER_KEPT,
     RESULTS_CORRECT,
     WRITES_KEPT,
     severity_rank,
@@ -27,6 +29,7 @@ from rashomon.harness.text import counted, join_names
 
 CellState = Literal["violated", "missing", "silent", "measured", "held", "unknown", "not tested"]
 _MISSING = "missing"
+_PARTICIPLE_BY_GUARANTEE = {DELIVERED_ONCE: "repeated", ORDER_KEPT: "reordered"}
 _NO_SUCH_FAULT = "No run has had such a fault. Add one to `faults`, or let a search run longer."
 _EARLIER_RULES = "recorded by version 0.4.0, whose rules were weaker"
 _ONLY_WITH_OTHERS = "A violation has occurred only next to other clusters so far. Search again with --jobs 1 --seed N."
@@ -240,12 +243,14 @@ def _weight(test: GuaranteeTest | MissedTest) -> tuple[int, float]:
         return (2, RULES.index(RULE_BY_NAME[test.reason])) if test.reason in RULE_BY_NAME else (0, 0)
     if test.outcome == "held":
         return (3 if test.detail else 1), 0
-    return (4 if test.outcome == "measured" else 5), test.stale_ms
+    return (4 if test.outcome == "measured" else 5), test.stale_ms or test.elements
 
 
 def _describe(test: GuaranteeTest) -> str:
     if test.outcome == "silent":
         return f"{join_names(test.replicas)} never served again"
+    if participle := _PARTICIPLE_BY_GUARANTEE.get(test.guarantee):
+        return f"{test.elements or 'none'} {participle}"
     if not test.stale_ms:
         return "none stale"
     amount = f"{test.stale_ms / 1000:.1f} s" if test.stale_ms >= 1000 else f"{max(1, round(test.stale_ms))} ms"

@@ -231,6 +231,15 @@ NO_DOUBTFUL_RETURN = HeldRule(
     problem="A key returned to an older value, which is a conflict if replicas forward requests, and otherwise a lost write",
     advice="Send the requests to replicas that use their own copy",
 )
+ALL_DELIVERED = HeldRule(
+    name="all delivered",
+    guarantees=(WRITES_KEPT,),
+    state="unknown",
+    scope="schedule",
+    requirement="With `delivery: at-least-once`, every acknowledged element was dequeued.",
+    problem="Elements are missing that dequeues with an unknown outcome may have taken",
+    advice="Let a search run longer, or set the option `dequeue: 0` of `queue`, so that only the drain dequeues",
+)
 
 RULES = (
     EFFECTIVE_FAULT,
@@ -256,6 +265,7 @@ RULES = (
     DECIDED,
     NOT_HIDDEN,
     NO_DOUBTFUL_RETURN,
+    ALL_DELIVERED,
 )
 """All rules in the order of their evaluation. Of several runs, a cell describes the one that has come furthest."""
 RULE_BY_NAME = {rule.name: rule for rule in RULES}

@@ -84,7 +84,7 @@ class ActivityReader:
             self._activity.last_success_by_replica[event.get("replica")] = event["time"]
         if is_final:
             self._finally_read.update(keys_of(operation) if has_succeeded else ())
-        elif self._is_read(operation):
+        elif self._is_read(operation) or operation["f"] == "dequeue":  # a dequeue leaves nothing to read back
             if has_succeeded:
                 self._add_read(event)
         elif operation["f"] == DELETE or event.get("result") is not False:

@@ -7,6 +7,7 @@ A guarantee has held under a kind of fault if one such fault meets all rules of 
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
@@ -18,14 +19,17 @@ from rashomon.harness.checkers.checker import run_checker
 from rashomon.harness.checkers.guarantees import (
     ASSERTIONS_HOLD,
     DELETES_KEPT,
+    DELIVERED_ONCE,
     INVARIANTS_HOLD,
     LIMITS_MET,
+    ORDER_KEPT,
     READS_CURRENT,
     REPLICAS_RECOVER,
     RESULTS_CORRECT,
     TRANSACTIONS_ISOLATED,
     WRITES_KEPT,
 )
+from rashomon.harness.checkers.models.queue.at_least_once import AtLeastOnce
 from rashomon.harness.checkers.models.traits import traits_of
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.assertions import Assertions
@@ -78,6 +82,7 @@ _GUARANTEE_BY_CHECKER = {
     Assertions.name: ASSERTIONS_HOLD,
     REQUIREMENTS: LIMITS_MET,
 }
+_OF_DELIVERY = (DELIVERED_ONCE, ORDER_KEPT)
 _SEEN_BY_FINAL_READS = (WRITES_KEPT, DELETES_KEPT)
 _SEEN_IN_ORDER = (RESULTS_CORRECT, TRANSACTIONS_ISOLATED, READS_CURRENT)
 """The guarantees whose violations can hide behind any other anomaly of the same key."""
@@ -144,10 +149,13 @@ class GuaranteeEvidence:
         silent = _statistic(checks, Liveness.name, "silent_replicas")
         for name in summary.names:
             is_measured = name == READS_CURRENT and not self._promises_current_reads and name not in violated
+            known = self._measured_staleness() if is_measured else {}
+            if name in _OF_DELIVERY:
+                is_measured = True
+                known = self._measured_delivery(name)
             unmet = dict(unmet_by_run)
             if not (is_measured or self._has_held(name, violated)):
                 unmet[rules.NOT_HIDDEN] = ""
-            known = self._measured_staleness() if is_measured else {}
             if name == REPLICAS_RECOVER and silent:
                 unmet[rules.NOT_HIDDEN] = f"{join_names(silent)} never served again"
                 known = self._tests_of_silence(silent)
@@ -209,6 +217,8 @@ class GuaranteeEvidence:
         yield REPLICAS_RECOVER
         if self._promises_current_reads or Staleness.name in checkers:
             yield READS_CURRENT
+        if AtLeastOnce.name in checkers:
+            yield from _OF_DELIVERY
 
     # ---- whether the run could have seen a violation
 
@@ -227,6 +237,8 @@ class GuaranteeEvidence:
             unmet[rules.DECLARED_MODEL] = ""
         if self._system.consistency == EVENTUAL and any(gap.served for gap in self._gaps or ()):
             unmet[rules.NO_DOUBTFUL_RETURN] = ""
+        if any(check.checker == AtLeastOnce.name and check.statistics.get("unaccounted") for check in checks):
+            unmet[rules.ALL_DELIVERED] = ""
         undecided = sorted((check for check in checks if not _is_decided(check)), key=causes_first)
         if not is_sound:
             unmet[rules.DECIDED] = "the run was interrupted, or the client failed its check"
@@ -305,6 +317,20 @@ class GuaranteeEvidence:
         return {
             kind: GuaranteeTest(guarantee=READS_CURRENT, faults=kind, outcome="measured", stale_ms=round(stale_ms, 3))
             for kind, stale_ms in stale_ms_by_kind.items()
+        }
+
+    def _measured_delivery(self, guarantee: str) -> dict[str, GuaranteeTest]:
+        """Return the number of duplicated or reordered elements under each kind of fault that had any."""
+        checker = AtLeastOnce()
+        run_checker(checker, self._history, check_options(self._spec))
+        count_by_kind = Counter[str]()
+        for irregularity in checker.irregularities:
+            if irregularity.guarantee == guarantee:
+                faults = faults_behind(self._injections, irregularity.first_ns, irregularity.last_ns)
+                count_by_kind.update(kinds_of_injections(faults) or [NO_FAULT])
+        return {
+            kind: GuaranteeTest(guarantee=guarantee, faults=kind, outcome="measured", elements=count)
+            for kind, count in count_by_kind.items()
         }
 
 

@@ -203,6 +203,11 @@ class Description(BaseModel):
         "lost writes, resurrected keys and replicas that do not catch up are violations. A campaign's `checks.checkers` "
         "take precedence.",
     )
+    delivery: Literal["exactly-once", "at-least-once"] = Field(
+        default="exactly-once",
+        description="What a queue promises. With `at-least-once`, duplicates and order are only measured, while lost "
+        "elements and values from nowhere are violations. With `exactly-once`, the queue must be linearizable.",
+    )
     converges: bool = Field(
         default=True,
         description="Whether every replica that serves reads eventually has every acknowledged write. If so, a replica that "

@@ -30,6 +30,7 @@ from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, Externa
 from rashomon.harness.systems.http.client import DescribedHttpClient
 from rashomon.harness.systems.http.document import DescriptionDocument
 from rashomon.harness.systems.ignored_keys import ignored_keys
+from rashomon.harness.systems.queues import queue_options
 from rashomon.harness.systems.start_lines.lines import replica_lines
 from rashomon.harness.systems.start_lines.system import StartLinesSystem
 from rashomon.harness.systems.survived_faults import parse_survived_faults
@@ -158,6 +159,7 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     members["maintenance"] = description.maintenance
     members["search_options"] = description.search_options
     members["consistency"] = description.consistency
+    members["workload_defaults"] = queue_options(description, methods, document)
     is_builtin = path.parent == BUILTIN_SYSTEMS_DIRECTORY.resolve()
     members["may_promise_less"] = not is_builtin and "consistency" not in description.model_fields_set
     members["record_name"] = description.record_name

@@ -84,6 +84,8 @@ class System(ABC):
     """The roles that replicas may report in their status. Empty if the roles are unknown."""
     consistency: str = "linearizable"
     """What the system promises for single operations: `linearizable` or `eventual`. It selects the default checkers."""
+    workload_defaults: Mapping[str, Any] = {}
+    """Other defaults for the options of workloads. Each applies to the workloads that have such an option."""
     can_delete: bool = False
     """Whether the system is known to support `delete`, so that a search may send it without being asked to."""
     may_promise_less: bool = False

@@ -100,12 +100,11 @@ class KeyedOptions(WorkloadOptions):
 
     @model_serializer(mode="wrap")
     def _leave_out_unused(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
-        """Omit `near_values` and `value_kinds` from the stored options if unused, because older runs do not have them."""
+        """Omit some options from the stored ones if unused, because older runs do not have them."""
         options: dict[str, Any] = serialize(self)
-        if not self.near_values:
-            del options["near_values"]
-        if not options.get("value_kinds"):
-            options.pop("value_kinds", None)
+        for name in ("near_values", "value_kinds", "at_least_once", "single_queue"):
+            if not options.get(name):
+                options.pop(name, None)
         return options
 
 

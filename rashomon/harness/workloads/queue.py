@@ -2,14 +2,28 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
 from pydantic import Field
 
+from rashomon.harness.checkers.models.queue.drain import unfinished_queues
+from rashomon.harness.history.events import Event
 from rashomon.harness.workloads.keyed import BUSY_KEYS, NEAR_VALUES, KeyedWorkload, StoredValueOptions, choose_by_weight
-from rashomon.harness.workloads.workload import RETURNS_RESULT, SENDS_VALUE, WorkloadTraits
+from rashomon.harness.workloads.workload import Memory, OperationNeeds, WorkloadTraits
 from rashomon.node.machine import Operation
 from rashomon.node.option_types import PositiveWeight, Weight
+
+_BACKLOG = 3
+"""With `at_least_once`, the number of values that a process leaves in a queue.
+
+A process ends with its first unknown outcome. A queue therefore holds more values than such dequeues can excuse.
+"""
+
+
+class _PlannedDequeue(Operation):
+    spare: Any
+    """The value to enqueue instead, while the backlog is too short."""
 
 
 class QueueOptions(StoredValueOptions):
@@ -32,6 +46,15 @@ class QueueOptions(StoredValueOptions):
     dequeue: Weight = Field(
         default=6.0, description="The weight of dequeues in the operation mix, relative to `enqueue`."
     )
+    at_least_once: bool = Field(
+        default=False,
+        description="Whether duplicates and order are only measured, by the checker `at-least-once`. Clients then keep a "
+        "backlog in each queue. It is the default for a description with `delivery: at-least-once`.",
+    )
+    single_queue: bool = Field(
+        default=False,
+        description="Whether all clients use one queue. It is set for a description whose requests have no `{key}`.",
+    )
 
 
 class Queue(KeyedWorkload):
@@ -48,18 +71,54 @@ class Queue(KeyedWorkload):
     summary = "Clients enqueue unique values into FIFO queues and dequeue them."
     key_prefix = "q"
     machine = "queue"
-    operation_needs = {"enqueue": SENDS_VALUE, "dequeue": RETURNS_RESULT}
+    operation_needs = {
+        "enqueue": OperationNeeds(("key", "value"), optional=("key",)),
+        "dequeue": OperationNeeds(has_result=True, optional=("key",)),
+    }
     model = "queue"
     checkers = ("linearizable", "queue", "availability", "faults")
     Options = QueueOptions
     traits = WorkloadTraits(option_values={**BUSY_KEYS, "enqueue": (5.0, 5.0, 15.0)}, more_option_values=NEAR_VALUES)
     options: QueueOptions
 
+    @classmethod
+    def checkers_for(cls, options: Mapping[str, Any]) -> tuple[str, ...]:
+        return ("at-least-once", "availability", "faults") if options.get("at_least_once") else cls.checkers
+
+    def key(self, process: int, number: int) -> str:
+        return self.key_name(0, 0, False) if self.options.single_queue else super().key(process, number)
+
     def plan(self, process: int, number: int) -> Operation:
         weights = {"enqueue": self.options.enqueue, "dequeue": self.options.dequeue}
         f = choose_by_weight(self.rng(process, number), weights)
-        value = self.value(process, number) if f == "enqueue" else None
-        return {"f": f, "key": self.key(process, number), "value": value}
+        key = self.key(process, number)
+        if f == "dequeue" and self.options.at_least_once:
+            return _PlannedDequeue(f=f, key=key, value=None, spare=self.value(process, number))
+        return {"f": f, "key": key, "value": self.value(process, number) if f == "enqueue" else None}
+
+    def bind(self, planned: Operation, memory: Mapping[str, Any]) -> Operation:
+        if (spare := planned.get("spare")) is None:
+            return planned
+        if memory.get(planned["key"], 0) > _BACKLOG:
+            return {"f": "dequeue", "key": planned["key"], "value": None}
+        return {"f": "enqueue", "key": planned["key"], "value": spare}
+
+    def observe(self, operation: Operation, result: Any, memory: Memory) -> None:
+        if self.options.at_least_once:
+            key = operation["key"]
+            memory[key] = memory.get(key, 0) + (1 if operation["f"] == "enqueue" else -1)
+
+    def planned_part(self, operation: Operation) -> Any:
+        return operation["key"] if self.options.at_least_once else operation
+
+    def keys_with_missing_writes(self, history: Sequence[Event], since: int) -> Collection[str]:
+        if self.options.at_least_once:
+            return unfinished_queues(history)
+        return super().keys_with_missing_writes(history, since)
+
+    @property
+    def drains_again(self) -> bool:
+        return self.options.at_least_once
 
     def has_more(self, final_operation: Operation, result: Any) -> bool:
         return result is not None

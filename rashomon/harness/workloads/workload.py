@@ -74,10 +74,16 @@ class OperationNeeds(NamedTuple):
     """What a workload needs of the HTTP request that a description gives for one of its operations."""
 
     arguments: tuple[str, ...] = ("key",)
-    """The arguments that the request must send."""
+    """The arguments that the request sends."""
     has_result: bool = False
     follows: str = ""
     """The function whose result is this operation's value. The request must use a value that the other one saves."""
+    optional: tuple[str, ...] = ()
+    """The `arguments` that the request may leave out."""
+
+    @property
+    def required(self) -> list[str]:
+        return [argument for argument in self.arguments if argument not in self.optional]
 
 
 SENDS_KEY = OperationNeeds()
@@ -360,6 +366,11 @@ class Workload(ABC):
 
     def has_more(self, final_operation: Operation, result: Any) -> bool:
         """Return whether a final operation showed only a part of its key's data, and has to be sent again."""
+        return False
+
+    @property
+    def drains_again(self) -> bool:
+        """Whether `has_more` also applies while missing writes are awaited, because data may arrive late."""
         return False
 
     def further_final_operations(

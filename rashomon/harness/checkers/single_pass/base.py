@@ -88,7 +88,7 @@ class SinglePassChecker(Checker):
 
     def _check_keys(self, record: PairedOperations, budget: Budget, model: Model | None) -> int:
         """Check each key in this part of the history, and return the number of keys."""
-        keys = _split_by_key(record)
+        keys = split_by_key(record)
         for key in keys:
             budget.check()
             try:
@@ -121,7 +121,7 @@ class SinglePassChecker(Checker):
         self.statistics[name] = self.statistics.get(name, 0) + more
 
 
-def _split_by_key(record: PairedOperations) -> list[KeyHistory]:
+def split_by_key(record: PairedOperations) -> list[KeyHistory]:
     keys: dict[str, KeyHistory] = {}
     for operation in record.operations:
         keys.setdefault(operation.key, KeyHistory(operation.key)).operations.append(operation)

@@ -184,7 +184,7 @@ class PatientFinalReads:
                 self._record(LAST_ROUND, f"acknowledged writes are still missing, and {why}")
             seconds = self._spec.recovery_seconds if is_last else self._seconds_left
             began = len(events)
-            events += self._send(self._on_every_replica(operations, keys), seconds).events
+            events += self._read_again(operations, keys, seconds)
             if is_last:
                 self._after_last_round(events, began)
                 return
@@ -192,6 +192,24 @@ class PatientFinalReads:
             keys = {key for key in self._keys_with_missing_writes(events, began) if key in keys}
             pause_seconds, previous_state = min(2 * pause_seconds, _MAX_PAUSE_SECONDS), state
         self._record(FOUND_AGAIN, "no acknowledged write is missing any more")
+
+    def _read_again(self, operations: Sequence[Operation], keys: Collection[str], seconds: float) -> list[Event]:
+        """Perform a round of step 3, and return its events."""
+        until = self._runtime.now() + seconds
+        latest = self._send(self._on_every_replica(operations, keys), seconds).events
+        events = list(latest)
+        while self._workload.drains_again and (keys := self._keys_with_more(latest)):
+            if self._runtime.now() > until or not self._tick(self._seconds_left):
+                break
+            latest = self._send(self._on_every_replica(operations, keys), until - self._runtime.now()).events
+            events += latest
+        return events
+
+    def _keys_with_more(self, events: Sequence[Event]) -> set[str]:
+        successes = (event for event in events if event["type"] == "ok")
+        return {
+            event["key"] for event in successes if self._workload.has_more(operation_of(event), event.get("result"))
+        }
 
     def _events_of_keys(self, events: Sequence[Event], keys: Collection[str]) -> list[Event]:
         return [event for event in events if event["process"] == HARNESS or _has_any_key(event, keys)]

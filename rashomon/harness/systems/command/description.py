@@ -233,7 +233,7 @@ class CommandDescription(BaseModel):
             return "has no `acknowledged`: list its output after a success, because an exit code proves nothing"
         unmet = []
         for needs in needs_of(name, self.operations):
-            lacking = [f"{{{argument}}}" for argument in needs.arguments if argument not in operation.placeholders]
+            lacking = [f"{{{argument}}}" for argument in needs.required if argument not in operation.placeholders]
             if needs.has_result and operation.result is None and not operation.mismatch:
                 lacking.append("`result`")
             unmet.append(lacking)

@@ -235,7 +235,8 @@ class CommandOperations(http_operations.DescribedOperations):
         before, _, after = operation["result_text"].partition("{value}")
         regex = "(.+?)".join(response_patterns.regex_of(part, key, True) for part in (before, after))
         for match in filter(None, (re.fullmatch(regex, line) for line in reversed(output.split("\n")))):
-            if function != "read" or (response_patterns.may_be_value(match[1], key) and " " not in match[1]):
+            is_value = response_patterns.may_be_value(match[1], key) and " " not in match[1]
+            if is_value or function not in http_operations.RETURN_VALUES:
                 return http_operations.from_string(match[1], "{value}", key)
         start = operation_errors.unexpected_status(response.ending)
         raise UnusableResponse(f"{start}: no line is like `{operation['result_text']}`: {self._quote(response)}")

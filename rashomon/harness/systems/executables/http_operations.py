@@ -38,6 +38,7 @@ LITERAL = "http literal"
 """The function of an operation that sends a recorded request as it is. Its body is encoded as Latin-1."""
 LAST_RESPONSE = "http last response"
 """The function of an operation that sends nothing, and returns the response to the previous operation or None."""
+RETURN_VALUES = ("read", "dequeue")
 _OF_MISSING_KEY = (*range(200, 300), 404)
 _VALUE_ARGUMENTS = ("value", "old", "new")
 _GONE = (404, 410)
@@ -155,7 +156,11 @@ class DescribedOperations:
         if response.status < 500 and any(pattern["status"] == response.status for pattern in operation["mismatch"]):
             return "mismatch"
         is_like_missing = any(pattern["status"] == response.status < 500 for pattern in operation["missing"])
-        return "missing" if is_like_missing or (response.status in _GONE and function in ("read", "delete")) else None
+        return (
+            "missing"
+            if is_like_missing or (response.status in _GONE and function in (*RETURN_VALUES, "delete"))
+            else None
+        )
 
     def _presume(self, function: str, meaning: str, response: ServiceResponse, key: str) -> Any:
         """Return the result that the status of a response suggests, and tell the harness that its form is new."""
@@ -164,7 +169,7 @@ class DescribedOperations:
         if meaning == "acknowledged" and operation["result"] is not None:
             with suppress(UnusableResponse):
                 result = self._result(function, response, key)
-            if function == "read" and not _patterns()["may_be_value"](result, key):
+            if function in RETURN_VALUES and not _patterns()["may_be_value"](result, key):
                 meaning = "missing"
         self._new_response = {**_as_plain_data(response, key), "read_as": meaning}
         return result

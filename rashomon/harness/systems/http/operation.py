@@ -140,7 +140,7 @@ class HttpOperation(HttpRequest):
 
     def unmet_need(self, needs: OperationNeeds) -> str | None:
         """Return what this request lacks for an operation with these needs, or None."""
-        for argument in needs.arguments:
+        for argument in needs.required:
             if argument not in self._arguments_outside_strings | placeholders_in(self.body):
                 return f"{{{argument}}}: add it to `request` or `body`"
         if needs.has_result and self.result is None and not (self.results or self.mismatch):

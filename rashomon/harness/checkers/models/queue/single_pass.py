@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections import Counter, defaultdict
-from collections.abc import Hashable
+from collections.abc import Hashable, Sequence
 
+from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.models.shared.wording import (
     acknowledged,
     action,
@@ -14,7 +15,9 @@ from rashomon.harness.checkers.models.shared.wording import (
     format_finding,
     timeline,
 )
+from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
+from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
 
@@ -52,6 +55,12 @@ class QueueChecker(SinglePassChecker):
         super().__init__()
         names = ("enqueued", "dequeued", "lost", "unaccounted", "repeated", "from_nowhere", "reordered")
         self.statistics = dict.fromkeys(names, 0)
+
+    def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
+        # A run with a response of a new form is checked twice.
+        self.findings = []
+        self.statistics = dict.fromkeys(self.statistics, 0)
+        return super().check(history, options)
 
     def summary(self) -> str:
         words = {

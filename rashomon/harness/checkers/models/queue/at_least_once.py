@@ -1,0 +1,126 @@
+"""The `at-least-once` checker."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+from rashomon.harness.checkers.anomalies import Anomaly
+from rashomon.harness.checkers.checker import CheckerTraits, CheckOptions
+from rashomon.harness.checkers.guarantees import DELIVERED_ONCE, ORDER_KEPT
+from rashomon.harness.checkers.models.queue.drain import Drain
+from rashomon.harness.checkers.models.queue.single_pass import QueueChecker
+from rashomon.harness.checkers.models.shared.wording import acknowledged, action, format_finding, timeline
+from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.checkers.run.final_reads import LAST_ROUND, final_reads_begin, harness_events
+from rashomon.harness.checkers.single_pass.base import KeyHistory
+from rashomon.harness.history.events import Event
+from rashomon.harness.history.operations import HistoryOperation, precedes
+from rashomon.harness.history.values import canonical, show
+from rashomon.harness.text import counted
+
+_MEASURED_GUARANTEES = {"dequeued twice": DELIVERED_ONCE, "out of order": ORDER_KEPT}
+
+
+class Irregularity(NamedTuple):
+    """A duplicate or a change of order, with the period of its operations."""
+
+    guarantee: str
+    first_ns: int
+    last_ns: int
+
+
+class AtLeastOnce(QueueChecker):
+    """Checks that a queue delivers every acknowledged value, and no other. Duplicates and order are only measured.
+
+    A **lost element** needs a drain: after healing, each replica that serves dequeues finds the queue empty until
+    `recovery_seconds` end. Otherwise the verdict is `unknown`. Each dequeue with an unknown outcome excuses one missing
+    value, except for the listed refusals during the drain of a replica that serves none of it. The statistics are those
+    of `queue`.
+    """
+
+    name = "at-least-once"
+    question = "Was every enqueued value dequeued at least once, and no other value?"
+    traits = CheckerTraits(
+        needs_distinct_values=True, shown_by_final_reads=("lost element",), needs_one_of=("dequeue",)
+    )
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.irregularities: list[Irregularity] = []
+        self._doubts: list[str] = []
+        self._final_reads = math.inf
+        self._has_waited = False
+
+    def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
+        self.irregularities = []
+        self._doubts = []
+        begin = final_reads_begin(history)
+        self._final_reads = math.inf if begin is None else begin
+        self._has_waited = begin is not None and LAST_ROUND in harness_events(history, begin)
+        result = super().check(history, options)
+        if result.verdict == "valid" and self._doubts:
+            return replace(result, verdict="unknown", sentence=self._doubts[0])
+        return result
+
+    def summary(self) -> str:
+        counts = self.statistics
+        parts = [f"{counts['lost']} lost", f"{counts['from_nowhere']} from nowhere"]
+        if counts["unaccounted"]:
+            parts.append(f"{counts['unaccounted']} missing that dequeues with an unknown outcome may have taken")
+        return (
+            f"{counts['enqueued']} values were enqueued and {counts['dequeued']} dequeued: {', '.join(parts)} "
+            f"(allowed: {counts['repeated']} dequeued twice, {counts['reordered']} out of order)"
+        )
+
+    def add_finding(
+        self, anomaly: Anomaly, sentence: str, history: KeyHistory, proof: Sequence[HistoryOperation]
+    ) -> None:
+        if guarantee := _MEASURED_GUARANTEES.get(anomaly):
+            first_ns = min(operation.call_ns for operation in proof)
+            last_ns = max(operation.return_ns or 0 for operation in proof)
+            self.irregularities.append(Irregularity(guarantee, first_ns, last_ns))
+        else:
+            super().add_finding(anomaly, sentence, history, proof)
+
+    def check_key(self, history: KeyHistory) -> None:
+        super().check_key(history)
+        first_by_value = {canonical(enqueue.value): enqueue for enqueue in reversed(history.possible("enqueue"))}
+        for dequeue in history.ok("dequeue"):
+            enqueue = first_by_value.get(canonical(dequeue.result))
+            if enqueue is not None and precedes(dequeue, enqueue):
+                self.count("from_nowhere")
+                proof = [dequeue, enqueue]
+                sentence = format_finding("A dequeue returned a value before it was enqueued.", *timeline(proof))
+                self.add_finding("value from nowhere", sentence, history, proof)
+
+    def _find_lost(self, history: KeyHistory, dequeues: list[HistoryOperation]) -> None:
+        drain = Drain(history, self._final_reads)
+        if not drain.missing or (drain.is_complete and not drain.shortfall):
+            self.count("unaccounted", len(drain.missing))
+        elif drain.doubt or not self._has_waited:
+            self._doubts.append(
+                f"no dequeue has returned {counted(len(drain.missing), 'acknowledged value')} of {history.key}, but "
+                f"{drain.doubt or 'the run did not wait for late deliveries'}: keep the final reads on, and raise "
+                "`recovery_seconds`"
+            )
+        else:
+            self.count("lost", drain.shortfall)
+            self.count("unaccounted", len(drain.possible_takers))
+            self._add_loss(history, drain)
+
+    def _add_loss(self, history: KeyHistory, drain: Drain) -> None:
+        first, *others = drain.missing
+        last = drain.empty_results[-1]
+        takers = drain.possible_takers
+        sentence = format_finding(
+            "An acknowledged value was lost from the queue.",
+            acknowledged(first),
+            action(last, "found the queue empty"),
+            f"No client dequeued {show(first.value)}, although the queue was drained after all faults were healed.",
+            f"In total, {len(drain.missing)} values are missing from this queue." if others else "",
+            f"Dequeues with an unknown outcome may have removed {len(takers)} of them." if takers else "",
+        )
+        self.add_finding("lost element", sentence, history, [first, last, *others[: len(takers)], *takers])

@@ -1,0 +1,86 @@
+"""Decides what the final dequeues prove about a queue that may deliver its elements late, twice or in any order.
+
+One empty result proves nothing there: the replica may be behind, or an element may be awaiting its redelivery.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import cached_property
+
+from rashomon.harness.checkers.run.final_reads import final_reads_position
+from rashomon.harness.checkers.run.lost_operations import MIN_FINAL_READS
+from rashomon.harness.checkers.single_pass.base import KeyHistory, split_by_key
+from rashomon.harness.history.events import Event
+from rashomon.harness.history.operation_errors import OperationError, is_connect_failure
+from rashomon.harness.history.operations import HistoryOperation, end_of, pair_events
+from rashomon.harness.history.values import canonical
+from rashomon.harness.text import join_names
+
+
+class Drain:
+    """The end of one queue. `final_reads` is the position in the history at which the final dequeues begin."""
+
+    def __init__(self, history: KeyHistory, final_reads: float) -> None:
+        self._history = history
+        self._final_reads = final_reads
+        self._successes = [dequeue for dequeue in history.ok("dequeue") if dequeue.began > final_reads]
+        self._serving = {dequeue.replica for dequeue in self._successes}
+
+    @cached_property
+    def missing(self) -> list[HistoryOperation]:
+        """The acknowledged enqueues whose element no dequeue has returned."""
+        returned = {canonical(dequeue.result) for dequeue in self._history.ok("dequeue")}
+        return [enqueue for enqueue in self._history.ok("enqueue") if canonical(enqueue.value) not in returned]
+
+    @cached_property
+    def possible_takers(self) -> list[HistoryOperation]:
+        """The dequeues with an unknown outcome. Each may have taken one element, at any later time."""
+        unknown = (dequeue for dequeue in self._history.possible("dequeue") if dequeue.type == "info")
+        return [dequeue for dequeue in unknown if not self._is_refusal_of_standby(dequeue)]
+
+    def _is_refusal_of_standby(self, dequeue: HistoryOperation) -> bool:
+        """Return whether a replica that has served no final dequeue has declined one, after all faults were healed.
+
+        The drain asks every replica again and again, so these refusals would otherwise excuse any loss.
+        """
+        is_standby = dequeue.began > self._final_reads and dequeue.replica not in self._serving
+        return is_standby and OperationError.parse(dequeue.error or "").is_listed_refusal
+
+    @property
+    def shortfall(self) -> int:
+        """The number of missing elements that no dequeue can have taken."""
+        return max(0, len(self.missing) - len(self.possible_takers))
+
+    @cached_property
+    def empty_results(self) -> list[HistoryOperation]:
+        """The final dequeues that began after the last element was returned."""
+        last = max((end_of(dequeue) for dequeue in self._successes if dequeue.result is not None), default=-1.0)
+        return [dequeue for dequeue in self._successes if dequeue.began > last]
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether each replica that serves dequeues has found the queue empty in the end."""
+        replicas = {dequeue.replica for dequeue in self.empty_results}
+        return len(self.empty_results) >= MIN_FINAL_READS and replicas == self._serving
+
+    @property
+    def doubt(self) -> str | None:
+        """Why the missing elements may still exist, or None."""
+        if not self.is_complete:
+            return "the queue was not drained on every replica"
+        attempts = sorted([*self._history.operations, *self._history.failed], key=lambda attempt: attempt.began)
+        last_by_replica = {attempt.replica: attempt for attempt in attempts if attempt.replica}
+        silent = sorted(replica for replica, attempt in last_by_replica.items() if _has_no_response(attempt))
+        return f"{join_names(silent)} did not respond in the end" if silent else None
+
+
+def _has_no_response(attempt: HistoryOperation) -> bool:
+    return is_connect_failure(attempt.error) or OperationError.parse(attempt.error or "").is_network_error
+
+
+def unfinished_queues(history: Sequence[Event]) -> set[str]:
+    """Return the queues from which more final dequeues may get a missing element."""
+    final_reads = final_reads_position(history)
+    drains = {queue.key: Drain(queue, final_reads) for queue in split_by_key(pair_events(history))}
+    return {key for key, drain in drains.items() if drain.shortfall or (drain.missing and not drain.is_complete)}
