@@ -212,7 +212,7 @@ def test_a_form_fits_tomorrow_but_not_with_an_error():
         (
             "--run s --examples README.md --command echo",
             snapshot(
-                "README.md has no usable call of echo: name a file with a write and a read, such as `echo put foo bar` and `echo get foo`"
+                "README.md has no usable call of echo. Correct the labelled lines in the new file store-examples.txt, and repeat the command with --examples store-examples.txt"
             ),
         ),
         (

@@ -431,4 +431,4 @@ def test_the_cause_of_a_failure_is_named(init, tmp_path, style, bug, examples, m
     done, _ = init(style, bug, examples)
     assert done.exit_code == 3
     assert message in wording(done.output)
-    assert [path.name for path in tmp_path.iterdir()] == ["README.md"]
+    assert {path.name for path in tmp_path.iterdir()} == {"README.md", "store-examples.txt"}

@@ -132,7 +132,7 @@ def _init_from_examples(start: ReplicaSetup, name: str, port: int | None, exampl
     _require_new(Path(), [f"{name}.yaml", f"break-{name}.yaml"])  # before a cluster is started
     if start.compose:
         start = start._replace(compose=start.compose._replace(databases=[]))
-    _write_system(name, start, client_from_examples(examples, start, port, program=program), is_tried=True)
+    _write_system(name, start, client_from_examples(examples, start, port, program=program, name=name), is_tried=True)
 
 
 def _prompt_for_client(name: str, kind: str, port: int | None, start: ReplicaSetup) -> NewClient:

@@ -11,9 +11,9 @@ from rashomon.faults import timing
 from rashomon.faults.cluster import Mode
 from rashomon.faults.parallel import in_parallel
 from rashomon.harness.examples.lines import LabelledLines
-from rashomon.harness.examples.requests_search import WorkingRequests
 from rashomon.harness.examples.sender import ExampleSender
 from rashomon.harness.examples.variations import OMITTED, amount_of, other_fields, with_amount
+from rashomon.harness.examples.working_requests import WorkingRequests
 
 _EXPIRY_SECONDS = 2.5
 _LONG_TIMES = (100_000_000, 86_400, 3_600)

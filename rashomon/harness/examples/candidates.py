@@ -90,6 +90,26 @@ def write_candidates(examples: Sequence[Example]) -> list[Candidate]:
     return _plainest_first([write for write in writes if any(write.example is other.example for other in chosen)])
 
 
+def change_candidates(examples: Sequence[Example], create: Candidate) -> list[Candidate]:
+    """Return the other writes of the same key. They may change a key that `create` can only create."""
+    others = [write for write in _writes(examples) if write.example is not create.example]
+    return [write for write in others if write.sample_key == create.sample_key][: _MAX_CHANGES // 2]
+
+
+def setup_candidates(examples: Sequence[Example], write: Candidate) -> list[Candidate]:
+    """Return the examples before a write that create something which the write names, such as its table."""
+    names = set(words_of(f"{write.example.route} {write.example.body or ''}")) - _WRITING
+    steps = [
+        _candidate(example)
+        for example in examples
+        if example.line < write.example.line
+        and ("create" in _verbs(example) or (example.method == "PUT" and example.body is None))
+        and names & _verbs(example)
+        and write.sample_key not in (word.text for word in words_in(example))
+    ]
+    return _best([(0, step) for step in steps], _MAX_CHANGES)
+
+
 def without_route(examples: Sequence[Example], write: Candidate) -> list[Example]:
     """Return the examples without the writes that have the same route as this one."""
     subject = _place_of(write).subject

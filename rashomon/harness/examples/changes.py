@@ -9,9 +9,9 @@ from rashomon.harness.examples.deletes import learn_delete
 from rashomon.harness.examples.forms import LearnedOperation, StoreForms, is_listed, quote
 from rashomon.harness.examples.key_probe import KeyProbe, LearnedChange, Unconfirmed
 from rashomon.harness.examples.lines import Candidate, LabelledLines
-from rashomon.harness.examples.requests_search import WorkingRequests
 from rashomon.harness.examples.responses import NOT_FOUND, FaultResponses, ResponseMeanings
 from rashomon.harness.examples.swaps import MISMATCH_STATUSES, learn_cas
+from rashomon.harness.examples.working_requests import WorkingRequests
 
 _UNSAFE_DELETE = "it was not sent, because it has no key, or has words that may select other keys"
 
@@ -56,6 +56,8 @@ def learn_changes(probe: KeyProbe | None, requests: WorkingRequests, lines: Labe
         reasons = []
         for candidate in map(requests.variation.apply, lines.candidates(f, known)):
             try:
+                if requests.only_creates:
+                    raise Unconfirmed("without a `write:`, each key is written only once")
                 if probe is None:
                     raise Unconfirmed("it cannot be tried before writes and reads work")
                 changes.by_function[f] = experiment(probe, candidate)
@@ -65,6 +67,8 @@ def learn_changes(probe: KeyProbe | None, requests: WorkingRequests, lines: Labe
                     reasons.append(f"{candidate}: {reason}")
         if likely:
             changes.left_out[f] = reasons[0] if reasons else f"{likely[0]} (line {likely[0].line}): {lack}"
+        elif f == "delete":
+            changes.left_out[f] = "no example shows it. To test deletes, add a `delete:` line"
 
     learn("delete", learn_delete, _UNSAFE_DELETE)
     if probe and (delete := changes.by_function.get("delete")):

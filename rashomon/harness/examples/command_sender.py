@@ -64,7 +64,10 @@ class CommandExampleSender(ExampleSender):
     ) -> None:
         """`outcome_lines` are the lines that must not be ignored, according to earlier experiments."""
         super().__init__(draft, likely_ports, may_use_any_port)
-        self._writes = lines.first_writes
+        # A write before the setup might create what the setup is about to create.
+        reads = lines.shown("setup") and (lines.candidates("read") or lines.candidates("dequeue"))
+        self._writes = reads or lines.first_writes
+        """The requests that show how the program reaches a replica."""
         self._listening: dict[str, list[int]] = {}
         self._learned: dict[str, Any] = {}
         """The keys of the section that the experiments here have found."""

@@ -58,6 +58,8 @@ class Credentials:
         sent: dict[str, Any] = {
             name: self._replaced(operation[name]) for name in ("body", "form", "headers") if name in operation
         }
+        if "create" in operation:
+            sent["create"] = self.as_variables(operation["create"])
         return {**operation, **sent, "request": route + mark + self._replaced(query)}
 
     def _replaced(self, part: Any) -> Any:

@@ -24,6 +24,10 @@ class GuessedLines(LabelledLines):
     def candidates(self, label: str, known: Sequence[Candidate] = ()) -> list[Candidate]:
         unused = [example for example in self._usable if all(example != request.example for request in known)]
         match label:
+            case "setup":
+                return candidates.setup_candidates(self._usable, self.first_writes[0])
+            case "write" if known:
+                return candidates.change_candidates(self._usable, known[0])
             case "write":
                 return candidates.write_candidates(self._usable)
             case "read":

@@ -3,24 +3,27 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any
 
 from rashomon.harness.errors import BadInput
 from rashomon.harness.examples.adjustments import with_strongest_read, without_expiry
-from rashomon.harness.examples.changes import learn_changes
+from rashomon.harness.examples.changes import LearnedChanges, learn_changes
 from rashomon.harness.examples.command_sender import CommandExampleSender
+from rashomon.harness.examples.creation import complete_write
 from rashomon.harness.examples.credentials import Credentials
 from rashomon.harness.examples.example import CommandExample
 from rashomon.harness.examples.fault_trials import FaultTrials
 from rashomon.harness.examples.forms import LearnedOperation, quote, without_zeros
+from rashomon.harness.examples.guesses import GuessedLines
 from rashomon.harness.examples.key_probe import KeyProbe
+from rashomon.harness.examples.labelled_file import LabelledRequest, best_guesses, format_file
 from rashomon.harness.examples.lines import Candidate, LabelledLines
-from rashomon.harness.examples.requests_search import RequestSearch, WorkingRequests
+from rashomon.harness.examples.requests_search import RequestSearch
 from rashomon.harness.examples.responses import FaultResponses, ResponseMeanings, survey_until_settled
 from rashomon.harness.examples.roles import LearnedRole, RoleSearch
 from rashomon.harness.examples.sender import ExampleSender
+from rashomon.harness.examples.working_requests import WorkingRequests
 from rashomon.harness.history.response_forms import as_flow_yaml
 from rashomon.harness.history.values import visible
 from rashomon.harness.systems.redact import learn_secrets, redact
@@ -35,7 +38,7 @@ class Lesson:
 
     draft: str
     """The path of a description that starts the cluster."""
-    lines: LabelledLines
+    lines: LabelledLines | GuessedLines
     likely_ports: list[list[int]]
     """The candidates for each replica, or one list for all."""
     may_use_any_port: bool
@@ -57,6 +60,10 @@ class LearnedDescription:
     has_delete: bool = field(default=False, kw_only=True)
     sent: str = field(default="", kw_only=True)
     """A sentence that lists the requests of the experiments."""
+    guesses: str = field(default="", kw_only=True)
+    """The text of a file with the labelled lines, if they were guessed."""
+    failure: str = field(default="", kw_only=True)
+    """Why no example works. There is no description then."""
 
 
 class _OutcomeIgnored(Exception):
@@ -64,7 +71,7 @@ class _OutcomeIgnored(Exception):
 
 
 def learn(lesson: Lesson) -> LearnedDescription:
-    """Start the cluster, and learn its API. Raises `BadInput` if no example works, or `ClusterError`."""
+    """Start the cluster, and learn its API. Raises `ClusterError`."""
     learn_secrets(credential.value for credential in lesson.credentials.known)
     if isinstance(lesson.lines.examples[0], CommandExample):
         sender: ExampleSender = CommandExampleSender(
@@ -84,20 +91,29 @@ def learn(lesson: Lesson) -> LearnedDescription:
         except _OutcomeIgnored as ignored:
             repetition = replace(lesson, outcome_lines=[*lesson.outcome_lines, *ignored.args])
         except BadInput as error:
-            raise BadInput(redact(f"{error}. {_describe_sent(sender)}" if sender.sent else str(error))) from None
+            return _failure(sender, lesson, error)
     if learned is None or (learned.problems and has_lists):
         # With its list of servers, the program may itself look for the leader, or replicate or distribute the keys.
         return learn(repetition)
     if unreplicated and (others := lesson.lines.without_route(unreplicated)):
         # The examples may also show the requests that a coordinator sends to a single replica.
-        with suppress(BadInput):
-            other = learn(replace(lesson, lines=others))
-            return learned if other.problems else other
+        other = learn(replace(lesson, lines=others))
+        return learned if other.problems or other.failure else other
     return learned
+
+
+def _failure(sender: ExampleSender, lesson: Lesson, error: BadInput) -> LearnedDescription:
+    setup = [f"The setup {step} got {sender.response_by_request[step.operation['request']]}" for step in sender.setup]
+    sentences = [str(error), *setup, *([_describe_sent(sender)] if sender.sent else [])]
+    guesses = ""
+    if lesson.lines.are_guessed:
+        guesses = format_file(best_guesses(lesson.lines), lesson.credentials, sender.response_by_request)
+    return LearnedDescription("", [], [], guesses=guesses, failure=redact(". ".join(sentences)))
 
 
 def _find_requests(sender: ExampleSender, lines: LabelledLines) -> WorkingRequests:
     requests = RequestSearch(sender, lines).run()
+    sender.is_set_up = True
     if sender.examine_client(requests.section, requests.writer, requests.reader):
         return RequestSearch(sender, lines).run()
     return requests
@@ -117,7 +133,7 @@ def _experiment(
     changes = learn_changes(None if meanings.problems else probe, requests, lesson.lines)
     for f, change in changes.by_function.items():
         probe = probe.describing(f, change.operation(forms).keys, change.candidate.needs_strings)
-    roles = RoleSearch(sender, lesson.host_names)
+    roles = RoleSearch(sender, lesson.host_names, requests.creation)
     if len(sender.replicas) > 1 and sender.can_poll_role:
         roles.examine(lesson.lines, meanings, survey.writers)
     trials = FaultTrials(probe, survey)
@@ -139,6 +155,8 @@ def _experiment(
         raise _OutcomeIgnored(*outcome_lines)
     acknowledged = meanings.write.lists["acknowledged"]
     meanings.write.lists["acknowledged"] = [without_zeros(entry, survey.acknowledgments) for entry in acknowledged]
+    if requests.creation:
+        meanings.problems += complete_write(meanings.write, requests.creation, forms, meanings.unacknowledged)
     role = roles.role
     described = operations | ({"role": role.operation} if role else {})
     for operation in described.values():
@@ -147,11 +165,21 @@ def _experiment(
         )
     general = {**sender.settings, **probe.section}
     del general["operations"]
+    if sender.setup:
+        is_command = isinstance(sender, CommandExampleSender)
+        general["setup"] = [
+            lesson.credentials.as_variables(step.operation, is_command=is_command) for step in sender.setup
+        ]
     lines = [
         *_description_lines(sender.section_name, general, described, role),
         *(_comment(problem).lstrip() for problem in meanings.problems),
     ]
-    summary = [*_summary(operations, changes.left_out, meanings, role), *sender.summary()]
+    summary = [
+        *_setup_summary(sender),
+        *_summary(operations, changes.left_out, meanings, role),
+        *_unused_lines(sender, lesson.lines, requests, role),
+        *sender.summary(),
+    ]
     learned = LearnedDescription(
         "".join(f"{line}\n" for line in lines),
         [f"{name:<13}{redact(text)}" for name, text in summary],
@@ -159,7 +187,54 @@ def _experiment(
         has_delete="delete" in operations,
         sent=redact(_describe_sent(sender)),
     )
+    if lesson.lines.are_guessed:
+        learned.guesses = format_file(_confirmed(sender, lesson.lines, requests, changes, role), lesson.credentials, {})
     return learned, requests.write if meanings.problems and not survey.is_replicated else None
+
+
+def _confirmed(
+    sender: ExampleSender,
+    lines: LabelledLines,
+    requests: WorkingRequests,
+    changes: LearnedChanges,
+    role: LearnedRole | None,
+) -> Iterator[LabelledRequest]:
+    """Yield the requests that the experiments have chosen."""
+    yield from (LabelledRequest("setup", step) for step in sender.setup)
+    by_label = {
+        "create": requests.creation and requests.creation.create,
+        "write": requests.write,
+        "read": requests.read,
+    }
+    yield from (
+        LabelledRequest(label, requests.variation.apply(request)) for label, request in by_label.items() if request
+    )
+    yield from (LabelledRequest(f, change.candidate) for f, change in changes.by_function.items())
+    yield from (LabelledRequest("leader", request) for request in _used_for_role(lines, role))
+
+
+def _used_for_role(lines: LabelledLines, role: LearnedRole | None) -> list[Candidate]:
+    sent = role and role.operation.request["request"]
+    return [request for request in lines.candidates("leader") if request.operation["request"] == sent][:1]
+
+
+def _setup_summary(sender: ExampleSender) -> Iterator[tuple[str, str]]:
+    for step in sender.setup:
+        yield "setup", f"{_describe_request(step.operation)} ({sender.response_by_request[step.operation['request']]})"
+
+
+def _unused_lines(
+    sender: ExampleSender, lines: LabelledLines, requests: WorkingRequests, role: LearnedRole | None
+) -> Iterator[tuple[str, str]]:
+    """Yield the title and the text of a line for each labelled request that has turned out to be of no use."""
+    if lines.shown("create") and lines.shown("write") and not requests.creation:
+        unused = "write" if requests.write.example.label == "create" else "create"
+        yield unused, f"left out: line {requests.write.example.line} both creates and changes a key"
+    if lines.shown("leader") and not _used_for_role(lines, role):
+        reason = (
+            "singles out no replica" if sender.can_poll_role else "takes too much CPU time to be sent twice a second"
+        )
+        yield "leader", f"left out: line {lines.shown('leader')[0].line} {reason}"
 
 
 def _describe_sent(sender: ExampleSender) -> str:
@@ -193,6 +268,8 @@ def _summary(
     role: LearnedRole | None,
 ) -> Iterator[tuple[str, str]]:
     """Yield the title and the text of each line."""
+    if create := meanings.write.request.get("create"):
+        yield "create", _describe_request(create)
     yield from ((f, _describe_request(operation.request)) for f, operation in operations.items())
     yield from ((f, f"left out: {reason}") for f, reason in left_out.items())
     yield from (("missing key", quote(entry.sample)) for entry in meanings.read.lists["missing"][:_MAX_QUOTED])

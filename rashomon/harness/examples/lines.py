@@ -28,7 +28,7 @@ class Candidate(NamedTuple):
 
 @dataclass(frozen=True)
 class LabelledLines:
-    examples: Sequence[Example]
+    examples: Sequence[Example | CommandExample]
     are_guessed: ClassVar[bool] = False
 
     def candidates(self, label: str, known: Sequence[Candidate] = ()) -> list[Candidate]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Container, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from http import HTTPStatus
 from typing import Any
@@ -11,9 +12,12 @@ from typing import Any
 from rashomon.faults import timing
 from rashomon.faults.parallel import in_parallel
 from rashomon.harness.errors import BadInput
+from rashomon.harness.examples.creation import learn_creation
+from rashomon.harness.examples.key_probe import Unconfirmed
 from rashomon.harness.examples.lines import Candidate, LabelledLines
 from rashomon.harness.examples.sender import Attempt, ExampleSender
 from rashomon.harness.examples.variations import Variation, variations_of
+from rashomon.harness.examples.working_requests import REPLICATION_SECONDS, WorkingRequests
 from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.history.response_patterns import WORD, is_of_command
 from rashomon.harness.systems.executables.http_operations import base64_of
@@ -24,63 +28,7 @@ SEARCH_SECONDS = 40.0
 _HOPELESS_SECONDS = 10.0
 """The time after which a request counts as wrong if the replicas only find fault with it."""
 _ROUND_PAUSE_SECONDS = 0.3
-_REPLICATION_SECONDS = 1.5
-_POLL_SECONDS = 0.05
-_OVERWRITES_WITH_IDS = 8
-"""Random IDs pass for sequence numbers as long as they happen to increase."""
 _UNAVAILABLE = (HTTPStatus.BAD_GATEWAY, HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.GATEWAY_TIMEOUT)
-
-
-@dataclass(frozen=True)
-class WorkingRequests:
-    """A write and a read with which a key has returned the value that was written last."""
-
-    write: Candidate
-    variation: Variation
-    read: Candidate
-    location: dict[str, Any] = field(default_factory=dict)
-    """The key `result`, and perhaps `result_text` or `result_base64`."""
-    writer: str = ""
-    reader: str = ""
-
-    @property
-    def section(self) -> dict[str, Any]:
-        """The keys of the `http` or `command` section."""
-        variation = self.variation
-        section: dict[str, Any] = {"learned": True}
-        if variation.keys != "any":
-            section["keys"] = variation.keys
-        if variation.encodes_values or self.write.needs_strings:
-            section["values"] = "base64" if variation.encodes_values else "strings"
-        read = {**variation.apply(self.read).operation, **self.location}
-        return {**section, "operations": {"write": variation.apply(self.write).operation, "read": read}}
-
-    def problem_as_register(self, sender: ExampleSender) -> str | None:
-        """Return a problem unless a write replaces the value of its key, and leaves other keys alone."""
-        key = sender.new_key()
-        has_ids = any(str(value).startswith("{") for value in self.variation.replacements.values())
-        for keys in [*[[key]] * (_OVERWRITES_WITH_IDS if has_ids else 1), [key, sender.new_key()]]:
-            value_by_key = {written: sender.new_value() for written in keys}
-            for written, value in value_by_key.items():
-                attempt = sender.send(self.writer, self.section, "write", written, value)
-                if attempt.outcome.type != "ok":
-                    return f"a second write got {attempt}"
-            for written, value in reversed(value_by_key.items()):
-                read = self.await_value(sender, written, value)
-                if read.response is None:
-                    return f"a later read got {read}"
-                if read.outcome.result != value:
-                    return f"it does not replace the value of its key: after a write of {value}, a read got {read}"
-        return None
-
-    def await_value(self, sender: ExampleSender, key: str, value: int) -> Attempt:
-        """Return the first read that shows a value, or the last one that was tried."""
-        deadline = timing.monotonic() + _REPLICATION_SECONDS
-        while True:
-            read = sender.send(self.reader, self.section, "read", key)
-            if read.outcome.result == value or timing.monotonic() > deadline:
-                return read
-            timing.sleep(_POLL_SECONDS)
 
 
 @dataclass
@@ -125,6 +73,8 @@ class RequestSearch:
         while self._seconds < SEARCH_SECONDS:
             if death := self._sender.check_replicas():
                 raise BadInput(death)
+            if likeliest.attempts or not self._lines.are_guessed:  # a guessed setup may be unnecessary
+                self._sender.set_up(self._lines, SEARCH_SECONDS)
             has_waited = self._seconds > (_HOPELESS_SECONDS if likeliest.is_rejected else SEARCH_SECONDS / 2)
             own = [trial for trial in self._trials if trial.write.example is likeliest.write.example]
             others = [trial for trial in self._trials if trial not in own] if has_waited else []
@@ -165,13 +115,28 @@ class RequestSearch:
             return None
         # A store that applies its writes late gets more time in later rounds.
         is_repeated = trial is self._trials[0] and trial.first_read
-        timing.sleep(_REPLICATION_SECONDS if is_repeated else _ROUND_PAUSE_SECONDS)
+        timing.sleep(REPLICATION_SECONDS if is_repeated else _ROUND_PAUSE_SECONDS)
         trial.first_read = None
         for found in self._reads_that_show(trial, {writer: key_by_replica[writer] for writer in writers}, value):
-            trial.problem = found.problem_as_register(sender) or ""
-            if not trial.problem:
-                return found
+            try:
+                return self._with_change(found)
+            except Unconfirmed as problem:
+                trial.problem = str(problem)
         return None
+
+    def _with_change(self, found: WorkingRequests) -> WorkingRequests:
+        """Complete requests that work for a new key, so that they also work for an existing one. Raises `Unconfirmed`."""
+        changes = self._lines.candidates("write", [found.write])
+        if found.write.example.label == "create":
+            return learn_creation(self._sender, found, next(iter(changes), None))
+        if not (problem := found.problem_as_register(self._sender)):
+            return found
+        for change in changes if self._lines.are_guessed else ():
+            with suppress(Unconfirmed):
+                return learn_creation(self._sender, found, change)
+        raise Unconfirmed(
+            f"{problem}. Label a request that only creates a key `create:`, and one that changes it `write:`"
+        )
 
     def _reads_that_show(
         self, trial: _WriteTrial, key_by_writer: dict[str, str], value: int
@@ -206,14 +171,15 @@ class RequestSearch:
         )
         reads = self._lines.candidates("read", [write])
         if trial.problem:
-            return (
-                f"{start}, but {trial.problem}. Add an example that overwrites a key, and check by hand that it works"
-            )
+            return f"{start}, but {trial.problem}"
         if reads and trial.first_read and str(trial.first_read).partition(": ")[2] not in by_response:
             read = reads[0]
             advice = "Add an example that reads the key, as plain text or JSON"
             if read.example is not write.example:
-                advice = f"Check that the cluster has a leader, and that line {read.example.line} reads such a key"
+                advice = (
+                    f"Check that line {read.example.line} reads such a key. A write that changes only existing keys also "
+                    "needs a `create:` line"
+                )
             return (
                 f"{start}, but no read shows its value. `{read.operation['request']}` got {trial.first_read}. {advice}"
             )

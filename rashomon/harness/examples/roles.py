@@ -15,6 +15,7 @@ from rashomon.harness.examples.lines import LabelledLines
 from rashomon.harness.examples.responses import ResponseMeanings
 from rashomon.harness.examples.sender import Attempt, ExampleSender
 from rashomon.harness.examples.survey import responses_of
+from rashomon.harness.examples.working_requests import Creation
 from rashomon.harness.history.response_forms import ResponseForm
 from rashomon.harness.systems.description import reports_leader_role
 from rashomon.harness.systems.http.observed import ObservedResponse
@@ -25,7 +26,7 @@ _ABOUT_LEADER = re.compile(r"(?i)lead|master|primary")
 _IP_ADDRESS = re.compile(r"(?!127\.|0\.)\b\d+\.\d+\.\d+\.\d+")
 _ROUNDS = 7
 """The number of keys that only the leader must take. In a sharded store, each key has another owner."""
-_RESULT_KEYS = ("result", "result_text", "result_base64")
+_UNUSED_KEYS = ("result", "result_text", "result_base64", "create", "missing", "exists")
 
 
 @dataclass
@@ -69,10 +70,11 @@ class _RoleGuess:
 class RoleSearch:
     """Looks for a field that singles out the replica that takes writes, or else for a request that the others refuse."""
 
-    def __init__(self, sender: ExampleSender, host_names: Sequence[str]) -> None:
+    def __init__(self, sender: ExampleSender, host_names: Sequence[str], creation: Creation | None = None) -> None:
         """`host_names` has the names by which the replicas know each other, unless these are `n1`, `n2`, and so on."""
         self._sender = sender
         self._host_names = host_names
+        self._creation = creation
         self._guesses: list[_RoleGuess] = []
         self._by_acceptance: LearnedRole | None = None
         self.leader: str | None = None
@@ -123,7 +125,9 @@ class RoleSearch:
     def _find_sole_acceptor(self, meanings: ResponseMeanings, operation: LearnedOperation, success: str) -> None:
         """Send an operation as `role`, which follows no redirects. Note the replica that alone serves it, if there is one."""
         entries = operation.lists[success]
-        request = {name: part for name, part in operation.request.items() if name not in _RESULT_KEYS}
+        if success == "acknowledged" and self._creation:  # the key may or may not exist, and only one request is sent
+            entries = [*entries, *(entry for listed in self._creation.lists.values() for entry in listed)]
+        request = {name: part for name, part in operation.request.items() if name not in _UNUSED_KEYS}
         section = {
             **meanings.section,
             "operations": {"role": LearnedOperation(request, {"acknowledged": entries}).keys},

@@ -9,10 +9,14 @@ from contextlib import AbstractContextManager, closing, contextmanager, suppress
 from itertools import count, product
 from typing import Any, NamedTuple
 
+from rashomon.faults import timing
 from rashomon.faults.cluster import CLEAR, CLIENT, ClusterError, Condition, Link, Mode, all_links
 from rashomon.faults.parallel import in_parallel
 from rashomon.harness.clusters.kinds import make_cluster
+from rashomon.harness.errors import BadInput
 from rashomon.harness.examples.forms import LearnedOperation, StoreForms
+from rashomon.harness.examples.lines import Candidate, LabelledLines
+from rashomon.harness.systems import setup_requests
 from rashomon.harness.systems.client import RequestId
 from rashomon.harness.systems.executables.http_operations import LAST_RESPONSE, base64_of
 from rashomon.harness.systems.external import ExternalSystem
@@ -80,6 +84,14 @@ class ExampleSender:
         self.is_tls = bool(self._system.http and self._system.http.tls)
         self._sent: list[str] = []
         self.forms = StoreForms()
+        self.response_by_request: dict[str, str] = {}
+        """What each request has got: its first success by status, or else its last error."""
+        self._successful_requests: set[str] = set()
+        self._setup_rounds: setup_requests.SetupRounds | None = None
+        self.setup: list[Candidate] = []
+        """The requests that have prepared the cluster."""
+        self.is_set_up = False
+        """Whether a write has worked, so that the setup must not be repeated."""
 
     @contextmanager
     def started(self) -> Iterator[None]:
@@ -173,15 +185,55 @@ class ExampleSender:
         in_parallel(self._find_port, self.replicas)
         return next((death.sentence for death in self._cluster.deaths()), None)
 
+    def set_up(self, lines: LabelledLines, seconds: float) -> None:
+        """Send the `setup` lines as a run does. Call this again while no write works.
+
+        Raises `BadInput` if no replica accepts a line of the user within `seconds`. A running cluster gets nothing.
+        """
+        if self.is_set_up or not self.can_inject_faults or not (requests := lines.candidates("setup")):
+            return
+
+        def send(replica: str, index: int) -> Outcome:
+            operation = requests[index].operation
+            section = {"learned": True, "values": "strings", "operations": {"setup": operation}}
+            return self.send(replica, section, "setup").outcome
+
+        rounds = self._setup_rounds = self._setup_rounds or setup_requests.SetupRounds(
+            len(requests), self.replicas, send
+        )
+        deadline = timing.monotonic() + seconds
+        while not rounds.advance() and not lines.are_guessed:
+            if death := self.check_replicas():
+                raise BadInput(death)
+            if timing.monotonic() > deadline:
+                raise BadInput(
+                    f"no replica accepted the setup {requests[rounds.accepted]} within {seconds:g} s: {rounds.error}. "
+                    "Correct that line, or check that the replicas have formed a cluster"
+                )
+            timing.sleep(_PORT_SECONDS)
+        self.setup = requests[: rounds.accepted]
+
     def send(self, replica: str, section: Mapping[str, Any], f: str, key: str = "", value: Any = None) -> Attempt:
         """Send the operation `f` of a section, whose `settings` are filled in."""
-        self._sent.append(section["operations"][f]["request"])
-        with closing(self._client({**section, **self.settings})) as client:
-            try:
-                client.open(replica, self.timeout_seconds)
-                return self._invoke(client, replica, f, key, value)
-            except OSError as error:
-                return Attempt(replica, Outcome.info(str(error)), None)
+        request = section["operations"][f]["request"]
+        self._sent.append(request)
+        seconds = setup_requests.TIMEOUT_SECONDS if f == "setup" else self.timeout_seconds
+        try:
+            with self._connected(replica, {**section, **self.settings}, seconds) as client:
+                attempt = self._invoke(client, replica, f, key, value)
+        except OSError as error:
+            attempt = Attempt(replica, Outcome.info(str(error)), None)
+        if request not in self._successful_requests:
+            self.response_by_request[request] = str(attempt)
+        if attempt.outcome.type == "ok":
+            self._successful_requests.add(request)
+        return attempt
+
+    @contextmanager
+    def _connected(self, replica: str, section: Mapping[str, Any], seconds: float) -> Iterator[ExternalClient]:
+        with closing(self._client(section)) as client:
+            client.open(replica, seconds)
+            yield client
 
     def _invoke(self, client: ExternalClient, replica: str, f: str, key: str, value: Any) -> Attempt:
         """Send an operation through an open client. Raises `OSError`."""

@@ -89,9 +89,11 @@ def take_survey(
 
 def _write_keys(sender: ExampleSender, section: Mapping[str, Any], replica: str, versions: int) -> list[SurveyWrite]:
     writes: list[SurveyWrite] = []
+    operation = section["operations"]["write"]
+    can_overwrite = "create" in operation or "exists" not in operation
     for version in range(1, versions + 1):
         key = sender.new_key()
-        for _ in range(version):
+        for _ in range(version if can_overwrite else 1):
             value = sender.new_value(extra_digits=version - 1)  # a response may state the size
             write = SurveyWrite(key, value, version, sender.send(replica, section, "write", key, value))
             if write.attempt.outcome.type != "ok":

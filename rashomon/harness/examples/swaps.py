@@ -34,7 +34,8 @@ def learn_cas(probe: KeyProbe, candidate: Candidate) -> LearnedChange:
     others = [*acknowledgments, *learned.ineffective]
     if is_bare_error or any(is_listed(response, operation.lists["mismatch"]) for response in others):
         raise Unconfirmed(f"a mismatch cannot be told from other outcomes: it got {quote(mismatches[0])}")
-    if not _compares_null(probe.describing("cas", operation.keys)):
+    # A creation that loses a race may be acknowledged, and the winner must then not depend on a missing key.
+    if "create" in probe.section["operations"]["write"] or not _compares_null(probe.describing("cas", operation.keys)):
         learned.candidate = candidate._replace(operation={**candidate.operation, "compares_null": False})
     return learned
 

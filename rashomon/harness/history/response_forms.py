@@ -19,6 +19,8 @@ from rashomon.harness.history.response_patterns import (
     ITEMS,
     KEY,
     NUMBER,
+    RULE,
+    RULE_REGEX,
     TOKEN,
     VALUE,
     WORD,
@@ -41,6 +43,7 @@ _CODE_OR_ID = re.compile(f"{ID}|{_CODE.pattern}")
 _LABELED_CODE = re.compile(r"[A-Za-z_]+[=:]-?\d{1,6}")
 """Matches a field such as `code=0`, with which the output of a command may report a failure."""
 _DATE = re.compile(r"(?:[A-Z][a-z]{2},? +|\d{1,4} +){2,4}\d\d:\d\d:\d\d(?: [A-Z]{3,4}\b)?")
+_TABLE_RULE = re.compile(f"(?m)^{RULE_REGEX}$")
 _DAY_IN_LOG = re.compile(r"\b(?:\d+/\d+/\d+|[IWEF]\d{4})(?= \d\d:\d\d)")
 """Matches a date that looks like codes, and that would therefore count as constant until the next day."""
 
@@ -159,6 +162,8 @@ class KnownWords(NamedTuple):
             return WORD
         if len(text) > _MAX_TEXT_LENGTH and not self.is_output and " " in text:
             text = f"{text[:_MAX_TEXT_LENGTH].rpartition(' ')[0]}{ANY}"
+        if self.is_output:  # the width of a table depends on its values
+            text = _TABLE_RULE.sub(RULE, re.sub(" +", " ", text))
         text = _DAY_IN_LOG.sub(ID, _DATE.sub(ANY, text))
         text = re.sub(f"{TOKEN}+", lambda token: self._generalize_token(token[0]), text)
         return text if self.is_output or len(text) < 2 * _MAX_TEXT_LENGTH else WORD

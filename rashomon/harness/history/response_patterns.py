@@ -18,13 +18,16 @@ ID = "<id>"
 ITEMS = "<items>"
 NUMBER = "<number>"
 POSITIVE = "<positive>"
+RULE = "<rule>"
+RULE_REGEX = r"[-=+| \u2500-\u257f]{3,}"
+"""Matches a horizontal line of a table."""
 VALUE = "<value>"
 WORD = "<word>"
 TOKEN = r"[\w.:/@+=-]"
 """Matches a character of a name, an address or a time."""
-WILDCARD = re.compile(f"({'|'.join(map(re.escape, (KEY, ANY, ID, ITEMS, NUMBER, VALUE, WORD)))})")
+WILDCARD = re.compile(f"({'|'.join(map(re.escape, (KEY, ANY, ID, ITEMS, NUMBER, RULE, VALUE, WORD)))})")
 _REGEX_BY_WILDCARD = {ANY: ".*", VALUE: ".+", WORD: r"\S+", NUMBER: r"[\d.]+", ID: rf"(?={TOKEN}*\d){TOKEN}+"}
-_REGEX_BY_WILDCARD_IN_OUTPUT = {**_REGEX_BY_WILDCARD, ANY: r"[^\n]*", VALUE: r"\S+"}
+_REGEX_BY_WILDCARD_IN_OUTPUT = {**_REGEX_BY_WILDCARD, ANY: r"[^\n]*", VALUE: r"\S+", RULE: RULE_REGEX}
 """A command may report an error after the usual text, so these wildcards end earlier."""
 REPLY = "reply"
 """The status of a response from an interactive program. That of another command is `exit 0`, `exit 1`, and so on."""
@@ -105,7 +108,8 @@ def is_like(like: Any, body: Any, key: str, is_output: bool = False) -> bool:
 def regex_of(like: str, key: str, is_output: bool) -> str:
     """Return the regular expression for a text with wildcards. `is_output` says that the text is a command's output."""
     regex_by_wildcard = _REGEX_BY_WILDCARD_IN_OUTPUT if is_output else _REGEX_BY_WILDCARD
-    return "".join(regex_by_wildcard.get(part) or re.escape(part.replace(KEY, key)) for part in WILDCARD.split(like))
+    regex = "".join(regex_by_wildcard.get(part) or re.escape(part.replace(KEY, key)) for part in WILDCARD.split(like))
+    return re.sub(r"(\\ )+", " +", regex) if is_output else regex  # a table pads its cells
 
 
 def contains_words_of(pattern: Mapping[str, Any], output: Mapping[str, Any], key: str) -> bool:

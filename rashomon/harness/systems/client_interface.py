@@ -39,6 +39,10 @@ class ClientInterface(ABC):
     notices_pause = True
     """Whether the health check needs a response of the replica's own process. The kernel accepts a connection without it."""
     runs_in_virtual_time = True
+    setup_requests = 0
+    """The number of requests that prepare the cluster. See `setup_requests.py`."""
+    only_creates = False
+    """Whether `write` returns False for a key that exists."""
     image_of = ""
     """The Compose service whose files the client needs, or ""."""
     private_directory: Path | None = None

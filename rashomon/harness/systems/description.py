@@ -432,6 +432,8 @@ class Description(BaseModel):
             raise ValueError("`prepare` and `user` cannot be used with `compose`: configure this in the compose file")
         if wrong := [address for address in self.addresses if not _ADDRESS.fullmatch(address)]:
             raise ValueError(f"{wrong[0]!r} is not a valid address: write host:port, such as db1:2379 or [::1]:2379")
+        if self.addresses and self.http and self.http.setup:
+            raise validation_error("a running cluster gets no setup: send it yourself, and remove it", "http", "setup")
         if self.addresses and (useless := [key for key in _ONLY_FOR_STARTED if getattr(self, key)]):
             raise ValueError(f"`{useless[0]}` is for replicas that Rashomon starts, not for `addresses`: remove it")
         return self

@@ -58,6 +58,7 @@ from rashomon.harness.systems.har.exchanges import Recording
 from rashomon.harness.systems.har.reader import read_recording
 from rashomon.harness.systems.place import PING_SECONDS, Place, ProgramEnded, Programs, RunClients
 from rashomon.harness.systems.replica_kinds import ReplicaKind, kind_variables, problem_of_kinds
+from rashomon.harness.systems.setup_requests import set_up
 from rashomon.harness.systems.software import DOCKER_COMPOSE, PROGRAMS_BY_SYSTEM, Software, describe_missing, drivers_of
 from rashomon.harness.systems.system import HARNESS, System
 from rashomon.harness.systems.upgrades import missing_program, problem_of_changes
@@ -185,6 +186,8 @@ class ExternalSystem(System):
     def unsupported_reason(self, machine: type[Machine], functions: Iterable[str] = ()) -> str | None:
         if self.methods is None:
             return None
+        if self.client_kind.only_creates and {"write", "cas"} <= set(machine.functions) and not functions:
+            return "its `write` cannot change a key: use the workload `write-once`"
         wanted = sorted(functions) or machine.functions
         missing = [function for function in wanted if function not in self.methods]
         if missing and (functions or len(missing) == len(machine.functions)):
@@ -380,6 +383,9 @@ class ExternalSystem(System):
         self._run = run
         if self.is_attached:
             self.key_prefix = f"rashomon-{run}-"
+        elif requests := self.client_kind.setup_requests:
+            replicas = [place.replica for place in places if self.serves_clients(place.replica)]
+            set_up(requests, self.methods or (), replicas, self.client, timeout_seconds)
 
     def hint_for_death(self, place: Place, exit_code: int | None, reason: str) -> str:
         kind = self._kind_of(place.replica)

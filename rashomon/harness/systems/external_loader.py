@@ -167,6 +167,8 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     members["needs_docker"] = bool(description.compose)
     if (description.run or description.kinds) and client.runs_in_virtual_time:
         members["clusters"] = ("local", "simulated")
+    if client.only_creates:
+        members["default_workload"] = "write-once"
     if description.kinds:
         members["default_parts"] = {name: kind.replicas for name, kind in description.kinds.items()}
         members["known_parts"] = tuple(description.kinds)

@@ -74,7 +74,7 @@ def _ignored_in_http(http: HttpDescription) -> Iterator[IgnoredKey]:
 
 def _ignored_logins(http: HttpDescription) -> Iterator[IgnoredKey]:
     steps = [step for flow in http.flows.values() for _, step in flow.steps() if isinstance(step, HttpRequest)]
-    users = {request.user for request in (*http.operations.values(), *steps)}
+    users = {request.user for request in (*http.operation_requests, *steps)}
     for number, step in enumerate(http.login):
         if step.user not in users:
             sender = f"has `as: {step.user}`" if step.user else "is without `as`"

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import os
 import re
 import shlex
 import tempfile
 from collections.abc import Sequence
 from functools import partial
+from itertools import count
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +23,7 @@ from rashomon.harness.examples.commands import find_commands
 from rashomon.harness.examples.curl import FoundExamples, find_examples
 from rashomon.harness.examples.example import CommandExample, Example
 from rashomon.harness.examples.guesses import GuessedLines
+from rashomon.harness.examples.labelled_file import sample_file
 from rashomon.harness.examples.labels import has_labels, read_labelled
 from rashomon.harness.examples.learning import LearnedDescription, Lesson, learn
 from rashomon.harness.examples.lines import LabelledLines
@@ -39,7 +42,6 @@ _MAX_CHARACTERS = 2_000_000
 _BUILT_PROGRAMS = {"cargo": "target/debug/client", "go": "./client"}
 _MAX_LISTED = 8
 _USUAL_PORTS = (8000, 8080, 80)
-_TWO_LINES = "curl -X PUT localhost:8000/kv/foo -d bar` and `curl localhost:8000/kv/foo"
 
 
 def suggest_examples(start: ReplicaSetup, directory: Path) -> str | None:
@@ -54,7 +56,9 @@ def suggest_examples(start: ReplicaSetup, directory: Path) -> str | None:
     return None
 
 
-def client_from_examples(path: Path, start: ReplicaSetup, port: int | None, *, program: str = "") -> NewClient:
+def client_from_examples(
+    path: Path, start: ReplicaSetup, port: int | None, *, program: str = "", name: str = "store"
+) -> NewClient:
     """Learn the requests of a store from the examples in a file, which call `program` or else `curl`.
 
     Raises `BadInput` or `ClusterError`.
@@ -68,9 +72,8 @@ def client_from_examples(path: Path, start: ReplicaSetup, port: int | None, *, p
     lines = _lines_of(found)
     if not lines.first_writes:
         lack = f"call of {program}" if program else "`curl` command for this machine or project"
-        two_lines = f"{program} put foo bar` and `{program} get foo" if program else _TWO_LINES
         lack = "command that seems to write a key that another command reads" if found.usable else f"usable {lack}"
-        raise BadInput(f"{path} has no {lack}: name a file with a write and a read, such as `{two_lines}`")
+        raise BadInput(f"{path} has no {lack}. {_ask_to_correct(name, sample_file(program))}")
     commands = counted(len(found.usable) + len(found.deletions), "command")
     if "addresses" in start.keys:
         # Other ports of these hosts may belong to other services. Every port leads to an address that has one.
@@ -79,16 +82,41 @@ def client_from_examples(path: Path, start: ReplicaSetup, port: int | None, *, p
         addresses = [
             address if re.search(r":\d+$", address) else f"{address}:{port}" for address in start.keys["addresses"]
         ]
+        _list("Not sent to a running cluster:", [f"line {step.line}: setup" for step in lines.shown("setup")])
         _ask_before_writing(addresses, commands)
     else:
         _say(f"Starting the cluster to try {commands} of {path}, also during a restart and a partition ...")
     learned = _learn(start, found, port)
+    if learned.failure:
+        advice = f". {_ask_to_correct(name, learned.guesses)}" if learned.guesses else ""
+        raise BadInput(learned.failure + advice)
     remarks = [f"{visible(learned.sent)}.", "Learned:", *(f"  {visible(line)}" for line in learned.summary)]
     for credential in found.credentials.known:
         if re.search(rf"\${credential.variable}\b", learned.text) and not credential.is_set:
             remarks.append(f"Before a run, set the environment variable {credential.variable} to {credential.origin}.")
+    if learned.guesses:
+        file = _write_guesses(name, learned.guesses)
+        remarks.append(f"If a request is wrong, correct {file}, remove the other new files, and use --examples {file}.")
     missing = [f"{visible(problem)}." for problem in learned.problems]
     return NewClient(learned.text, remarks=remarks, missing=missing, workloads=DELETES if learned.has_delete else "")
+
+
+def _ask_to_correct(name: str, guesses: str) -> str:
+    file = _write_guesses(name, guesses)
+    return f"Correct the labelled lines in the new file {file}, and repeat the command with --examples {file}"
+
+
+def _write_guesses(name: str, text: str) -> Path:
+    """Write labelled lines to a new file, since the user may have edited an earlier one. Raises `BadInput`."""
+    path = Path(f"{name}-examples.txt")
+    numbers = count(2)
+    while os.path.lexists(path):
+        path = Path(f"{name}-examples-{next(numbers)}.txt")
+    try:
+        path.write_text(text, "utf-8")
+    except OSError as error:
+        raise BadInput(f"cannot write {path} ({error.strerror}): run the command in a writable directory") from None
+    return path
 
 
 def _check_program(program: str, start: ReplicaSetup) -> None:

@@ -13,6 +13,7 @@ from rashomon.harness.checkers.text.client_advice import COMMAND_ADVICE
 from rashomon.harness.systems.client_interface import EXECUTABLES_DIRECTORY, ClientInterface
 from rashomon.harness.systems.command.description import CommandDescription
 from rashomon.harness.systems.executables.templates import variables_in
+from rashomon.harness.systems.http import creation
 from rashomon.harness.systems.http.header_variables import problem_of_variable
 from rashomon.harness.systems.redact import is_secret_name, reread_environment
 
@@ -58,15 +59,21 @@ class CommandClient(ClientInterface):
         self.notices_pause = "role" in command.operations and not command.chooses_server
         self.image_of = command.image_of
         self.private_directory = None if command.image_of else path.parent
+        self.setup_requests = len(command.setup)
+        self.only_creates = creation.only_creates(command.operations)
         ids = {"request_id", "request_number"}
-        with_id = {name for name, operation in command.operations.items() if operation.placeholders & ids}
+        with_id = {
+            name
+            for name, operation in command.operations.items()
+            if operation.placeholders & ids and not operation.create
+        }
         self.uses_request_ids = bool(with_id)
         self.functions_without_request_id = self.methods - with_id
 
     @property
     def problem_of_environment(self) -> str | None:
         reread_environment()
-        for name, operation in self._command.operations.items():
+        for name, operation in self._command.requests().items():
             for variable in variables_in(" ".join([operation.session, operation.request, operation.input])):
                 if problem := problem_of_variable(variable, is_secret_name(variable)):
                     return f"{self._path}: `{name}` needs the environment variable {variable}, which {problem}"

@@ -10,11 +10,13 @@ from pydantic import BaseModel, ConfigDict, Field, JsonValue, model_validator
 from rashomon.harness.history.response_patterns import ANY, REPLY
 from rashomon.harness.systems.executables.command_operations import split_command
 from rashomon.harness.systems.executables.templates import placeholders_in
+from rashomon.harness.systems.http import creation
 from rashomon.harness.systems.http.description import HTTP_ARGUMENTS, Ports, needs_of
+from rashomon.harness.systems.setup_requests import setup_function
 from rashomon.harness.yaml_document import validation_error
 
 _SERVER = ("host", "port")
-_RESPONSE_LISTS = ("acknowledged", "missing", "mismatch", "refused")
+_RESPONSE_LISTS = ("acknowledged", "missing", "mismatch", "refused", "exists")
 
 
 class CommandResponse(BaseModel):
@@ -33,15 +35,8 @@ class CommandResponse(BaseModel):
     text: str = Field(default="", description="A part of the output, such as `not the leader`.")
 
 
-class CommandOperation(BaseModel):
-    """Describes how to send one operation with a client program.
-
-    ```yaml
-    write:
-      request: kvctl --server {host}:{port} put {key} {value}
-      acknowledged: [{status: exit 0, like: {stdout: OK, stderr: ""}}]
-    ```
-    """
+class CommandRequest(BaseModel):
+    """A call of a client program, or a line at its prompt."""
 
     model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
@@ -61,6 +56,41 @@ class CommandOperation(BaseModel):
         description="The standard input of the command, with placeholders. A `session` gets these lines once after its start, "
         "as in `connect {host} {port}`.",
     )
+
+    @property
+    def placeholders(self) -> set[str]:
+        return placeholders_in([self.request, self.session, self.input])
+
+    @property
+    def program(self) -> str:
+        return split_command(self.session or self.request)[1][0]
+
+    @model_validator(mode="after")
+    def _can_be_sent(self) -> CommandRequest:
+        place = "session" if self.session else "request"
+        try:
+            if not split_command(self.session or self.request)[1]:
+                raise validation_error("the command has no program: add one", place)
+        except ValueError as error:
+            raise validation_error(f"cannot split the command into words ({error}): fix its quotes", place) from None
+        if "\n" in self.request and not self.session:
+            raise validation_error("only a `session` takes several lines: write one command", "request")
+        for key in ("session", "input") if self.session else ():
+            if used := sorted(placeholders_in(getattr(self, key)).intersection(HTTP_ARGUMENTS)):
+                raise validation_error(f"a session serves many operations: move {{{used[0]}}} to `request`", key)
+        return self
+
+
+class CommandOperation(CommandRequest):
+    """Describes how to send one operation with a client program.
+
+    ```yaml
+    write:
+      request: kvctl --server {host}:{port} put {key} {value}
+      acknowledged: [{status: exit 0, like: {stdout: OK, stderr: ""}}]
+    ```
+    """
+
     result: str | None = Field(
         default=None,
         description="The stream with the operation's result, `stdout` or `stderr`, or a path such as `stdout.value` in its "
@@ -86,31 +116,16 @@ class CommandOperation(BaseModel):
     refused: list[CommandResponse] = Field(
         default=[], description="The responses with which a replica declines the operation. Its outcome is unknown."
     )
+    create: CommandRequest | None = Field(
+        default=None, description="As in [`http`](#httpoperations), with the keys `request`, `session` and `input`."
+    )
+    exists: list[CommandResponse] = Field(default=[], description="As in [`http`](#httpoperations).")
     compares_null: bool = Field(
         default=True, description="Whether a `cas` can expect a missing key, with `null` as `{old}`."
     )
 
-    @property
-    def placeholders(self) -> set[str]:
-        return placeholders_in([self.request, self.session, self.input])
-
-    @property
-    def program(self) -> str:
-        return split_command(self.session or self.request)[1][0]
-
     @model_validator(mode="after")
     def _is_complete(self) -> CommandOperation:
-        place = "session" if self.session else "request"
-        try:
-            if not split_command(self.session or self.request)[1]:
-                raise validation_error("the command has no program: add one", place)
-        except ValueError as error:
-            raise validation_error(f"cannot split the command into words ({error}): fix its quotes", place) from None
-        if "\n" in self.request and not self.session:
-            raise validation_error("only a `session` takes several lines: write one command", "request")
-        for key in ("session", "input") if self.session else ():
-            if used := sorted(placeholders_in(getattr(self, key)).intersection(HTTP_ARGUMENTS)):
-                raise validation_error(f"a session serves many operations: move {{{used[0]}}} to `request`", key)
         for key in ("result_text", "result_base64"):
             if getattr(self, key) and self.result is None:
                 raise validation_error(f"`{key}` needs `result`, such as `stdout`", key)
@@ -118,6 +133,8 @@ class CommandOperation(BaseModel):
             raise validation_error("`result_base64` is for a field of JSON: remove it, or `result_text`", "result_text")
         if not self.compares_null and "old" not in self.placeholders:
             raise validation_error("`compares_null` is only for a request with {old}: remove it", "compares_null")
+        if self.create and self.create.session != self.session:
+            raise validation_error("`create` must have the same `session` as its write", "create")
         for name in _RESPONSE_LISTS:
             if any((pattern.status == REPLY) != bool(self.session) for pattern in getattr(self, name)):
                 raise validation_error("the status is `reply` in a `session`, and otherwise like `exit 0`", name)
@@ -128,7 +145,9 @@ class CommandOperation(BaseModel):
             name: [{**pattern.model_dump(), "body": {}, "location": ""} for pattern in getattr(self, name)]
             for name in _RESPONSE_LISTS
         }
-        return {**self.model_dump(), **lists, "results": {}, "takes_value": False}
+        template = {**self.model_dump(), **lists, "results": {}, "takes_value": False}
+        create = self.create and template | self.create.model_dump()
+        return dict(creation.with_creation(template, create, lists["exists"]))
 
 
 class CommandDescription(BaseModel):
@@ -149,6 +168,9 @@ class CommandDescription(BaseModel):
     operations: dict[str, CommandOperation] = Field(
         min_length=1,
         description="Maps the name of each supported operation, such as `read`, `write` or `role`, to its command.",
+    )
+    setup: list[CommandRequest] = Field(
+        default=[], description="As in [`http`](#http), with the keys `request`, `session` and `input` of an operation."
     )
     default_port: int | None = Field(
         default=None,
@@ -197,12 +219,30 @@ class CommandDescription(BaseModel):
 
     @property
     def has_sessions(self) -> bool:
-        return any(operation.session for operation in self.operations.values())
+        return any(operation.session for operation in self.requests().values())
+
+    def requests(self) -> dict[str, CommandRequest]:
+        """Return all requests, by their names in messages."""
+        creations = {
+            f"{name}.create": operation.create for name, operation in self.operations.items() if operation.create
+        }
+        return {
+            **self.operations,
+            **creations,
+            **{setup_function(index): step for index, step in enumerate(self.setup)},
+        }
 
     def for_client(self) -> dict[str, Any]:
         """Return the options of `executables/command_operations.py`, except for those of the system."""
         operations = {name: operation.for_client() for name, operation in self.operations.items()}
-        return {**self.model_dump(exclude={"cpu_seconds"}), "operations": operations, "refused": [], "not_done": []}
+        for index, request in enumerate(self.setup):
+            operations[setup_function(index)] = CommandOperation(**dict(request)).for_client()
+        return {
+            **self.model_dump(exclude={"cpu_seconds", "setup"}),
+            "operations": operations,
+            "refused": [],
+            "not_done": [],
+        }
 
     def check(self, options: Collection[str]) -> None:
         """Reject commands that use an unknown placeholder, or lack what their workload needs. `options` names the system's."""
@@ -218,15 +258,26 @@ class CommandDescription(BaseModel):
         known = [*HTTP_ARGUMENTS, *(["request_number"] if self.learned else []), *_SERVER, *options]
         for name, operation in self.operations.items():
             place = ("command", "operations", name)
-            for unknown in sorted(operation.placeholders.difference(known)):
-                choices = ", ".join(f"{{{placeholder}}}" for placeholder in known)
-                raise validation_error(f"unknown placeholder {{{unknown}}}: use one of {choices}", *place)
+            self._check_request(name, operation, known, place)
+            if operation.create:
+                self._check_request("create", operation.create, known, (*place, "create"))
+            creation.check_creation("command", name, operation)
             if problem := self._problem_of(name, operation):
                 raise validation_error(f"{name!r} {problem}", *place)
+        for index, request in enumerate(self.setup):
+            self._check_request("setup", request, ["request_id", *_SERVER, *options], ("command", "setup", index))
+
+    def _check_request(
+        self, name: str, request: CommandRequest, known: list[str], place: tuple[str | int, ...]
+    ) -> None:
+        for unknown in sorted(request.placeholders.difference(known)):
+            choices = ", ".join(f"{{{placeholder}}}" for placeholder in known)
+            raise validation_error(f"unknown placeholder {{{unknown}}}: use one of {choices}", *place)
+        if request.placeholders.isdisjoint(_SERVER) and not (self.default_port or self.chooses_server):
+            advice = "add {host} or {port} to its command, or set `default_port` or `chooses_server`"
+            raise validation_error(f"{name!r} names no server: {advice}", *place)
 
     def _problem_of(self, name: str, operation: CommandOperation) -> str | None:
-        if operation.placeholders.isdisjoint(_SERVER) and not (self.default_port or self.chooses_server):
-            return "names no server: add {host} or {port} to its command, or set `default_port` or `chooses_server`"
         if name == "role":
             return None
         if not operation.acknowledged:

@@ -44,9 +44,10 @@ CPU_SECONDS = "command cpu seconds"
 """The function of an operation that returns the CPU time of all programs that have ended."""
 IGNORED = "command ignored lines"
 """The function of an operation that returns the patterns in `ignore` which have matched a line of the last response."""
+DESCRIBE = "command description"
+"""The function of an operation that replaces options by those in its value, and keeps the sessions running."""
 _ASSIGNMENT = re.compile(r"[A-Za-z_]\w*=")
 _IN_QUOTES = re.compile(r'"\{(key|value|old|new)\}"')
-_PLAIN_WORD = re.compile(r"""[^\s'"\\;]+""")
 _LABELED_WORD = re.compile(r"""([A-Za-z_][\w-]*)"?[ \t]*[:=][ \t]*"?([^\s",]+)""")
 _MAX_WORDS = 100
 
@@ -100,6 +101,9 @@ class CommandOperations(http_operations.DescribedOperations):
         if function == IGNORED:
             lines = list(map(str.strip, self._last_output.split("\n")))
             return [like for like in self.options["ignore"] if any(map(self._matcher_of(like), lines))]
+        if function == DESCRIBE:
+            self.options = {**self.options, **arguments["value"]}
+            return None
         if function == GREETING:
             start = self._starter(arguments["value"], self._with_settings({}), is_session=True)
             with closing(command_processes.TerminalSession(start)) as session:
@@ -245,12 +249,16 @@ class CommandOperations(http_operations.DescribedOperations):
 def _fill(template: str, values: Mapping[str, Any], needs_words: bool = False) -> str:
     """Fill in a word or a line. An argument between double quotes is escaped like a JSON string.
 
-    With `needs_words`, any other argument must be one plain word, because the program splits the line itself.
+    With `needs_words` or in a statement, any other argument must be one plain word, because the program splits the line itself.
     """
 
     def encode(name: str, text: str) -> str:
         if name in ("key", "value", "old", "new"):
-            is_plain = _PLAIN_WORD.fullmatch(text) if needs_words else text == text.strip()
+            is_plain = (
+                templates.is_plain_word(text)
+                if needs_words or templates.is_statement(template)
+                else text == text.strip()
+            )
             if not (is_plain and text.isprintable()):
                 raise NotDone(f"not sent, because the command would not take the {name} as one word")
         return text

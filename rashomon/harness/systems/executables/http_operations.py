@@ -105,13 +105,24 @@ class DescribedOperations:
         if self.options["learned"]:
             values["request_number"] = _as_number(self.request_id)
         values.update({name: self._encoded(arguments[name]) for name in _VALUE_ARGUMENTS if name in arguments})
-        response = self._last_response = self._send(operation, values)
+        response = self._last_response = self._send_requests(operation, values, key)
         if self._is_role_by_acceptance(function):
             return _matches_any(operation["acknowledged"], response, key)
         if _matches_any(operation["mismatch"], response, key):
             return False
         self._check_refusal(function, response, key)
         return self._interpret(function, operation, values, response)
+
+    def _send_requests(self, operation: OperationTemplate, values: dict[str, Any], key: str) -> ServiceResponse:
+        """Send the request of an operation, and then its second one if the first has changed nothing."""
+        for name in operation.get("in_statements", ()):
+            if not templates.is_plain_word(templates.as_text(values.get(name))):
+                raise http_requests.NotDone(f"not sent, because the {name} would change the statement")
+        response = self._send(operation, values)
+        if (then := operation.get("then")) and _matches_any(then["after"], response, key):
+            second: OperationTemplate = then["request"]
+            return self._send_requests({**second, "arguments": operation["arguments"]}, values, key)
+        return response
 
     def _encoded(self, value: Any) -> Any:
         if self.options["values"] == "json" or value is None:

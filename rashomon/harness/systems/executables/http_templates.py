@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from typing import Any, TypedDict
+from typing import Any, NotRequired, TypedDict
 
 
 class UploadTemplate(TypedDict):
@@ -89,3 +89,7 @@ class OperationTemplate(RequestTemplate):
     """Whether the operation's `value` holds the values that an earlier operation has passed on."""
     next: dict[str, str] | None
     """How to find the next page of a list, or None if there is only one page."""
+    then: NotRequired[dict[str, Any]]
+    """A second `request`, and the patterns of the responses `after` which it is sent."""
+    in_statements: NotRequired[list[str]]
+    """The arguments that must be plain words."""

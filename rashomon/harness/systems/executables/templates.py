@@ -27,6 +27,17 @@ def as_text(value: Any) -> str:
     return value if isinstance(value, str) else json.dumps(value)
 
 
+def is_plain_word(text: str) -> bool:
+    """Return whether a text can neither end a quotation or a statement, nor begin a comment."""
+    has_syntax = any(part in text for part in (*" '\"`\\;,()#", "--", "/*"))
+    return bool(text) and text.isprintable() and not has_syntax
+
+
+def is_statement(template: str) -> bool:
+    """Return whether the receiver of a text will probably split it into words, as in `SET {key} '{value}'`."""
+    return any(character in template.strip() for character in " '\"(")
+
+
 def _graphql_syntax(text: str) -> set[int]:
     """Return the positions of a GraphQL query's own variables, and of selections such as the last in `{ a(b: {id}) {id} }`."""
     positions: set[int] = set()

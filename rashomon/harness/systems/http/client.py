@@ -9,6 +9,7 @@ from typing import Any
 from rashomon.harness.checkers.text.client_advice import HTTP_ADVICE
 from rashomon.harness.history.functions import DELETE
 from rashomon.harness.systems.client_interface import EXECUTABLES_DIRECTORY, ClientInterface
+from rashomon.harness.systems.http import creation
 from rashomon.harness.systems.http.description import HttpDescription
 from rashomon.harness.systems.http.header_variables import problem_of_headers
 
@@ -26,6 +27,9 @@ class DescribedHttpClient(ClientInterface):
         self.client_name = f"`http` of {path.name}"
         self.methods = frozenset(http.operations)
         self.is_learned = http.learned
+        self.setup_requests = len(http.setup)
+        self.runs_in_virtual_time = not http.setup
+        self.only_creates = creation.only_creates(http.operations)
         with_id = {name for name, operation in http.operations.items() if http.uses_request_id(operation)}
         self.uses_request_ids = bool(with_id)
         self.functions_without_request_id = self.methods - with_id

@@ -7,18 +7,21 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import cached_property
 from typing import Annotated, Any, Literal
+from urllib.parse import unquote_plus
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field
 
 from rashomon.harness.history.functions import DELETE
 from rashomon.harness.systems.executables.http_templates import OperationTemplate, RequestTemplate
-from rashomon.harness.systems.executables.templates import placeholders_in
+from rashomon.harness.systems.executables.templates import is_statement, placeholders_in, strings_in
+from rashomon.harness.systems.http import creation
 from rashomon.harness.systems.http.flow_verdicts import RefusedResponse
 from rashomon.harness.systems.http.flows import CommandStep, Flow
 from rashomon.harness.systems.http.operation import HttpOperation
 from rashomon.harness.systems.http.recording import RecordingSettings
 from rashomon.harness.systems.http.request import Headers, HttpRequest, media_type_of, stated_type
 from rashomon.harness.systems.redact import is_secret_name
+from rashomon.harness.systems.setup_requests import setup_function
 from rashomon.harness.workloads import workloads_with_operation
 from rashomon.harness.workloads.workload import OperationNeeds
 from rashomon.harness.yaml_document import validation_error
@@ -63,6 +66,9 @@ class HttpDescription(BaseModel):
         "optional operation `role` returns the replica's role (see `leader_role`) and also serves as the health check. Its "
         "`results` must list every status of 300 or higher that a healthy replica can return. Without `role`, the health "
         "check is `GET /`, and any status is accepted.",
+    )
+    setup: list[HttpRequest] = Field(
+        default=[], description=f"{creation.SETUP} They work neither with `addresses` nor in virtual time."
     )
     login: list[HttpRequest] = Field(
         default=[],
@@ -116,10 +122,16 @@ class HttpDescription(BaseModel):
     def first_port(self) -> int:
         return self.port[0] if isinstance(self.port, list) else self.port
 
+    @property
+    def operation_requests(self) -> list[HttpRequest]:
+        """The requests that the client sends as operations."""
+        creations = [operation.create for operation in self.operations.values() if operation.create]
+        return [*self.operations.values(), *creations, *self.setup]
+
     def requests(self) -> Iterator[HttpRequest]:
         """Yield every request of the description."""
         yield from self.login
-        yield from self.operations.values()
+        yield from self.operation_requests
         yield from (step for flow in self.flows.values() for _, step in flow.steps() if isinstance(step, HttpRequest))
 
     @property
@@ -156,6 +168,8 @@ class HttpDescription(BaseModel):
         return self.credential_names | cookies | named | (self.saved_names & placeholders_in(headers))
 
     def uses_request_id(self, request: HttpRequest) -> bool:
+        if isinstance(request, HttpOperation) and request.create:
+            return False  # the repetition of a creation would be a change
         return not {"request_id", "request_number"}.isdisjoint(request.placeholders | placeholders_in(self.headers))
 
     def for_client(self) -> dict[str, Any]:
@@ -164,7 +178,7 @@ class HttpDescription(BaseModel):
         return {
             **self.model_dump(include={"port", "tls", "headers", "not_done", "refused", "values", "keys", "learned"}),
             "login": {user: [step for step in login if step["user"] == user] for user in self.users_with_login},
-            "operations": {name: self._operation_for_client(name) for name in self.operations},
+            "operations": dict(self._operations_for_client()),
             "secret_names": sorted(self.secret_names),
         }
 
@@ -212,16 +226,27 @@ class HttpDescription(BaseModel):
             return media_type_of(request.body_file)
         return "" if common or request.body is None else "application/json"
 
-    def _operation_for_client(self, name: str) -> OperationTemplate:
-        operation = self.operations[name]
+    def _operations_for_client(self) -> Iterator[tuple[str, OperationTemplate]]:
+        for name, operation in self.operations.items():
+            create = None
+            if operation.create:
+                create = self._operation_for_client(name, operation.model_copy(update=dict(operation.create)))
+            exists = [pattern.model_dump() for pattern in operation.exists]
+            yield name, creation.with_creation(self._operation_for_client(name, operation), create, exists)
+        for index, request in enumerate(self.setup):
+            name = setup_function(index)
+            template = self._operation_for_client(name, HttpOperation.model_construct(**dict(request)))
+            yield name, {**template, "is_text": self.request_for_client(request)["is_text"]}
+
+    def _operation_for_client(self, name: str, operation: HttpOperation) -> OperationTemplate:
         # `role` is also the health check, and a standby must not report the role of the leader to which it redirects.
         is_role = name == "role"
         saved = _saved_by([*self.login, *self.operations.values()])  # what flows save is ordinary text here
         request = self.request_for_client(operation)
-        embedded = self._embedded_arguments(name)
+        embedded = self._embedded_arguments(name, operation)
         # Otherwise a read could not return the value that was written with its type.
         may_be_text = self.values != "json" or bool(embedded)
-        return {
+        template: OperationTemplate = {
             **request,
             "result": operation.result,
             "result_text": operation.result_text,
@@ -234,7 +259,7 @@ class HttpDescription(BaseModel):
             "compares_null": operation.compares_null,
             "results": operation.model_dump(mode="json", include={"results"})["results"],
             "passes_on": sorted({used for other in self.operations for used in self._taken_from(other).get(name, ())}),
-            "takes_value": bool(self._taken_from(name)),
+            "takes_value": name in self.operations and bool(self._taken_from(name)),
             "next": operation.next.model_dump(exclude_defaults=True) if operation.next else None,
             "needs": sorted(saved & (operation.placeholders | placeholders_in(operation.body))),
             "in_strings": sorted((saved & placeholders_in(operation.body)) | embedded),
@@ -245,13 +270,17 @@ class HttpDescription(BaseModel):
             "logs_in_first": not is_role,
             "sends_cookies": bool(self.login),
         }
+        texts = strings_in([unquote_plus(operation.path), operation.body, operation.form])
+        in_statements = placeholders_in([text for _, text in texts if is_statement(text)]).intersection(HTTP_ARGUMENTS)
+        if self.learned and in_statements:
+            template["in_statements"] = sorted(in_statements)
+        return template
 
-    def _embedded_arguments(self, name: str) -> set[str]:
+    def _embedded_arguments(self, name: str, operation: HttpOperation) -> set[str]:
         """Return the arguments that are filled in within longer strings of an operation's body.
 
         If the request is complete without them, such text is sent as it is, because it may be a query's own syntax.
         """
-        operation = self.operations[name]
         needs = needs_of(name, self.operations)
         is_complete = not needs or any(map(operation.sends_outside_strings, needs))
         if is_complete and not self.learned:
@@ -286,7 +315,9 @@ class HttpDescription(BaseModel):
                 )
             saved = _saved_by(step for step in (*self.login, *self.operations.values()) if step.user == operation.user)
             numbered = ["request_number"] if self.learned else []
-            _check_names(operation, options, [*HTTP_ARGUMENTS, *numbered, *sorted(saved)], place, HTTP_ARGUMENTS)
+            for request in filter(None, [operation, operation.create]):
+                _check_names(request, options, [*HTTP_ARGUMENTS, *numbered, *sorted(saved)], place, HTTP_ARGUMENTS)
+            creation.check_creation("http", name, operation)
             if name != DELETE and (problem := self._problem_of_needs(name)):
                 raise validation_error(problem, "http", *place)
             for function in (function for function, names in self._taken_from(name).items() if not names):
@@ -294,6 +325,12 @@ class HttpDescription(BaseModel):
                     f"{name!r} must use an ID that {function!r} saves, under a name that does not suggest a secret"
                 )
                 raise validation_error(f"{sentence}, as in `save: {{order: id}}`", "http", *place)
+        for number, step in enumerate(self.setup):
+            _check_names(step, options, sorted(_saved_by(self.login)), ("setup", number))
+            if step.save:
+                raise validation_error(
+                    "no request can use what `setup` saves: remove it", "http", "setup", number, "save"
+                )
         for name, flow in self.flows.items():
             self._check_flow(name, flow, options)
 

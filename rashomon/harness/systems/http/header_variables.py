@@ -22,7 +22,7 @@ def problem_of_headers(http: HttpDescription) -> str | None:
                 if problem := problem_of_variable(name, is_secret=True):
                     return f"the header {header} needs the environment variable {name}, which {problem}"
     for request in http.requests():
-        has_variables = request in http.login or (http.learned and request in http.operations.values())
+        has_variables = request in http.login or (http.learned and request in http.operation_requests)
         templates = [request.form, *([request.request, request.body] if has_variables else [])]
         for field, text in (pair for template in templates for pair in strings_in(template)):
             for name in variables_in(text):

@@ -10,6 +10,7 @@ from pydantic import BaseModel, ConfigDict, Field, field_validator, model_valida
 
 from rashomon.harness.systems.executables.http_pages import MAX_PAGES
 from rashomon.harness.systems.executables.templates import placeholders_in
+from rashomon.harness.systems.http import creation
 from rashomon.harness.systems.http.flow_verdicts import OperationResponse
 from rashomon.harness.systems.http.request import HttpRequest
 from rashomon.harness.workloads.workload import OperationNeeds
@@ -97,6 +98,8 @@ class HttpOperation(HttpRequest):
         description="The [responses](#responses) which say that a `cas` has found another value, such as "
         "`[{body: {error: mismatch}}]`. The result is then false. Without `result`, that of a successful response is true.",
     )
+    create: HttpRequest | None = Field(default=None, description=creation.CREATE)
+    exists: list[OperationResponse] = Field(default=[], description=creation.EXISTS)
     compares_null: bool = Field(
         default=True,
         description="Whether a `cas` can expect a missing key, with null as `{old}`. If false, such a `cas` is not sent, "
