@@ -83,6 +83,12 @@ def holders_of_sockets(pids: Sequence[int], inodes: Collection[int]) -> list[str
     return holders
 
 
+def cpu_seconds(pid: int) -> float:
+    """Return the CPU time of a process and of the children that it has waited for, or 0 if the process has exited."""
+    fields = _read_strings(pid, "stat")[0].rpartition(")")[2].split()
+    return sum(map(int, fields[11:15])) / os.sysconf("SC_CLK_TCK")
+
+
 def open_files(pid: int) -> dict[int, str]:
     """Return the path or identity of each open file of a process, by its descriptor."""
     try:

@@ -27,6 +27,8 @@ def setup_from_start_lines(path: Path) -> ReplicaSetup:
     replica_by_index = {index: replica for replica, index in replica_lines(found.lines).items()}
     for index, line in enumerate(found.lines):
         ports = f"  (port {', '.join(map(str, line.ports))})" if line.ports else ""
+        if line.shared_ports:
+            ports = "  (shared by all replicas, without faults)"
         files = f"  (with the files of {line.files_of})" if line.files_of else ""
         click.echo(visible(f"  {replica_by_index.get(index, 'step'):<6}{shorten(redact(line.run), 70)}{ports}{files}"))
     if found.hidden:
@@ -51,4 +53,4 @@ def setup_from_start_lines(path: Path) -> ReplicaSetup:
 
 
 def _as_entry(line: StartLine) -> str | dict[str, Any]:
-    return line.model_dump(exclude_defaults=True) if line.ports or line.files_of else line.run
+    return line.model_dump(exclude_defaults=True) if line.ports or line.shared_ports or line.files_of else line.run

@@ -76,6 +76,8 @@ PREPARING = "{}.unfinished"
 """Given a working directory, the path of the file that exists until `prepare` has succeeded there."""
 PREPARED_ELSEWHERE = "{}.prepared"
 """Given a working directory, the path of the file that says that `prepare` has succeeded and left the directory empty."""
+KEEP_HOST_NAME = "keep-host-name"
+"""The name of a file next to `hosts`. If it exists, all members have the machine's host name."""
 CANNOT_START = 127
 """The exit code if a program cannot be started. Shells use the same code."""
 
@@ -134,7 +136,8 @@ def isolate(config: Mapping[str, Any]) -> None:
             _mount_all(config["hosts"], config["folder"] if config["user"] else None, config["temporary"], view)
         elif view:
             private_files.mount_scratch(view)
-    if name := _name_of_member(config["hosts"]):
+    keeps_name = Path(config["hosts"]).with_name(KEEP_HOST_NAME).exists()
+    if not keeps_name and (name := _name_of_member(config["hosts"])):
         socket.sethostname(name)
 
 

@@ -2,7 +2,7 @@
 
 Policy routing sends every packet for a loopback address into the member's device. With iproute2, the commands would be:
 
-    ip route add 127.0.0.0/8 dev eth0 src 127.0.0.1 table 77    and the same for ::1
+    ip route add 127.0.0.0/8 dev eth0 src 127.0.0.1 table 77    and the same for ::1 and the member's own address
     ip rule add priority 1 iif lo fwmark 0/-1 lookup 77
     ip rule add priority 2 lookup local
     ip rule delete priority 0
@@ -105,14 +105,14 @@ class LocalhostForwarder(PacketForwarder):
                 Path("/proc/sys/net/ipv4", setting).write_text(str(value), "ascii")
             except OSError as error:
                 raise OSError(error.errno, f"cannot set /proc/sys/net/ipv4/{setting}: {error.strerror}") from error
-        _divert(socket.AF_INET, IPv4Network("127.0.0.0/8"), _LOOPBACK)
+        _divert(socket.AF_INET, {IPv4Network("127.0.0.0/8"): _LOOPBACK, IPv4Network(address): address})
         try:
             netlink.add_ipv6_address("lo", _SOURCE_6)
             injector = self._injectors[device] = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM)
             injector.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, 1)  # exempts its packets from the rule
         except OSError:  # the machine has no IPv6
             return
-        _divert(socket.AF_INET6, IPv6Network("::1"), _SOURCE_6)
+        _divert(socket.AF_INET6, {IPv6Network("::1"): _SOURCE_6})
 
     def handle_request(self, request: dict[str, Any]) -> None:
         if "ports" not in request:
@@ -163,7 +163,8 @@ class LocalhostForwarder(PacketForwarder):
 
     def _handle_control_message(self, device: int, packet: bytes, parts: _Parts) -> bytes:
         """Deliver an ICMP message for a loopback address. The refusal of a datagram goes to the datagram's sender."""
-        if not _is_loopback(_destination(parts.addresses)):
+        destination = _destination(parts.addresses)
+        if not _is_loopback(destination) and destination != self._member_by_device[device]:
             return packet
         if parts.protocol == _ICMP and parts.segment[0] == _UNREACHABLE:
             refused = _split(parts.segment[8:])
@@ -183,8 +184,10 @@ class LocalhostForwarder(PacketForwarder):
             receiver = self._owner_of(port, sender)
             shown = shown.replace(_SOURCE_6, _LOOPBACK_6)
         elif destination in self.devices and ECHO_PORT not in struct.unpack("!HH", ports):
-            receiver = destination
-            if bound := self._bound_address(receiver, port):
+            # On one machine, a program's own host name leads to the ports of the others too.
+            receiver = self._owner_by_port.get(port, sender) if destination == sender else destination
+            shown = sender + receiver
+            if receiver != sender and (bound := self._bound_address(receiver, port)):
                 shown = (_LOOPBACK if len(bound) == 4 else _LOOPBACK_6) + bound
         else:
             return parts.addresses
@@ -241,10 +244,11 @@ def ephemeral_ports(number: int, members: int) -> range:
     return _EPHEMERAL_PORTS[number * size : (number + 1) * size]
 
 
-def _divert(family: int, network: IPv4Network | IPv6Network, source: bytes) -> None:
-    """Route the packets that programs send to a loopback network into the device."""
+def _divert(family: int, source_by_network: dict[IPv4Network | IPv6Network, bytes]) -> None:
+    """Route the packets that programs send to their own machine into the device."""
     device = struct.pack("I", socket.if_nametoindex("eth0"))
-    netlink.add_route(network, netlink.RTN_UNICAST, {netlink.RTA_OIF: device, netlink.RTA_PREFSRC: source})
+    for network, source in source_by_network.items():
+        netlink.add_route(network, netlink.RTN_UNICAST, {netlink.RTA_OIF: device, netlink.RTA_PREFSRC: source})
     unmarked = {netlink.FRA_IIFNAME: b"lo\0", netlink.FRA_FWMASK: b"\xff" * 4}
     netlink.add_rule(family, netlink.FR_ACT_TO_TBL, {**unmarked, netlink.FRA_PRIORITY: struct.pack("I", 1)})
     netlink.add_rule(family, netlink.FR_ACT_TO_TBL, {netlink.FRA_PRIORITY: struct.pack("I", 2)}, _LOCAL_TABLE)

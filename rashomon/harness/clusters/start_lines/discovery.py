@@ -13,6 +13,7 @@ import tempfile
 import time
 from collections.abc import Callable, Collection, Sequence
 from contextlib import closing, nullcontext, suppress
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple, NoReturn
 
@@ -22,6 +23,7 @@ from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.disks.files import name_in_project
 from rashomon.harness.clusters.executables.listening_ports import Listener
 from rashomon.harness.clusters.hosts.processes import Processes
+from rashomon.harness.clusters.start_lines import erlang
 from rashomon.harness.clusters.start_lines.data_paths import ChangedPaths, paths_to_hide
 from rashomon.harness.clusters.start_lines.network import SharedLocalhost
 from rashomon.harness.clusters.start_lines.order import RETRY_SECONDS
@@ -30,7 +32,7 @@ from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.spec.run import MAX_REPLICAS
 from rashomon.harness.systems.client import Client
 from rashomon.harness.systems.death import last_output_of
-from rashomon.harness.systems.place import Place
+from rashomon.harness.systems.place import Place, Programs
 from rashomon.harness.systems.redact import redact
 from rashomon.harness.systems.start_lines.env_file import read_env_file
 from rashomon.harness.systems.start_lines.lines import StartLine, ports_by_replica, programs_of_line, replica_lines
@@ -45,6 +47,8 @@ _REPEAT_SECONDS = 10.0
 _LINE_SETTLE_SECONDS = 0.3
 _CLUSTER_SETTLE_SECONDS = 1.5
 _MAX_SETTLE_SECONDS = 8.0
+_BUSY_CORES = 0.25
+"""Replicas that use more CPU time than this are taken to be still starting, and may open further ports."""
 _LEFTOVER_SECONDS = 20.0
 """The time after which no further attempt is made to start without the data of an earlier start."""
 _PAUSE = "sleep 3"
@@ -151,7 +155,7 @@ class _Trial:
             self._try_line(pasted)
         if not self._pasted_by_replica:
             raise ClusterError(f"every line of {self._file} has ended: add the commands that start the replicas")
-        self._settle(_CLUSTER_SETTLE_SECONDS)
+        self._wait(self._settles_idly, _LINE_SECONDS)
         self._reject_whole_clusters()
         self._reject_builds()
 
@@ -192,7 +196,7 @@ class _Trial:
     def _start_last_line(self, replica: str, pasted: PastedLine) -> int | None:
         """Start a line, and return its exit code, or None if it listens."""
         changes = self._children.directory / (self.lines[-1].files_of or replica)
-        programs = programs_of_line(self.lines, len(self.lines) - 1, self._project, changes, self._variables)
+        programs = self._programs(len(self.lines) - 1, changes)
         command = self._network.enter(replica, programs)
         child = self._children.spawn(replica, command, programs.environment, is_supervised=True)
         if not self._wait(lambda: child.poll() is not None or bool(self._ports_of(replica, pasted)), _LINE_SECONDS):
@@ -204,7 +208,33 @@ class _Trial:
                 "replica, remove it"
             )
             self._fail(replica, pasted, f"{problem}. {advice}")
+        if child.poll() is None and self._insert_shared_line(replica, pasted):
+            return self._start_last_line(replica, pasted)
         return child.poll()
+
+    def _programs(self, index: int, changes: Path) -> Programs:
+        return programs_of_line(self.lines, index, self._project, changes, self._variables)
+
+    def _insert_shared_line(self, name: str, pasted: PastedLine) -> bool:
+        """Undo the last line if it has created something that all replicas need, and let a line before it create that."""
+        pids = self._processes(name)
+        directory = self._children.directory
+        shared = erlang.port_mapper_line(pids, self._network.listeners(name))
+        shared = shared or erlang.cookie_line(pids, directory / name, directory / STEPS)
+        if shared is None or shared in self.lines:
+            return False
+        self._children.kill(name)
+        self._discard(name)
+        undone = self.lines.pop()
+        if shared.shared_ports:
+            self.lines.append(shared)
+            self._network.keep_host_name()
+            programs_in = partial(self._programs, len(self.lines) - 1)
+            self._network.start_shared_service(shared.shared_ports, programs_in, _LINE_SECONDS)
+        else:
+            self._try_line(pasted._replace(command=shared.run))
+        self.lines.append(undone)
+        return True
 
     def _keep_as_step(self, name: str) -> None:
         """Let the following lines begin with the files of this line, which include those of the earlier steps."""
@@ -244,11 +274,15 @@ class _Trial:
     def _listeners(self, replica: str, pasted: PastedLine) -> list[Listener]:
         """Return a replica's sockets, without those whose port the kernel has chosen."""
         random_ports = self._network.random_ports(replica)
-        return [
+        listeners = [
             listener
             for listener in self._network.listeners(replica)
             if listener.port not in random_ports or str(listener.port) in pasted.command
         ]
+        if listeners and replica not in self._pasted_by_replica:
+            passing = erlang.listeners_of_tools(self._processes(replica), listeners)
+            return list({*listeners}.difference(passing).intersection(self._network.listeners(replica)))
+        return listeners
 
     def _ports_of(self, replica: str, pasted: PastedLine) -> list[int]:
         return sorted({listener.port for listener in self._listeners(replica, pasted)})
@@ -258,6 +292,13 @@ class _Trial:
         deadline = time.monotonic() + _MAX_SETTLE_SECONDS
         while self._wait(self._add_new_ports, seconds) and time.monotonic() < deadline:
             self._network.wire.assign_ports(ports_by_replica(self.lines))
+
+    def _settles_idly(self) -> bool:
+        """Let the ports settle, and return whether the replicas were nearly idle meanwhile."""
+        pids = [pid for replica in self._pasted_by_replica for pid in self._processes(replica)]
+        before = sum(map(replica_processes.cpu_seconds, pids))
+        self._settle(_CLUSTER_SETTLE_SECONDS)
+        return sum(map(replica_processes.cpu_seconds, pids)) - before < _BUSY_CORES * _CLUSTER_SETTLE_SECONDS
 
     def _add_new_ports(self) -> bool:
         """Add the ports that replicas have opened to their lines, and return whether there were any."""

@@ -3,19 +3,26 @@
 from __future__ import annotations
 
 import json
+import shutil
+import socket
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.children import Children
+from rashomon.harness.clusters.executables.inside import KEEP_HOST_NAME
 from rashomon.harness.clusters.executables.listening_ports import Listener, read_listeners
 from rashomon.harness.clusters.executables.shared_localhost import ephemeral_ports
 from rashomon.harness.clusters.networks.namespaces import Namespaces
 from rashomon.harness.clusters.start_lines.views import PrivateViews
+from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.files import PACKAGE_DIRECTORY
+from rashomon.harness.systems.death import last_line
 from rashomon.harness.systems.place import Programs
+from rashomon.harness.systems.system import HARNESS
 
 _FORWARDER = (
     f"import sys; sys.path.insert(0, {str(PACKAGE_DIRECTORY.parent)!r}); "
@@ -46,6 +53,39 @@ class SharedLocalhost(Namespaces):
         super().open()
         self.wire.assign_ports(self._ports_by_replica)
 
+    def _write_names(self, hosts: Mapping[str, str]) -> None:
+        machine = socket.gethostname()
+        names = [name for name in (machine, machine.partition(".")[0]) if name.isascii()]
+        super()._write_names({**dict.fromkeys(names, "127.0.0.1"), **hosts})
+
+    def keep_host_name(self) -> None:
+        """Give the machine's host name to all programs that start from now on."""
+        (self._children.directory / KEEP_HOST_NAME).touch()
+
+    def start_shared_service(
+        self, ports: Sequence[int], programs_in: Callable[[Path], Programs], seconds: float
+    ) -> None:
+        """Start a line with `shared_ports` afresh, in the network of the harness, whose links have no faults.
+
+        `programs_in` gets the directory for the line's changes. Raises `ClusterError` unless the line listens in time.
+        """
+        name = f"service-{ports[0]}"
+        self._children.kill(name)
+        shutil.rmtree(self._children.directory / name, ignore_errors=True)
+        self.wire.assign_ports({HARNESS: ports})
+        programs = programs_in(self._children.directory / name)
+        child = self._children.spawn(name, self.enter(HARNESS, programs), programs.environment, is_supervised=True)
+
+        def is_listening() -> bool:
+            return any(listener.port in ports for listener in self.listeners(name))
+
+        wait_until(lambda: child.poll() is not None or is_listening(), seconds)
+        if not is_listening():
+            output = last_line(self._children.end_of_log(name)) or "no output"
+            raise ClusterError(
+                f"the line with `shared_ports: {list(ports)}` does not listen there ({output}): correct it"
+            )
+
     def _wire_command(self, addresses: Mapping[str, str]) -> list[str]:
         return [sys.executable, "-I", "-c", _FORWARDER, json.dumps(addresses)]
 
@@ -56,7 +96,8 @@ class SharedLocalhost(Namespaces):
         """Run the programs in the project. Their own directory receives their changes, unless it is that of the cluster."""
         cluster = self._children.directory
         view = view or self.views.new_view(f"{member}.files" if programs.folder == cluster else programs.folder.name)
-        directory = self._project if member in self.replicas else cluster  # where the clients create their socket
+        is_line = member in self.replicas or programs.project is not None
+        directory = self._project if is_line else cluster  # where the clients create their socket
         return super().enter(member, replace(programs, folder=directory), view)
 
     def listeners(self, replica: str) -> list[Listener]:

@@ -9,6 +9,7 @@ import shutil
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from dataclasses import replace
+from functools import partial
 
 from rashomon.faults import timing
 from rashomon.faults.cluster import ClusterError
@@ -59,6 +60,8 @@ class OrderedReplicas(ReplicaSet):
         self.prepare_start(places)
         lines = self._lines_system.description.start
         replica_by_index = {index: replica for replica, index in replica_lines(lines).items()}
+        if any(line.shared_ports for line in lines):
+            self._network.keep_host_name()
         for index, line in enumerate(lines):
             if replica := replica_by_index.get(index):
                 began = timing.monotonic()
@@ -67,7 +70,10 @@ class OrderedReplicas(ReplicaSet):
                 self._first_start_seconds[replica] = timing.monotonic() - began
                 assert isinstance(self.host, LineProcesses)
                 self.host.after_first_start(replica, line.ports, self._first_start_seconds[replica])
-            elif not line.is_shell_setting:
+            elif line.shared_ports:
+                programs_in = partial(self._lines_system.programs_of_line, index)
+                self._network.start_shared_service(line.shared_ports, programs_in, self.ready_seconds)
+            elif line.is_step:
                 self._run_step(index, may_repeat=index > min(replica_by_index))
 
     def start_all_empty(self) -> None:
@@ -126,7 +132,7 @@ class OrderedReplicas(ReplicaSet):
             if self.state(earlier) != "up" or not self._is_listening(earlier):
                 return f"it was restarted while {earlier} was not running, and its line may need the earlier lines"
         between = self._lines_between(predecessors[0], replica) if predecessors else []
-        if steps := [line.run for line in between if not (line.ports or line.pause_seconds or line.is_shell_setting)]:
+        if steps := [line.run for line in between if line.is_step and not line.pause_seconds]:
             return f"it was restarted together with {predecessors[0]}, but without the step `{shorten(redact(steps[0]), 60)}`"
         return None
 

@@ -20,6 +20,8 @@ from rashomon.harness.systems.death import last_line
 
 STEPS = "shared"
 """The directory with the changes of the set-up's steps. It is `Place.shared`."""
+_WRITTEN_DIRECTORIES = ("/tmp", "/var/tmp", "/var/lib", "/run/lock")
+"""The directories that stay writable even if they contain mounts, as `/var/lib` does on a machine with Docker."""
 
 
 class PrivateViews(NamedTuple):
@@ -110,7 +112,7 @@ class PrivateViews(NamedTuple):
             os.mknod(whiteout, stat.S_IFCHR, 0)
 
     def _needed_directories(self) -> list[Path]:
-        names = [str(self.project), os.path.expanduser("~"), tempfile.gettempdir(), "/tmp", "/var/tmp", "/run/lock"]  # noqa: PTH111
+        names = [str(self.project), os.path.expanduser("~"), tempfile.gettempdir(), *_WRITTEN_DIRECTORIES]  # noqa: PTH111
         names += filter(None, [os.environ.get("XDG_RUNTIME_DIR")])
         return [Path(name).resolve() for name in names if os.path.isdir(name)]  # noqa: PTH112 (it never raises)
 

@@ -24,8 +24,8 @@ _PAUSE = re.compile(r"\s*sleep +(\d*\.?\d+)s?\s*(#.*)?")
 
 
 class StartLine(BaseModel):
-    """One entry of `start`. An entry with `ports` is a replica. Any other entry is a step of the set-up, and may be written as
-    a plain string.
+    """One entry of `start`. An entry with `ports` is a replica. An entry without any ports is a step of the set-up, and may be
+    written as a plain string.
     """
 
     model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
@@ -36,7 +36,11 @@ class StartLine(BaseModel):
         description="The TCP and UDP ports of `localhost` on which the replica listens. The next line starts when one of them "
         "is open, and no other replica can use them.",
     )
-
+    shared_ports: list[Annotated[int, Field(ge=1, le=65535)]] = Field(
+        default=[],
+        description="The ports of a service that all replicas share and that no fault affects, such as Erlang's `epmd`. With "
+        "such an entry, all lines have the machine's host name instead of `n1`, `n2`, and so on.",
+    )
     files_of: str = Field(
         default="",
         description="For a step, an earlier replica such as `n1`, whose files, locks and Unix sockets the step uses. Later "
@@ -52,6 +56,11 @@ class StartLine(BaseModel):
     def pause_seconds(self) -> float:
         """How long the line waits if it is only a `sleep`, or else 0."""
         return float(match[1]) if (match := _PAUSE.fullmatch(self.run)) else 0.0
+
+    @property
+    def is_step(self) -> bool:
+        """Whether the line is a command that runs to its end."""
+        return not (self.ports or self.shared_ports or self.is_shell_setting)
 
     @property
     def is_shell_setting(self) -> bool:
@@ -76,13 +85,16 @@ def _check_lines(lines: list[StartLine]) -> list[StartLine]:
         )
     taken: set[int] = set()
     for number, line in enumerate(lines):
-        if shared := sorted(taken.intersection(line.ports)):
+        if shared := sorted(taken.intersection(line.ports + line.shared_ports)):
             sentence = (
                 f"two lines have the port {shared[0]}: give each replica its own ports, since they share `localhost`"
             )
             raise validation_error(sentence, number, "ports")
-        taken.update(line.ports)
-        if line.files_of and (line.ports or line.is_shell_setting):
+        taken.update(line.ports, line.shared_ports)
+        if line.shared_ports and (line.ports or line.is_shell_setting):
+            sentence = "only a service that is no replica can have `shared_ports`: start it on a separate line"
+            raise validation_error(sentence, number, "shared_ports")
+        if line.files_of and not line.is_step:
             raise validation_error("only a step can use the files of a replica: remove this key", number, "files_of")
         if line.files_of and line.files_of not in replica_lines(lines[:number]):
             sentence = f"no earlier line starts {line.files_of}: name a running replica, such as n1"
