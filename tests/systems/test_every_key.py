@@ -53,7 +53,11 @@ STARTS: dict[str, dict[str, Any]] = {
     "compose": {"compose": "services.yml", "replicas": ["api"], "outside_hosts": ["db.example.com"]},
     "addresses": {"addresses": ["db1"]},
     "start": {
-        "start": [{"run": "server", "ports": [80]}, {"run": "join", "files_of": "n1"}],
+        "start": [
+            {"run": "server", "ports": [80]},
+            {"run": "join", "files_of": "n1"},
+            {"run": "registry", "shared_ports": [90]},
+        ],
         "data_paths": ["data"],
         "env_file": "variables",
     },
@@ -273,7 +277,9 @@ def observe(system: ExternalSystem) -> list[object]:
         seen += [network._ports_by_replica, network._data_paths]
         places = {"n1": Place("n1", "", 0, 0, Path("n"))}
         seen += [
-            system.programs_of_step(index, places) for index, line in enumerate(description.start) if not line.ports
+            (system.programs_of_step(index, places), line.shared_ports)
+            for index, line in enumerate(description.start)
+            if not line.ports
         ]
     if description.starts_replicas:
         for replica in system.parts or ["n1"]:

@@ -70,6 +70,8 @@ _MS_BIND, _MS_REC, _MS_PRIVATE = 0x1000, 0x4000, 0x40000
 _PR_SET_PDEATHSIG = 1
 _SIOCGIFADDR = 0x8915
 _SIGNALS = {signal.SIGTERM, signal.SIGTSTP, signal.SIGCONT, signal.SIGCHLD, signal.SIGUSR1}
+_DISMISSALS = (signal.SIGHUP, signal.SIGPIPE, signal.SIGTERM, signal.SIGUSR1)
+"""The signals that end the workers of a program that has succeeded, such as Erlang's resolver."""
 PREPARE_FAILED = 70
 """The exit code if the script `prepare` fails."""
 PREPARING = "{}.unfinished"
@@ -360,7 +362,8 @@ class _MemberPrograms:
             saved_code = os.pread(self._exit_file_by_pid[pid], 9, 0) if pid in self._exit_file_by_pid else b""
             code = int(saved_code) if saved_code else _exit_code(status)
             if self._config["daemons"] and not (code and pid in self._name_by_pid):
-                self._last_failure = code or self._last_failure
+                if code and code - 128 not in _DISMISSALS:
+                    self._last_failure = code
             elif pid in self._name_by_pid:
                 if len(self._name_by_pid) > 1:
                     print(f"{self._name_by_pid[pid]} ended: exit code {code}", file=sys.stderr, flush=True)
