@@ -32,11 +32,12 @@ from rashomon.harness.cli.output.real_progress import (
 )
 from rashomon.harness.cli.output.terminal import LiveDisplay, print_indented
 from rashomon.harness.cli.real_files import SystemFileUse
+from rashomon.harness.cli.real_machines import ClusterMachines, LocalMachine, RemoteMachines
 from rashomon.harness.errors import BadInput, RashomonError, RunFailed
 from rashomon.harness.explore.capacity import Capacity
 from rashomon.harness.explore.executor import Caller, RemoteCallFailed, RemoteExecutor, WorkersLost, as_rashomon_error
 from rashomon.harness.explore.exploration import ExplorationBudget
-from rashomon.harness.explore.real.execution import RunRequest, execute, execute_in_worker
+from rashomon.harness.explore.real.execution import RunRequest, execute
 from rashomon.harness.explore.real.findings import known_damage
 from rashomon.harness.explore.real.outcomes import (
     after_announcement,
@@ -44,7 +45,6 @@ from rashomon.harness.explore.real.outcomes import (
     discount_own_clients,
 )
 from rashomon.harness.explore.real.pattern_search import with_verdict
-from rashomon.harness.explore.real.remote import RemoteSystem
 from rashomon.harness.explore.real.resume import save_state
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.subject import load_entry
@@ -108,7 +108,9 @@ class SearchRunner:
         )
         self._capacity = Capacity(self.jobs or _MAX_CLUSTERS_PER_CORE * usable_cores())
         self._workers = WorkerProcesses()
-        self._remote_systems: dict[int, RemoteSystem] = {}
+        self._machines: ClusterMachines = LocalMachine(self._workers, self._capacity, self._files)
+        if self.remote:
+            self._machines = RemoteMachines(self.remote, self._files)
         self._worker_error: RashomonError | None = None
         self._output_lock = threading.Lock()
         self._cancel_checks = threading.Event()
@@ -126,7 +128,7 @@ class SearchRunner:
             while trial := self._next_trial([]):
                 began = time.monotonic()
                 self._files.note_loaded_files(trial)
-                self._prepare_machines(trial)
+                self._machines.prepare(trial, Caller(self.out.print, self.interrupt, cancel_checks=self.interrupt))
                 is_shared = self._wants_other_clusters(trial) and self._files.allows_other_clusters(trial)
                 self._began += time.monotonic() - began  # a watched run does not count toward the budget
                 if is_shared:
@@ -157,7 +159,7 @@ class SearchRunner:
     def _next_trial(self, running: Sequence[Trial]) -> Trial | None:
         if self._failures >= _MAX_CONSECUTIVE_FAILURES or self.interrupt.is_set() or self._worker_error:
             return None
-        started = self._new_runs + sum(trial.purpose != "values" for trial in running)
+        started = self._new_runs + len(running)
         is_used_up = (started and self._seconds_left <= 0) or started >= (self.budget.runs or math.inf)
         if is_used_up and not self.search.confirmations.pending:
             return None
@@ -167,19 +169,6 @@ class SearchRunner:
         runs, minutes = self.budget.runs, self.budget.minutes
         has_few_runs = runs is not None and runs - started <= _SHARE_FOR_REPETITIONS * runs
         return has_few_runs or (minutes is not None and self._seconds_left <= _SHARE_FOR_REPETITIONS * minutes * 60)
-
-    def _prepare_machines(self, trial: Trial) -> None:
-        """Before the first run of a system, raise `BadInput` if the remote machines cannot execute it."""
-        if self.remote is None or trial.subject in self._remote_systems:
-            return
-        self._files.require_known_files(trial)
-        loaded = self.search.state.loaded_files.get(trial.subject)
-        system = RemoteSystem(self.remote, self.search.subjects[trial.subject], loaded)
-        system.check_workers(Caller(self.out.print, self.interrupt, cancel_checks=self.interrupt))
-        self._remote_systems[trial.subject] = system
-
-    def _has_room(self, running: int) -> bool:
-        return running < self.remote.jobs if self.remote else self._capacity.has_room()
 
     def _wants_other_clusters(self, trial: Trial) -> bool:
         """Return whether further runs could overlap with a run. The first run measures the undisturbed system."""
@@ -205,12 +194,12 @@ class SearchRunner:
         with LiveDisplay(self.out, view), ThreadPoolExecutor(_MAX_THREADS) as pool, self._cancelling_checks():
             may_start = True
             while running or may_start:
-                if may_start and self._has_room(len(running)):
+                if may_start and self._machines.has_room(len(running)):
                     trial = self._next_trial([*running.values()])
                     if trial and trial.may_share_machine and self._files.is_separate.get(trial.subject):
                         self._capacity.add_cluster()
                         running[pool.submit(copy_context().run, self._execute, trial, False)] = trial
-                        overlapping.update(running if len(running) > 1 or self.remote else ())
+                        overlapping.update(running if len(running) > 1 or self._machines.has_unknown_load else ())
                     else:
                         may_start = False
                     continue
@@ -282,9 +271,7 @@ class SearchRunner:
     def _execute_in_worker(self, request: RunRequest, progress: RunProgress) -> RunOutcome:
         caller = Caller(lambda report: report.show(progress), self.interrupt, self._cancel_checks)
         try:
-            if self.remote:
-                return self._remote_systems[request.trial.subject].execute(request, caller)
-            return self._workers.call(partial(execute_in_worker, request), caller)
+            return self._machines.execute(request, caller)
         except (ProcessExpired, RemoteCallFailed) as error:
             return RunOutcome("failed", str(as_rashomon_error(error)), str(request.directory))
 
@@ -359,6 +346,5 @@ class SearchRunner:
         if self._new_runs == _RUNS_BEFORE_ESTIMATE and not any(search.races.trials()):  # a flow has no fixed length
             runs_left = self.budget.runs and self.budget.runs - self._new_runs
             minutes_left = self.budget.minutes and self._seconds_left / 60
-            clusters = self._capacity.expected_clusters() if any(self._files.is_separate.values()) else 1
-            clusters = self.remote.jobs if self.remote else clusters
+            clusters = self._machines.expected_clusters()
             print_estimate(self.out, search, ExplorationBudget(runs_left, minutes_left), clusters)

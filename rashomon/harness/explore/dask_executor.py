@@ -9,7 +9,7 @@ Each task costs the scheduler several milliseconds, so calls are sent in batches
 execute. A worker executes them just as this machine would: in separate processes, with the same time limits. Any user
 modules that this process has imported are sent along. If a worker dies, Dask reassigns its batches to another worker.
 
-A long call, such as a run on a real cluster, is a task of its own. Its reports and the requests to stop it pass through the
+A long call, such as a run on a real cluster, is a separate task. Its reports and the requests to stop it pass through the
 scheduler.
 """
 

@@ -176,13 +176,10 @@ class Plan:
             number = self.pattern_names.index(name)
             rng = rng_for(self._seed, self.subject.name, "repeated" if variant == "repeated" else "first pass", number)
             pattern = self._patterns.get(name, FaultPattern({}))
-            is_opening = (name, variant) in opening and (pattern.is_heavy or not pattern.varies_values)
-            if variant == "repeated":
-                is_opening = (self.learned.failover_seconds or 0) <= _QUICK_FAILOVER_SECONDS
+            is_opening = (name, variant) in opening and self._can_open(pattern, variant, workloads)
             turn = 0 if is_opening else number % len(workloads)
             if pattern.best_workload in workloads:
                 turn = workloads.index(pattern.best_workload)
-                is_opening = is_opening and turn == 0
             if self.subject.require and len(runs) % _LIMITS_EVERY == 0:
                 run = self._with_limits(workloads[turn], len(runs) // _LIMITS_EVERY, rng)
                 runs.append(run._replace(is_opening=is_opening))
@@ -194,6 +191,14 @@ class Plan:
                 varied = self.workloads_with_varied_values()
                 (postponed if pattern.is_heavy else runs).extend(run for other, run in possible if other in varied)
         return runs + postponed
+
+    def _can_open(self, pattern: FaultPattern, variant: Variant, workloads: Sequence[str]) -> bool:
+        """Return whether a run is quick, and can precede the tests of values and of the other workloads."""
+        if pattern.best_workload in workloads[1:]:
+            return False
+        if variant == "repeated":
+            return (self.learned.failover_seconds or 0) <= _QUICK_FAILOVER_SECONDS
+        return pattern.is_heavy or not pattern.varies_values
 
     def _opening(self) -> list[tuple[str, Variant]]:
         """Return the first patterns in order. The kinds of fault precede their variations."""
