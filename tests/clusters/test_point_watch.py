@@ -190,3 +190,8 @@ def test_an_ordinary_hold_postpones_no_point(watch):
     first_held(watch, "create a")
     watch.take_passed()
     assert [first_held(watch, "create a") for _ in range(2)] == ["create a", "create a"]
+
+
+def test_a_point_that_is_selected_by_its_full_name_is_held_at_once(watch):
+    watch.select(["any", "create a after start"], [])
+    assert first_held(watch, "create a") == "create a"

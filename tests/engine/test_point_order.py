@@ -74,3 +74,10 @@ def test_a_point_of_a_recovery_is_tried_once_more_if_normal_work_reaches_it():
         order.add_try("rename new", 1, is_recovering=True)
         order.add_passes(PassedPoint("rename new", 1), 2, is_working=True)
         assert ("rename new" not in order.skipped(2, 1)) == is_due
+
+
+def test_a_preferred_point_is_overdue_until_it_is_tried():
+    order = PointOrder((), expects_new=True, preferred=["write pid"])
+    assert order.overdue == {"write pid"}
+    order.add_try("write pid", 1)
+    assert not order.overdue

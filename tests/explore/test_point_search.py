@@ -191,3 +191,11 @@ def test_a_system_keeps_its_points_when_its_runs_have_ended():
     only(state, None)
     assert search.has_points(0)
     assert search.describe_coverage(0) == snapshot("Crashed at the only point that was seen.")
+
+
+def test_missed_points_are_preferred_after_four_runs():
+    search, _ = search_of()
+    for _ in range(4):
+        assert "preferred" not in next(search.trials()).choice.faults[0]["kill"]["trigger"]
+        record(search, ALONE, tried=[A], seen=[A.point, B.point])
+    assert next(search.trials()).choice.faults[0]["kill"]["trigger"]["preferred"] == [B.point]

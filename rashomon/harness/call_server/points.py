@@ -51,7 +51,8 @@ class PointWatch:
 
         If all points match, the risky points of a sequence of calls are held first, and the other points only after the
         sequence has been completed once. By then, the harness has also learned which of them are minor.
-        With `is_eager`, the sequence may not come again, so only minor points are passed.
+        With `is_eager`, the sequence may not come again, so only minor points are passed. A point whose full name is a
+        pattern is held at once.
         """
         if patterns != self._patterns:
             self._is_selected_by_point.clear()
@@ -68,7 +69,8 @@ class PointWatch:
             risk = self._names.risk_of(change, self._loses_power)
             is_new = point not in self._reported or point not in self._cleared_at
             self._is_minor_by_point[point] = risk is Risk.MINOR and self._is_minor_by_point.get(point, True)
-            if (is_new and risk in self._passed_at_first) or not self._is_wanted(point):
+            is_early = is_new and risk in self._passed_at_first and point not in self._patterns
+            if is_early or not self._is_wanted(point):
                 self._passed[point] += 1
                 if self._patterns:
                     self._cleared_at.setdefault(point, time.monotonic())

@@ -20,10 +20,11 @@ _TRIES_UNTIL_OVERDUE = 60
 class PointOrder:
     """Counts how often each point was passed and tried. A point that has never been seen is never skipped."""
 
-    def __init__(self, postponed: Iterable[str], expects_new: bool) -> None:
+    def __init__(self, postponed: Iterable[str], expects_new: bool, preferred: Iterable[str] = ()) -> None:
         """With `expects_new`, minor points and repetitions wait as long as new points keep appearing."""
         self._tries = Counter(set(postponed))
         self._expects_new = expects_new
+        self._preferred = set(preferred)
         self._passes: Counter[str] = Counter()
         self._passes_since_try: Counter[str] = Counter()
         self._frequent: set[str] = set()
@@ -49,9 +50,12 @@ class PointOrder:
 
     @property
     def overdue(self) -> set[str]:
-        """The points that a long run has still not tried. Some come only after a particular crash, so they must not wait."""
+        """The untried points that are preferred, or that a long run has seen.
+
+        Some come only after a particular crash, so they must not wait.
+        """
         is_long = self._tries_in_run >= _TRIES_UNTIL_OVERDUE
-        return {point for point in self._seen_at if is_long and not self._tries[point]}
+        return self._preferred | {point for point in self._seen_at if is_long and not self._tries[point]}
 
     def add_passes(self, passed: PassedPoint, now: float, is_working: bool) -> None:
         """Count passes. `is_working` says whether the clients have changed data since the last fault."""
@@ -75,6 +79,7 @@ class PointOrder:
             self._last_new_at = now
         self._tries[point] += 1
         self._tries_in_run += 1
+        self._preferred.discard(point)
         self._seen_at[point] = now
         self._interrupted.add(point)
         self._passes_since_try.clear()

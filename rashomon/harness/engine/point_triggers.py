@@ -50,7 +50,9 @@ class PointStream(TriggeredStream):
         super().__init__("crash points", stream, spec, cluster, history)
         self._activity = activity
         self._is_selected = cache(partial(is_selected, patterns=self._trigger.call))
-        self._order = PointOrder(self._trigger.postponed, expects_new=ANY in self._trigger.call)
+        preferred = list(filter(self._is_selected, self._trigger.preferred))
+        self._patterns = [*self._trigger.call, *preferred]
+        self._order = PointOrder(self._trigger.postponed, expects_new=ANY in self._trigger.call, preferred=preferred)
         self._other_points: set[str] = set()
         self._used: list[HeldCall] = []
         self._known_kills: dict[str, float] = {}
@@ -179,7 +181,7 @@ class PointStream(TriggeredStream):
         else:  # a point that appears only now may not come again
             skipped = self._order.known
         skipped -= self._order.overdue
-        points.select(replicas, self._trigger.call, skipped, is_eager=bool(self._catching_up))
+        points.select(replicas, self._patterns, skipped, is_eager=bool(self._catching_up))
 
     def _count_passes(self, points: WatchedPoints) -> None:
         for passed in points.take_passed():

@@ -18,7 +18,7 @@ TriggerEvent = Literal["send", "deliver", "append", "any"]
 _REAL_TRIGGER_KEYS = {"log", "file", "is_", "of"}
 _OPTIONAL_SIMULATED_KEYS = ("leader_event", "per_replica", "rarity", "after_replies")
 _STEP_KEYS = {"step", "from_", "to", "message"}
-_CALL_KEYS = ("call", "postponed")
+_CALL_KEYS = ("call", "postponed", "preferred")
 _HOLD_MS = 200.0
 MAX_CALL_PATTERNS = 100
 _Point = Annotated[str, Field(max_length=500)]
@@ -77,6 +77,12 @@ class _CallEvent(Spec):
         default=[],
         max_length=MAX_POINTS,
         description="With `call`, the full names of the points to try last. `rashomon explore` lists those of earlier runs.",
+    )
+    preferred: list[_Point] = Field(
+        default=[],
+        max_length=MAX_CALL_PATTERNS,
+        description="With `call`, the full names of the points to try as soon as they occur. `rashomon explore` lists those "
+        "that earlier runs have missed.",
     )
 
     @field_validator(*_CALL_KEYS, mode="before")

@@ -18,7 +18,9 @@ MANY_SINGLE_WRITES = 10
 _PLAIN_KILLS = {"first_seconds": 1.5, "every_seconds": 2}
 
 
-def point_run(plan: Plan, name: str, seconds: float, seed: int, postponed: Sequence[str] = ()) -> RunChoice | None:
+def point_run(
+    plan: Plan, name: str, seconds: float, seed: int, postponed: Sequence[str] = (), preferred: Sequence[str] = ()
+) -> RunChoice | None:
     """Return a run of `POINT_RUNS`, or None if the campaign or the system rules it out."""
     subject = plan.subject
     run = POINT_RUNS[name]
@@ -33,7 +35,11 @@ def point_run(plan: Plan, name: str, seconds: float, seed: int, postponed: Seque
     hits_only_replicas = options.get("target") == "all"
     if (run.is_alone and not subject.can_be_alone) or (hits_only_replicas and plan.has_independent_replicas):
         return None
-    options["trigger"] = {"call": [ANY], "postponed": list(postponed[:MAX_POINTS])} if postponed else {"call": [ANY]}
+    options["trigger"] = {"call": [ANY]}
+    if postponed:
+        options["trigger"]["postponed"] = list(postponed[:MAX_POINTS])
+    if preferred:
+        options["trigger"]["preferred"] = list(preferred[:MAX_CALL_PATTERNS])
     choice = _without_faults(plan, seconds, seed)
     if run.avoids_transfers and choice.has_maintenance:
         lowered = subject.search_options.keys() - subject.system_options.keys() - subject.explore.options.keys()
@@ -82,7 +88,7 @@ def with_points(choice: RunChoice, points: Sequence[str], needs_restarts: bool =
     triggered = next(item for item in choice.faults if points_of(item))
     others = [item for item in choice.faults if item is not triggered]
     fault, options = split_named(triggered)
-    trigger = {key: value for key, value in options.pop("trigger").items() if key != "postponed"}
+    trigger = {key: value for key, value in options.pop("trigger").items() if key not in ("postponed", "preferred")}
     timed: FaultItem = {fault: {**options, **_PLAIN_KILLS}}
     if service:
         timed[fault]["target"] = service

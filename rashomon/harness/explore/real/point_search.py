@@ -15,6 +15,8 @@ from rashomon.harness.history.point_coverage import PointCoverage
 
 _FIRST_RUN_SECONDS = 15
 _TRIES = 2
+_RUNS_BEFORE_MISSED_POINTS = 4
+"""The first runs try the risky points. Each run learns again which points are minor, so these would otherwise wait forever."""
 
 
 class PointSearch:
@@ -71,8 +73,10 @@ class PointSearch:
         seconds = RUN_SECONDS if self._state.point_runs else _FIRST_RUN_SECONDS
         for name in POINT_RUNS:
             progress = self._progress(subject, name)
+            if progress.is_over:
+                continue
             seed = rng_for(self._state.seed, name, progress.runs).randrange(1, 1_000_000)
-            choice = None if progress.is_over else point_run(plan, name, seconds, seed, self._postponed(subject, name))
+            choice = point_run(plan, name, seconds, seed, self._postponed(subject, name), self._missed(subject))
             if choice is not None and not plan.subject.why_impossible(choice):
                 yield Trial("points", subject, choice, name)
 
@@ -83,6 +87,13 @@ class PointSearch:
             return own
         total = self.coverage(subject)
         return total.tried if POINT_RUNS[name].outage else sorted({*own, *total.tried_in_recovery})
+
+    def _missed(self, subject: int) -> list[str]:
+        """Return the points to try first, because several runs have not reached their turn."""
+        if sum(self._progress(subject, name).runs for name in POINT_RUNS) < _RUNS_BEFORE_MISSED_POINTS:
+            return []
+        total = self.coverage(subject)
+        return sorted({*total.seen} - {*total.tried})
 
     def _progress(self, subject: int, name: str) -> PointProgress:
         return self._state.point_runs.get(f"{subject} {name}", PointProgress())
