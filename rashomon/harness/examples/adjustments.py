@@ -61,7 +61,7 @@ def with_strongest_read(sender: ExampleSender, requests: WorkingRequests, lines:
     best_by_line = {read.example.line: read for read in reversed(reads)}
     choices = [replace(requests, read=read) for read in reads if read in (requests.read, *best_by_line.values())]
     others = [replica for replica in sender.replicas if replica != requests.writer]
-    if len(choices) < 2 or not others or not sender.can_inject_faults:
+    if len(choices) < 2 or requests.is_queue or not others or not sender.can_inject_faults:
         return requests
     key = sender.new_key()
     value = sender.new_value()
@@ -71,6 +71,7 @@ def with_strongest_read(sender: ExampleSender, requests: WorkingRequests, lines:
     def serves(replica: str, choice: WorkingRequests) -> bool:
         return bool(sender.send(replica, choice.section, "read", key).outcome.result == value)
 
+    choices = [choice for choice in choices if choice == requests or not choice.consumes(sender)]
     choices = [choice for choice in choices if serves(requests.writer, choice)][:_MAX_READS]
     if len(choices) < 2:
         return requests

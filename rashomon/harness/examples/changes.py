@@ -48,6 +48,8 @@ class LearnedChanges:
 def learn_changes(probe: KeyProbe | None, requests: WorkingRequests, lines: LabelledLines) -> LearnedChanges:
     """Try the candidates for each operation. `probe` is None if the responses to writes and reads are not understood."""
     changes = LearnedChanges()
+    if requests.is_queue:
+        return changes
 
     known = [requests.write, requests.read]
 

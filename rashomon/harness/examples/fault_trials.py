@@ -13,6 +13,7 @@ from rashomon.faults import timing
 from rashomon.faults.cluster import Mode
 from rashomon.faults.parallel import in_parallel
 from rashomon.harness.examples.key_probe import KeyProbe, Unconfirmed, WrittenKey
+from rashomon.harness.examples.queues import survey_queue
 from rashomon.harness.examples.responses import FaultResponses
 from rashomon.harness.examples.sender import Attempt
 from rashomon.harness.examples.survey import Survey, responses_of, take_survey
@@ -27,7 +28,8 @@ _PAUSE_SECONDS = 0.2
 
 
 class FaultTrials:
-    def __init__(self, probe: KeyProbe, healthy: Survey) -> None:
+    def __init__(self, probe: KeyProbe, healthy: Survey, is_queue: bool = False) -> None:
+        self._take_survey = survey_queue if is_queue else take_survey
         self._probe = probe
         self._sender = probe.sender
         self._healthy = healthy
@@ -96,7 +98,7 @@ class FaultTrials:
         latest = Survey()
         while timing.monotonic() < deadline:
             if self._send_round(replicas):
-                survey = take_survey(self._sender, self._probe.section, replicas, versions=1)
+                survey = self._take_survey(self._sender, self._probe.section, replicas, versions=1)
                 has_new_leader = not set(survey.writers) <= set(self._healthy.writers)
                 is_whole = len(replicas) == len(self._sender.replicas)
                 self._learn_varying(survey, only_counts=not (has_new_leader or is_whole))
@@ -129,9 +131,10 @@ class FaultTrials:
 
     def _write(self, replica: str) -> Attempt:
         key = self._sender.new_key()
-        write = self._probe.send("write", key, self._sender.new_value(), replica)
+        value = self._sender.new_value()
+        write = self._probe.send("write", key, value, replica)
         is_new = isinstance(write.outcome, PresumedOutcome)
-        if is_new and self._sender.has_value(self._probe.send("read", key, replica=replica)):
+        if is_new and self._probe.send("read", key, replica=replica).outcome.result == value:
             self.responses.stored += responses_of([write])
             self._writers.add(replica)
         elif write.outcome.type == "ok" and not is_new:

@@ -19,6 +19,7 @@ from rashomon.harness.examples.guesses import GuessedLines
 from rashomon.harness.examples.key_probe import KeyProbe
 from rashomon.harness.examples.labelled_file import LabelledRequest, best_guesses, format_file
 from rashomon.harness.examples.lines import Candidate, LabelledLines
+from rashomon.harness.examples.queues import DELIVERY_LINE, as_queue
 from rashomon.harness.examples.requests_search import RequestSearch
 from rashomon.harness.examples.responses import FaultResponses, ResponseMeanings, survey_until_settled
 from rashomon.harness.examples.roles import LearnedRole, RoleSearch
@@ -127,8 +128,8 @@ def _experiment(
     if lesson.lines.are_guessed:
         requests = without_expiry(sender, requests)
     requests = with_strongest_read(sender, requests, lesson.lines)
-    survey = survey_until_settled(sender, requests.section)
-    meanings = ResponseMeanings(forms, requests.section, survey, FaultResponses())
+    survey = survey_until_settled(sender, requests.section, requests.is_queue)
+    meanings = ResponseMeanings(forms, requests.section, survey, FaultResponses(), requests.is_queue)
     probe = KeyProbe(sender, meanings.section, survey.writers)
     changes = learn_changes(None if meanings.problems else probe, requests, lesson.lines)
     for f, change in changes.by_function.items():
@@ -136,14 +137,14 @@ def _experiment(
     roles = RoleSearch(sender, lesson.host_names, requests.creation)
     if len(sender.replicas) > 1 and sender.can_poll_role:
         roles.examine(lesson.lines, meanings, survey.writers)
-    trials = FaultTrials(probe, survey)
+    trials = FaultTrials(probe, survey, requests.is_queue)
     if sender.can_inject_faults and not meanings.problems:
         trials.crash(roles.leader or survey.writers[0], roles.examine_failover)
         if len(sender.replicas) > 1:
             roles.examine_isolation(trials.isolate())
             sender.examine_fallback(probe.section)
 
-    meanings = ResponseMeanings(forms, requests.section, survey, trials.responses)
+    meanings = ResponseMeanings(forms, requests.section, survey, trials.responses, requests.is_queue)
     for change in changes.by_function.values():
         meanings.read.lists["missing"] += forms.entries(change.deleted)
     operations = {
@@ -157,6 +158,8 @@ def _experiment(
     meanings.write.lists["acknowledged"] = [without_zeros(entry, survey.acknowledgments) for entry in acknowledged]
     if requests.creation:
         meanings.problems += complete_write(meanings.write, requests.creation, forms, meanings.unacknowledged)
+    if requests.is_queue:
+        operations = as_queue(operations)
     role = roles.role
     described = operations | ({"role": role.operation} if role else {})
     for operation in described.values():
@@ -171,6 +174,7 @@ def _experiment(
             lesson.credentials.as_variables(step.operation, is_command=is_command) for step in sender.setup
         ]
     lines = [
+        *([DELIVERY_LINE] if requests.is_queue else []),
         *_description_lines(sender.section_name, general, described, role),
         *(_comment(problem).lstrip() for problem in meanings.problems),
     ]
@@ -203,8 +207,8 @@ def _confirmed(
     yield from (LabelledRequest("setup", step) for step in sender.setup)
     by_label = {
         "create": requests.creation and requests.creation.create,
-        "write": requests.write,
-        "read": requests.read,
+        "enqueue" if requests.is_queue else "write": requests.write,
+        "dequeue" if requests.is_queue else "read": requests.read,
     }
     yield from (
         LabelledRequest(label, requests.variation.apply(request)) for label, request in by_label.items() if request
@@ -272,7 +276,11 @@ def _summary(
         yield "create", _describe_request(create)
     yield from ((f, _describe_request(operation.request)) for f, operation in operations.items())
     yield from ((f, f"left out: {reason}") for f, reason in left_out.items())
-    yield from (("missing key", quote(entry.sample)) for entry in meanings.read.lists["missing"][:_MAX_QUOTED])
+    is_queue = "dequeue" in operations
+    if is_queue:
+        yield "delivery", "at least once: duplicates and order are only measured"
+    absence = "empty queue" if is_queue else "missing key"
+    yield from ((absence, quote(entry.sample)) for entry in meanings.read.lists["missing"][:_MAX_QUOTED])
     refusals = [entry for operation in (meanings.read, meanings.write) for entry in operation.lists["refused"]]
     distinct = {entry.sample.form().shape: entry.sample for entry in refusals}
     yield from (("refusal", quote(sample)) for sample in list(distinct.values())[:_MAX_QUOTED])

@@ -47,6 +47,10 @@ class LabelledLines:
         """The requests that may store a value under a new key, with the most likely one first."""
         return self.candidates("create") or self.candidates("write") or self.candidates("enqueue")
 
+    def reads(self, write: Candidate) -> list[Candidate]:
+        """Return the requests that may return the value of a write, with the most likely one first."""
+        return self.candidates("dequeue") or self.candidates("read", [write])
+
     def alternative_reads(self, write: Candidate) -> list[Candidate]:
         """Return the reads among which an experiment may choose the most consistent one."""
         return []

@@ -15,6 +15,7 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.examples.creation import learn_creation
 from rashomon.harness.examples.key_probe import Unconfirmed
 from rashomon.harness.examples.lines import Candidate, LabelledLines
+from rashomon.harness.examples.queues import confirm_queue
 from rashomon.harness.examples.sender import Attempt, ExampleSender
 from rashomon.harness.examples.variations import Variation, variations_of
 from rashomon.harness.examples.working_requests import REPLICATION_SECONDS, WorkingRequests
@@ -119,7 +120,8 @@ class RequestSearch:
         trial.first_read = None
         for found in self._reads_that_show(trial, {writer: key_by_replica[writer] for writer in writers}, value):
             try:
-                return self._with_change(found)
+                is_queue = found.read.example.label == "dequeue" or found.consumes(sender)
+                return confirm_queue(sender, found) if is_queue else self._with_change(found)
             except Unconfirmed as problem:
                 trial.problem = str(problem)
         return None
@@ -145,14 +147,17 @@ class RequestSearch:
         pairs = [
             (writer, reader) for writer in key_by_writer for reader in dict.fromkeys([writer, *self._sender.replicas])
         ]
-        for read in self._lines.candidates("read", [trial.write]):
+        for read in self._lines.reads(trial.write):
             requests = WorkingRequests(trial.write, trial.variation, read)
             for writer, reader in pairs:
                 if self._seconds > SEARCH_SECONDS and trial.first_read:
                     return
                 attempt = self._sender.send(reader, requests.section, "read", key_by_writer[writer])
                 trial.first_read = trial.first_read or attempt
-                if attempt.outcome.type == "ok" and (location := _locate(attempt.response, value, trial.write)):
+                # A queue may begin with the value of an earlier trial.
+                values = map(int, self._sender.forms.values) if read.example.label == "dequeue" else [value]
+                locations = filter(None, (_locate(attempt.response, sought, trial.write) for sought in values))
+                if attempt.outcome.type == "ok" and (location := next(locations, None)):
                     yield replace(requests, location=location, writer=writer, reader=reader)
                     break
 
@@ -169,13 +174,18 @@ class RequestSearch:
         start = (
             f"`{write.operation['request']}` (line {write.example.line}) on port {self._sender.port} got {responses}"
         )
-        reads = self._lines.candidates("read", [write])
+        reads = self._lines.reads(write)
         if trial.problem:
             return f"{start}, but {trial.problem}"
         if reads and trial.first_read and str(trial.first_read).partition(": ")[2] not in by_response:
             read = reads[0]
             advice = "Add an example that reads the key, as plain text or JSON"
-            if read.example is not write.example:
+            if read.example.label == "dequeue":
+                advice = (
+                    "Check that both lines name the same queue. If it must be declared first, give it a fixed name, "
+                    "and add a `setup:` line"
+                )
+            elif read.example is not write.example:
                 advice = (
                     f"Check that line {read.example.line} reads such a key. A write that changes only existing keys also "
                     "needs a `create:` line"

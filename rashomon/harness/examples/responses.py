@@ -22,6 +22,7 @@ from rashomon.harness.examples.forms import (
     quote,
     with_samples,
 )
+from rashomon.harness.examples.queues import survey_queue
 from rashomon.harness.examples.sender import ExampleSender
 from rashomon.harness.examples.survey import Survey, responses_of, take_survey
 from rashomon.harness.history.operation_errors import OperationError
@@ -51,25 +52,28 @@ class FaultResponses:
     """The same from the restarted replica, which may have lost the key."""
 
 
-def survey_until_settled(sender: ExampleSender, section: dict[str, Any]) -> Survey:
+def survey_until_settled(sender: ExampleSender, section: dict[str, Any], is_queue: bool = False) -> Survey:
     """Survey the replicas until two surveys agree and leave no doubt, or the cluster has had time to settle.
 
     Raises `BadInput` if no write takes effect any more.
     """
     deadline = timing.monotonic() + _SETTLING_SECONDS
-    first = previous = take_survey(sender, section, sender.replicas, _VERSIONS)
+    survey = survey_queue if is_queue else take_survey
+    first = previous = survey(sender, section, sender.replicas, _VERSIONS)
     versions = cycle([_VERSIONS - 1, _VERSIONS])  # one of the two surveys can be shorter
     while True:
         timing.sleep(_PAUSE_SECONDS)
         oldest = [write for write in first.effective_writes if write.version == 1]
-        latest = take_survey(sender, section, sender.replicas, next(versions), oldest)
+        latest = survey(sender, section, sender.replicas, next(versions), oldest)
         both = previous + latest
         is_late = timing.monotonic() > deadline
         if latest.effective_writes:
             sender.forms.learn_names([*both.acknowledgments, *responses_of(both.ineffective_writes), *both.values])
             sender.forms.learn_ports(both.acknowledgments, sender.port if isinstance(sender.port, list) else ())
             is_stable = previous.statuses == latest.statuses
-            if is_late or (is_stable and not ResponseMeanings(sender.forms, section, both, FaultResponses()).problems):
+            if is_late or (
+                is_stable and not ResponseMeanings(sender.forms, section, both, FaultResponses(), is_queue).problems
+            ):
                 return both
         elif is_late:
             raise BadInput(f"the store stopped accepting writes ({latest.ineffective_writes[0]}): repeat the command")
@@ -79,7 +83,10 @@ def survey_until_settled(sender: ExampleSender, section: dict[str, Any]) -> Surv
 class ResponseMeanings:
     """The write and the read with their lists of responses."""
 
-    def __init__(self, forms: StoreForms, section: dict[str, Any], survey: Survey, faults: FaultResponses) -> None:
+    def __init__(
+        self, forms: StoreForms, section: dict[str, Any], survey: Survey, faults: FaultResponses, is_queue: bool = False
+    ) -> None:
+        self._is_queue = is_queue
         self._forms = forms
         self._general = section
         self._survey = survey
@@ -157,6 +164,8 @@ class ResponseMeanings:
 
     def _may_be_error(self, read: ObservedResponse) -> bool:
         """Return whether the response for a missing key, which an existing key has got, may also stand for an error."""
+        if self._is_queue:  # the experiments leave their queues empty
+            return self._is_also_for_writes(read)
         if not _suggests_result(read) or self._is_also_for_writes(read):
             return True
         is_explicit = read.http_status in NOT_FOUND and bool(read.body)
@@ -231,14 +240,19 @@ class ResponseMeanings:
         self.undecided["read"] = [
             read
             for read in (*unlisted, *self._faults.reads_after_restart)
-            if read.http_status in telling and not is_listed(read, [*refused, *self._missing])
+            if read.http_status in telling
+            and not is_listed(read, [*refused, *self._missing])
+            and not self._is_error_at_prompt(read)
         ]
+
+    def _is_error_at_prompt(self, read: ObservedResponse) -> bool:
+        results = [entry.pattern for entry in (*self.read.lists["acknowledged"], *self._missing)]
+        return read.status == REPLY and not _resembles_any(read, results)
 
     def _refuses_read(self, read: ObservedResponse) -> bool:
         if self._is_also_for_writes(read) and is_listed(read, self.write.lists["refused"]):
             return True
-        results = [entry.pattern for entry in (*self.read.lists["acknowledged"], *self._missing)]
-        if read.status == REPLY and not _resembles_any(read, results):
+        if self._is_error_at_prompt(read):
             return True
         form = self._forms.of(read)
         for missing in (ResponseForm(**entry.pattern) for entry in self._missing if entry.sample.status == read.status):

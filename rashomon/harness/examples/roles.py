@@ -18,6 +18,7 @@ from rashomon.harness.examples.survey import responses_of
 from rashomon.harness.examples.working_requests import Creation
 from rashomon.harness.history.response_forms import ResponseForm
 from rashomon.harness.systems.description import reports_leader_role
+from rashomon.harness.systems.executables.templates import placeholders_in
 from rashomon.harness.systems.http.observed import ObservedResponse
 from rashomon.harness.systems.place import PING_SECONDS
 
@@ -152,7 +153,8 @@ class RoleSearch:
                 break
         self.leader = leader
         self._sender.forms.learn_names(responses)  # after a redirect, only the leader has named itself
-        if median(seconds) < PING_SECONDS / 2:
+        has_own_key = "key" in placeholders_in(request)  # otherwise it would change the queue under test
+        if has_own_key and median(seconds) < PING_SECONDS / 2:
             role = LearnedOperation(request, {"acknowledged": [_widest(entry, refusals) for entry in entries]})
             self._by_acceptance = LearnedRole(
                 role, True, f"only {leader} serves {request['request']}; {quote(refusals[0])}"

@@ -13,6 +13,8 @@ from rashomon.harness.examples.variations import Variation
 from rashomon.harness.systems.http.observed import ObservedResponse
 
 REPLICATION_SECONDS = 1.5
+_REPEATED_READS = 2
+"""A queue may deliver a value twice."""
 _POLL_SECONDS = 0.05
 _OVERWRITES_WITH_IDS = 8
 """Random IDs pass for sequence numbers as long as they happen to increase."""
@@ -43,6 +45,8 @@ class WorkingRequests:
     writer: str = ""
     reader: str = ""
     creation: Creation | None = None
+    is_queue: bool = False
+    """Whether the write is an enqueue, and the read a dequeue."""
 
     @property
     def only_creates(self) -> bool:
@@ -82,6 +86,15 @@ class WorkingRequests:
                 if read.outcome.result != value:
                     return f"it does not replace the value of its key: after a write of {value}, a read got {read}"
         return None
+
+    def consumes(self, sender: ExampleSender) -> bool:
+        """Return whether the read removes the value that it returns."""
+        key = sender.new_key()
+        value = sender.new_value()
+        sender.send(self.writer, self.section, "write", key, value)
+        if self.await_value(sender, key, value).outcome.result != value:
+            return False
+        return any(self.await_value(sender, key, value).outcome.result != value for _ in range(_REPEATED_READS))
 
     def await_value(self, sender: ExampleSender, key: str, value: int) -> Attempt:
         """Return the first read that shows a value, or the last one that was tried."""

@@ -115,9 +115,12 @@ def _describe_kind(events: Sequence[Event]) -> str:
     response = first[NEW_RESPONSE]
     samples = events[:: len(events) // _MAX_MERGED + 1]
     entry = as_flow_yaml(merge_forms(list(map(_form_of, samples)))[0].pattern)
+    is_empty = (first["f"], response["read_as"]) == ("dequeue", "missing")
+    meaning = "that the queue is empty" if is_empty else _MEANINGS[response["read_as"]]
+    article = "an" if first["f"].startswith(("a", "e")) else "a"
     return (
-        f"{first.get('replica', 'A replica')} responded `{response['text']}` to a {first['f']}. "
-        f"If that means {_MEANINGS[response['read_as']]}, add `{entry}` to the list `{response['read_as']}` of "
+        f"{first.get('replica', 'A replica')} responded `{response['text']}` to {article} {first['f']}. "
+        f"If that means {meaning}, add `{entry}` to the list `{response['read_as']}` of "
         f"`{first['f']}`. Otherwise add it to its list `refused`"
     )
 

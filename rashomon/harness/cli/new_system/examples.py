@@ -27,6 +27,7 @@ from rashomon.harness.examples.labelled_file import sample_file
 from rashomon.harness.examples.labels import has_labels, read_labelled
 from rashomon.harness.examples.learning import LearnedDescription, Lesson, learn
 from rashomon.harness.examples.lines import LabelledLines
+from rashomon.harness.examples.queues import check_queue_names
 from rashomon.harness.history.formats.text import open_text
 from rashomon.harness.history.values import visible
 from rashomon.harness.runner.choice import runner_for_systems
@@ -70,6 +71,7 @@ def client_from_examples(
     _list(f"Left out of {path}:", found.left_out)
     _list("Not sent as written:", found.remarks)
     lines = _lines_of(found)
+    check_queue_names(lines, is_running="addresses" in start.keys)
     if not lines.first_writes:
         lack = f"call of {program}" if program else "`curl` command for this machine or project"
         lack = "command that seems to write a key that another command reads" if found.usable else f"usable {lack}"

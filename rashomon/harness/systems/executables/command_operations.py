@@ -238,6 +238,7 @@ class CommandOperations(http_operations.DescribedOperations):
             return super()._result(function, response, key)
         before, _, after = operation["result_text"].partition("{value}")
         regex = "(.+?)".join(response_patterns.regex_of(part, key, True) for part in (before, after))
+        regex = re.sub(r"(\\ )+", " +", regex)  # a table pads its columns
         for match in filter(None, (re.fullmatch(regex, line) for line in reversed(output.split("\n")))):
             is_value = response_patterns.may_be_value(match[1], key) and " " not in match[1]
             if is_value or function not in http_operations.RETURN_VALUES:

@@ -142,7 +142,13 @@ class DescribedOperations:
         return self._result_of_success(function, response, key)
 
     def _is_acknowledged(self, function: str, response: ServiceResponse, key: str) -> bool:
-        return _matches_any(self.options["operations"][function]["acknowledged"], response, key)
+        is_listed = _matches_any(self.options["operations"][function]["acknowledged"], response, key)
+        if not (is_listed and function == "dequeue" and self.options["learned"]):
+            return is_listed
+        try:  # `init` lists only the status of a dequeue, because a value proves its success
+            return bool(_patterns()["may_be_value"](self._result_of_success(function, response, key), key))
+        except UnusableResponse:
+            return False
 
     def _check_success(self, function: str, response: ServiceResponse, key: str) -> None:
         operation: OperationTemplate = self.options["operations"][function]
