@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, closing, suppress
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
 from functools import partial
 from itertools import cycle, product
 from typing import Any
@@ -18,6 +18,7 @@ from rashomon.harness.examples.forms import LearnedOperation
 from rashomon.harness.examples.ignored_lines import IgnoredLines, UsualResponses
 from rashomon.harness.examples.lines import Candidate, LabelledLines
 from rashomon.harness.examples.sender import TIMEOUT_SECONDS, Attempt, ExampleSender
+from rashomon.harness.examples.session_pool import SessionPool
 from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.history.response_forms import without_numbers
 from rashomon.harness.history.response_patterns import REPLY
@@ -25,7 +26,7 @@ from rashomon.harness.systems.client import RequestId
 from rashomon.harness.systems.command.client import timeout_for
 from rashomon.harness.systems.command.description import CommandDescription
 from rashomon.harness.systems.death import last_lines
-from rashomon.harness.systems.executables.command_operations import CPU_SECONDS, GREETING, IGNORED
+from rashomon.harness.systems.executables.command_operations import CPU_SECONDS, DESCRIBE, GREETING, IGNORED
 from rashomon.harness.systems.external_client import ExternalClient
 from rashomon.harness.systems.http.observed import ObservedResponse
 
@@ -37,6 +38,8 @@ _MAX_DEFAULT_PORTS = 4
 _KEYS_PER_ROUTE = 5
 """A program that distributes the keys itself contacts one replica for each key."""
 _MAX_CPU_SECONDS_OF_ROLE = 0.06
+_SLOW_START_CPU_SECONDS = 0.25
+"""The cost from which the experiments reuse their sessions."""
 _PAUSE_SECONDS = 0.3
 _PATIENT_SECONDS = 0.5
 """The `quiet_seconds` of a session without a prompt, until it is known which of its lines only report progress."""
@@ -75,6 +78,28 @@ class CommandExampleSender(ExampleSender):
         self._has_route = False
         self._last_listened: dict[str, float] = {}
         self._starts = 0
+        self._session_cpu_seconds = 0.0
+        self._pool = SessionPool()
+
+    @contextmanager
+    def started(self) -> Iterator[None]:
+        with super().started(), closing(self._pool):
+            yield
+
+    @contextmanager
+    def _connected(self, replica: str, section: Mapping[str, Any], seconds: float) -> Iterator[ExternalClient]:
+        with ExitStack() as closer:
+            if client := self._pool.take(replica):
+                closer.callback(client.close)
+                options = CommandDescription.model_validate(section).for_client()
+                client.invoke({"f": DESCRIBE, "key": "", "value": options}, RequestId("examples", 0))
+            else:
+                client = closer.enter_context(closing(self._client(section)))
+                client.open(replica, seconds)
+            yield client
+            if self._pool.is_enabled:
+                closer.pop_all()
+                self._pool.give_back(replica, client)
 
     @property
     def settings(self) -> dict[str, Any]:
@@ -176,14 +201,20 @@ class CommandExampleSender(ExampleSender):
             if not self._has_route and timing.monotonic() > deadline:
                 raise BadInput(self._describe_silence(write, attempt))
             timing.sleep(_PAUSE_SECONDS)
+        self._pool.is_enabled = self._session_cpu_seconds > _SLOW_START_CPU_SECONDS and bool(
+            self._learned.get("prompt")
+        )
         return death
 
     # ---- the way to a replica
 
     def _contacted_by(self, send: Callable[[], object]) -> set[str]:
         """Return the replicas to which the clients send data during a call."""
-        before = self._cluster.max_requests() or {}
-        send()
+        with self._pool.disabled():
+            if self._session_cpu_seconds > _SLOW_START_CPU_SECONDS:
+                timing.sleep(_PAUSE_SECONDS)  # until it has ended, an idle session may send heartbeats
+            before = self._cluster.max_requests() or {}
+            send()
         after = self._cluster.max_requests() or {}
         return {replica for replica in before if after[replica] > before[replica]}
 
@@ -225,14 +256,22 @@ class CommandExampleSender(ExampleSender):
     def _find_prompt(self) -> None:
         """Start the likeliest session. Its prompt is the punctuation at the end of its greeting, or else the last word."""
         if write := next((write for write in self._writes if "session" in write.operation), None):
-            self._starts += 1
-            *lines, last_line = (self._call(GREETING, write.operation["session"]) or "").split("\n")
+            *lines, last_line = self._greeting_of(write.operation["session"]).split("\n")
             prompt = re.search(r"(?:[^\w\s]|\w+)\s*$", last_line)
             self._learned["prompt"] = prompt[0] if prompt else ""
             self._learned["quiet_seconds"] = None if prompt else _PATIENT_SECONDS
             # Without a prompt, the greeting would pass for the first response.
             greeting = ObservedResponse("", "", REPLY, {"stdout": "" if prompt else "\n".join(lines)})
             self._learned["ignore"] = list(map(without_numbers, self._lines.forms_in(greeting)))
+
+    def _greeting_of(self, session: str) -> str:
+        """Start a session, and again with a longer timeout if its start has turned out to be expensive."""
+        seconds = self.timeout_seconds
+        self._starts += 1
+        greeting = self._call(GREETING, session) or {"text": "", "cpu_seconds": 0.0}
+        self._session_cpu_seconds = max(self._session_cpu_seconds, greeting["cpu_seconds"])
+        self._measure_cost()
+        return self._greeting_of(session) if self.timeout_seconds > 1.5 * seconds else str(greeting["text"])
 
     def _describe_silence(self, write: Candidate, attempt: Attempt) -> str:
         command = write.operation.get("session") or write.operation["request"]
@@ -244,7 +283,7 @@ class CommandExampleSender(ExampleSender):
     # ---- the working program
 
     def _measure_cost(self) -> None:
-        cost = max(0.001, round((self._call(CPU_SECONDS) or 0.0) / max(1, self._starts), 3))
+        cost = max(0.001, self._session_cpu_seconds, round((self._call(CPU_SECONDS) or 0.0) / max(1, self._starts), 3))
         self._learned["cpu_seconds"] = cost
         self.timeout_seconds = min(timeout_for(cost, TIMEOUT_SECONDS), _MAX_TIMEOUT_SECONDS)
 

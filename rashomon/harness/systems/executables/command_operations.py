@@ -39,7 +39,7 @@ else:  # this Python may not have Rashomon installed
     )
 
 GREETING = "command greeting"
-"""The function of an operation that starts the session in its value, and returns what the program prints at first."""
+"""The function of an operation that starts the session in its value, and returns its first `text` and its `cpu_seconds`."""
 CPU_SECONDS = "command cpu seconds"
 """The function of an operation that returns the CPU time of all programs that have ended."""
 IGNORED = "command ignored lines"
@@ -107,10 +107,10 @@ class CommandOperations(http_operations.DescribedOperations):
         if function == GREETING:
             start = self._starter(arguments["value"], self._with_settings({}), is_session=True)
             with closing(command_processes.TerminalSession(start)) as session:
-                return session.greeting(self._deadline)
+                return {"text": session.greeting(self._deadline), "cpu_seconds": session.cpu_seconds()}
         try:
             result = super().perform(function, arguments)
-        except NotDone:
+        except (NotDone, OSError):
             self.close()
             raise
         if self._new_response:

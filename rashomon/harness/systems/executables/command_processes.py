@@ -13,6 +13,7 @@ import subprocess
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from pathlib import Path
 from typing import NamedTuple
 
 MAX_LINE_BYTES = 4000
@@ -130,6 +131,16 @@ class TerminalSession:
     def close(self) -> None:
         _kill(self._process)
         os.close(self._terminal)
+
+    def cpu_seconds(self) -> float:
+        """Return the CPU time of the running processes. That of a killed script's children is otherwise not counted."""
+        ticks = 0
+        for path in Path("/proc").glob("[0-9]*"):
+            with suppress(OSError):
+                fields = (path / "stat").read_bytes().rpartition(b")")[2].split()  # see proc_pid_stat(5)
+                if int(fields[2]) == self._process.pid:
+                    ticks += sum(map(int, fields[11:15]))
+        return ticks / os.sysconf("SC_CLK_TCK")
 
     def _read(self, seconds: float) -> bool:
         """Wait for more output, and return whether there was any."""
