@@ -44,8 +44,8 @@ _PORT = 8000
 @click.option("--addresses", metavar="HOST:PORT,...", help="The addresses of replicas that are already running.")
 @click.option("--replicas", metavar="SERVICE,...", help="The services in the Compose file that clients talk to.")
 @click.option("--examples", type=click.Path(path_type=Path), metavar="FILE",
-              help="A text file with commands that write and read a key, such as a README. The cluster is then started, "
-              "and its API is learned from the responses.")  # fmt: skip
+              help="A file with labelled lines, such as `read: curl localhost:8000/kv/{key}`, or a README from which they are "
+              "guessed. The cluster is then started, and its API is learned from the responses.")  # fmt: skip
 @click.option("--command", "program", metavar="PROGRAM", default="",
               help="The client program that the examples call, such as ./kvctl or redis-cli. Default: HTTP requests, from the "
               "examples that call `curl`.")  # fmt: skip

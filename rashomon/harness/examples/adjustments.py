@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from dataclasses import replace
 from itertools import compress
 from typing import Any
@@ -13,13 +12,14 @@ from rashomon.faults.parallel import in_parallel
 from rashomon.harness.examples.lines import LabelledLines
 from rashomon.harness.examples.sender import ExampleSender
 from rashomon.harness.examples.variations import OMITTED, amount_of, other_fields, with_amount
+from rashomon.harness.examples.vocabulary import (
+    TIME_TO_LIVE,
+)
 from rashomon.harness.examples.working_requests import WorkingRequests
 
 _EXPIRY_SECONDS = 2.5
 _LONG_TIMES = (100_000_000, 86_400, 3_600)
 _MAX_READS = 4
-_TIME_TO_LIVE = re.compile(r"(?i)ttl|expir|max.?age")
-"""Matches the usual names, because a store may remove expired keys too slowly for an experiment."""
 
 
 def without_expiry(sender: ExampleSender, requests: WorkingRequests) -> WorkingRequests:
@@ -29,7 +29,7 @@ def without_expiry(sender: ExampleSender, requests: WorkingRequests) -> WorkingR
     numbers = {name: value for name, value in fields.items() if amount_of(value) and name not in in_read}
 
     def is_time_to_live(name: str) -> bool:
-        is_named_so = _TIME_TO_LIVE.search(f"{name} {numbers[name]}") is not None
+        is_named_so = TIME_TO_LIVE.search(f"{name} {numbers[name]}") is not None
         return is_named_so or _expires(sender, _with_field(requests, name, with_amount(numbers[name], 1)))
 
     for name in compress(numbers, in_parallel(is_time_to_live, list(numbers))):

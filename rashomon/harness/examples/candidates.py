@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from pydantic import ValidationError
 
-from rashomon.harness.examples.administration import DELETING, is_administration, is_deletion, words_of
+from rashomon.harness.examples.administration import is_administration, is_deletion, words_of
 from rashomon.harness.examples.curl import FoundExamples
 from rashomon.harness.examples.example import CommandExample, Example
 from rashomon.harness.examples.lines import Candidate
@@ -26,6 +26,23 @@ from rashomon.harness.examples.request_words import (
     words_in,
     words_in_headers,
 )
+from rashomon.harness.examples.vocabulary import (
+    COMMAND_FIELDS,
+    COMPARING,
+    DATA,
+    DELETING,
+    KEY_FIELD,
+    QUESTIONS,
+    READING,
+    ROUTE,
+    SAMPLE_KEY,
+    STATUS,
+    STRONG,
+    SWAPPING,
+    VALUE_FIELD,
+    WEAK,
+    WRITING,
+)
 
 _MAX_WRITES = 40
 _MAX_READS = 12
@@ -33,23 +50,6 @@ _MAX_PER_EXAMPLE = 6
 _MAX_CHANGES = 6
 _MAX_SCORE_GAP = 7
 
-_WRITING = {"set", "put", "write", "insert", "update", "upsert", "propose", "create"}
-_READING = {"get", "read", "query", "fetch", "lookup"}
-_STRONG = re.compile(r"consistent|lineari[sz]able|strong|quorum")
-_WEAK = {"stale", "local", "weak", "eventual", "relaxed", "none", "watch", "wait"}
-_DATA = re.compile(r"kvs?|store|keys?|data|db")
-_ROUTE = re.compile(rf"(?i)api|v\d+|{_DATA.pattern}|raft|true|false|{'|'.join(sorted(_WRITING | _READING))}")
-_STATUS = re.compile(
-    r"stat(us|s|e)|(is)?leader|master|role|info|health\w*|raft|cluster|metrics|nodes?|self|whoami|debug"
-)
-_KEY_FIELD = re.compile(r"(?i)k|\w*key|name|id")
-_VALUE_FIELD = re.compile(r"(?i)v|val|\w*value|data|content")
-_SAMPLE_KEY = re.compile(r"(?i)foo|hello|test|[akx]\d*|.+key.*|key.+")
-_SAMPLE_VALUE = re.compile(r"(?i)bar|world|[by]\d*|\d+|.+val.*|value.+")
-_OLD_FIELD = re.compile(r"(?i).*(old|prev|expect|match|compare|current).*|from")
-_NEW_FIELD = re.compile(r"(?i).*new.*|to")
-_SWAPPING = re.compile(r"cas|swap|compare\w*|expect\w*|prev\w*|old\w*|match")
-_NAME_OF_COMMAND = re.compile(r"op|operation|action|cmd|command|method|type|k|name|id")
 _LARGE_NUMBER = re.compile(r"[4-9]|\d\d")
 _TERM = re.compile(r"""[^\W_]+|[^\w\s/?&=:,"'{}\[\].-]""")
 """Matches a word of a request, or a character that is more than a separator."""
@@ -66,7 +66,7 @@ class _KeyPlace(NamedTuple):
     def of(cls, example: Example, key: RequestWord, value: RequestWord | None = None) -> _KeyPlace:
         data = (key.text, value.text if value and not value.in_body else "")
         words = words_of(" ".join(part for part in example.route.split("/") if part not in data))
-        return cls(key, tuple(word.removesuffix("s") for word in words if word not in _WRITING | _READING))
+        return cls(key, tuple(word.removesuffix("s") for word in words if word not in WRITING | READING))
 
     def matches(self, other: _KeyPlace) -> bool:
         """Return whether a write and a read with these places seem to concern the same data."""
@@ -92,13 +92,23 @@ def write_candidates(examples: Sequence[Example]) -> list[Candidate]:
 
 def change_candidates(examples: Sequence[Example], create: Candidate) -> list[Candidate]:
     """Return the other writes of the same key. They may change a key that `create` can only create."""
-    others = [write for write in _writes(examples) if write.example is not create.example]
+    others = [
+        write
+        for write in _writes(examples)
+        if _action_of(write.example) != _action_of(create.example)
+        and _calls_itself_write(write.example)
+        and not mentions_cas(write.example)
+    ]
     return [write for write in others if write.sample_key == create.sample_key][: _MAX_CHANGES // 2]
+
+
+def _action_of(example: Example) -> set[str]:
+    return {example.method} | (_verbs(example) & WRITING)
 
 
 def setup_candidates(examples: Sequence[Example], write: Candidate) -> list[Candidate]:
     """Return the examples before a write that create something which the write names, such as its table."""
-    names = set(words_of(f"{write.example.route} {write.example.body or ''}")) - _WRITING
+    names = set(words_of(f"{write.example.route} {write.example.body or ''}")) - WRITING
     steps = [
         _candidate(example)
         for example in examples
@@ -125,8 +135,8 @@ def _with_matching_read(writes: Sequence[Candidate], examples: Sequence[Example]
 
 
 def _calls_itself_write(example: Example) -> bool:
-    is_about_data = any(map(_DATA.fullmatch, words_of(example.route)))
-    return example.method == "PUT" or is_about_data or bool(_verbs(example) & _WRITING) or _has_pair(example)
+    is_about_data = not DATA.isdisjoint(words_of(example.route))
+    return example.method == "PUT" or is_about_data or bool(_verbs(example) & WRITING) or _has_pair(example)
 
 
 def admit_ordinary_keys(found: FoundExamples) -> None:
@@ -145,7 +155,7 @@ def admit_ordinary_keys(found: FoundExamples) -> None:
 
 
 def _has_pair(example: Example) -> bool:
-    return any(_VALUE_FIELD.fullmatch(word.field) for word in words_in(example))
+    return any(VALUE_FIELD.fullmatch(word.field) for word in words_in(example))
 
 
 def _writes(examples: Sequence[Example]) -> list[Candidate]:
@@ -153,7 +163,9 @@ def _writes(examples: Sequence[Example]) -> list[Candidate]:
     scored = []
     for example in examples:
         verbs = _verbs(example)
-        if not verbs & _WRITING and ((example.method == "GET" and not _has_pair(example)) or verbs & _READING):
+        if {"create", "table"} <= verbs and "(" in f"{example.path}{example.body}":
+            continue
+        if not verbs & WRITING and ((example.method == "GET" and not _has_pair(example)) or verbs & READING):
             continue
         words = words_in(example)
         pairs = [
@@ -175,7 +187,7 @@ def _writes(examples: Sequence[Example]) -> list[Candidate]:
 
 def _pair_score(example: Example, key: RequestWord, value: RequestWord) -> int:
     is_next_argument = not (key.in_body or value.in_body) and example.path[key.end : value.start].strip("'\"").isspace()
-    return _key_score(key) + _value_score(value) + (3 if is_next_argument else 0) - (3 if value.text == key.text else 0)
+    return _key_score(key) + _value_score(value) + (3 if is_next_argument else 0)
 
 
 def _piping_penalty(example: Example) -> int:
@@ -199,7 +211,7 @@ def _possible_reads(examples: Sequence[Example]) -> Iterator[tuple[Example, Requ
     """Yield each example that may read a key, with each of its likeliest keys."""
     changes = [example for example in examples if not _may_read(example)]
     written_routes = {example.route for example in changes}
-    written_keys = {word.text for example in changes for word in words_in(example) if _KEY_FIELD.fullmatch(word.field)}
+    written_keys = {word.text for example in changes for word in words_in(example) if KEY_FIELD.fullmatch(word.field)}
 
     def has_key(read: Example) -> bool:
         is_written = read.route in written_routes or read.route.rpartition("/")[2] in written_keys
@@ -218,7 +230,7 @@ def _possible_reads(examples: Sequence[Example]) -> Iterator[tuple[Example, Requ
 
 def _sends_only_key(example: Example) -> bool:
     fields = [word.text for word in words_in(example) if word.is_name]
-    return len(fields) == 1 and _KEY_FIELD.fullmatch(fields[0]) is not None
+    return len(fields) == 1 and KEY_FIELD.fullmatch(fields[0]) is not None
 
 
 def read_candidates(examples: Sequence[Example], write: Candidate) -> list[Candidate]:
@@ -227,8 +239,7 @@ def read_candidates(examples: Sequence[Example], write: Candidate) -> list[Candi
     others = [
         (_key_score(key), _candidate(example, key=key))
         for example, key in _possible_reads(examples)
-        if example.method == "GET"
-        and any(word in _READING or _DATA.fullmatch(word) for word in words_of(example.route))
+        if example.method == "GET" and any(word in READING or word in DATA for word in words_of(example.route))
     ]
     likely = [(score, read) for score, read in others if score > 0]
     reads = [*matching, *_best(likely, _MAX_PER_EXAMPLE // 2), *_derived_reads(write)]
@@ -252,22 +263,22 @@ def _strength(candidate: Candidate) -> int:
     for text in (json.dumps(candidate.operation), candidate.example.caption):
         words = words_of(text)
         for word, following in zip(words, [*words[1:], ""], strict=False):
-            if _STRONG.fullmatch(word):
+            if word in STRONG:
                 return -1 if following == "false" else 1
-            if word in _WEAK and following != "false":
+            if word in WEAK and following != "false":
                 return -1
     return 0
 
 
 def _is_about_status(example: Example) -> bool:
     words = words_of(example.route.rstrip("/0123456789").rpartition("/")[2])
-    nouns = [word for word in words if word not in ("get", "is", "who", "show", "current")]
-    return example.path == "/" or (bool(nouns) and all(map(_STATUS.fullmatch, nouns)))
+    nouns = [word for word in words if word not in QUESTIONS]
+    return example.path == "/" or (bool(nouns) and all(map(STATUS.fullmatch, nouns)))
 
 
 def status_candidates(examples: Sequence[Example]) -> list[Candidate]:
     """Return the requests that may show a replica's role."""
-    queries = [example for example in examples if example.method == "GET" and not _verbs(example) & _WRITING]
+    queries = [example for example in examples if example.method == "GET" and not _verbs(example) & WRITING]
     # These requests are sent unchanged, so a path that may do anything else is left alone.
     about_status = filter(_is_about_status, queries)
     return _best([(0, _candidate(example)) for example in about_status], _MAX_READS)
@@ -282,7 +293,12 @@ def delete_candidates(deletions: Sequence[Example], known: Sequence[Candidate]) 
     known_terms = {term for request in known for term in _terms(request)}
 
     def is_harmless(term: str) -> bool:
-        return term in known_terms or any(pattern.fullmatch(term) for pattern in (DELETING, _ROUTE, _NAME_OF_COMMAND))
+        return (
+            term in known_terms
+            or term in (*DELETING, *COMMAND_FIELDS)
+            or _is_route(term)
+            or bool(KEY_FIELD.fullmatch(term) and "key" not in term)
+        )
 
     scored = []
     for example in deletions:
@@ -302,7 +318,7 @@ def _may_name_other_key(deletion: Candidate, known: Sequence[Candidate]) -> bool
     for parent, has_key, _ in (_method_and_route(request)[1].partition("/{key}") for request in known):
         if has_key and "{key}" not in route and f"{route}/".startswith(f"{parent}/"):
             rest = route.removeprefix(parent).strip("/")
-            if not DELETING.fullmatch(rest) and (rest or method == "DELETE"):
+            if rest not in DELETING and (rest or method == "DELETE"):
                 return True
     return False
 
@@ -313,7 +329,8 @@ def _method_and_route(candidate: Candidate) -> tuple[str, str]:
 
 
 def mentions_cas(example: Example) -> bool:
-    return any(map(_SWAPPING.fullmatch, [*_verbs(example), *words_of(" ".join(example.headers))]))
+    words = [*_verbs(example), *words_of(" ".join(example.headers))]
+    return any(word in SWAPPING or COMPARING.fullmatch(word) for word in words)
 
 
 def cas_candidates(examples: Sequence[Example], known: Sequence[Candidate]) -> list[Candidate]:
@@ -333,7 +350,7 @@ def cas_candidates(examples: Sequence[Example], known: Sequence[Candidate]) -> l
         values = [
             word
             for word in (*words, *words_in_headers(example))
-            if not (word.is_name or overlap(word, key) or _ROUTE.fullmatch(word.text) or _is_verb(word))
+            if not (word.is_name or overlap(word, key) or _is_route(word.text) or _is_verb(word))
         ]
         for old, new in permutations(values, 2):
             if not overlap(old, new):
@@ -343,13 +360,16 @@ def cas_candidates(examples: Sequence[Example], known: Sequence[Candidate]) -> l
 
 
 def _is_verb(word: RequestWord) -> bool:
-    return word.text.lower() in ("cas", "swap") or DELETING.fullmatch(word.text.lower()) is not None
+    return word.text.lower() in SWAPPING | DELETING
+
+
+def _is_route(text: str) -> bool:
+    return text.lower() in DATA | WRITING | READING or ROUTE.fullmatch(text.lower()) is not None
 
 
 def _swap_score(old: RequestWord, new: RequestWord) -> int:
-    score = 5 if _OLD_FIELD.fullmatch(old.field) else 0
-    score += 5 if _NEW_FIELD.fullmatch(new.field) or _VALUE_FIELD.fullmatch(new.field) else 0
-    return score + (1 if old < new else 0) + (1 if new.is_last else 0)
+    score = 5 if COMPARING.search(old.field.lower()) else 0
+    return score + (1 if old < new else 0)
 
 
 def _key_words(example: Example, known: Sequence[Candidate]) -> Iterator[RequestWord]:
@@ -359,7 +379,7 @@ def _key_words(example: Example, known: Sequence[Candidate]) -> Iterator[Request
     for word in words_in(example):
         is_in_place = not word.in_body and any(path.startswith(example.path[: word.start] + "{key}") for path in paths)
         is_in_place |= isinstance(example, CommandExample) and example.route.split("/")[2:3] == [word.text]
-        is_fixed = word.is_name or _is_verb(word) or _ROUTE.fullmatch(word.text)
+        is_fixed = word.is_name or _is_verb(word) or _is_route(word.text)
         if " " not in word.text and (
             word.text in sample_keys or (not is_fixed and (is_in_place or _key_score(word) > 2))
         ):
@@ -413,42 +433,38 @@ def _verbs(example: Example) -> set[str]:
 
 def may_be_operation(text: str) -> bool:
     """Return whether a command or a line has a verb that reads or changes a key."""
-    return any(
-        word in _WRITING | _READING or word in ("cas", "swap") or DELETING.fullmatch(word) for word in words_of(text)
-    )
+    return not (WRITING | READING | SWAPPING | DELETING).isdisjoint(words_of(text))
 
 
 def lacks_value(example: CommandExample) -> bool:
     """Return whether a typed line is a write that has only a key."""
-    return len(example.path.split()) == 2 and not _verbs(example).isdisjoint(_WRITING)
+    return len(example.path.split()) == 2 and not _verbs(example).isdisjoint(WRITING)
 
 
 def method_of_command(example: CommandExample) -> str:
     """Return POST for a command that has enough arguments for a change, and is not called a read."""
-    may_change = example.route.count("/") + bool(example.body) > 2 or not _verbs(example).isdisjoint(_WRITING)
-    return "POST" if may_change and _verbs(example).isdisjoint(_READING) else "GET"
+    may_change = example.route.count("/") + bool(example.body) > 2 or not _verbs(example).isdisjoint(WRITING)
+    return "POST" if may_change and _verbs(example).isdisjoint(READING) else "GET"
 
 
 def _may_read(example: Example) -> bool:
     verbs = _verbs(example)
-    return not verbs & _WRITING and (example.method == "GET" or bool(verbs & _READING))
+    return not verbs & WRITING and ((example.method == "GET" and not _has_pair(example)) or bool(verbs & READING))
 
 
 def _key_score(word: RequestWord) -> int:
-    is_placeholder = re.fullmatch(r"(?i)[$<{:]+\w*key\w*[>}]*", word.text)
-    score = 3 if is_placeholder or _SAMPLE_KEY.fullmatch(word.text) else 0
-    score += 5 if _KEY_FIELD.fullmatch(word.field) and not word.is_name else 0
+    score = 3 if SAMPLE_KEY.fullmatch(word.text) else 0
+    score += 5 if KEY_FIELD.fullmatch(word.field) and not word.is_name else 0
     score += 2 if word.is_last and not word.in_body else 0
-    score -= 4 if _ROUTE.fullmatch(word.text) or _VALUE_FIELD.fullmatch(word.field) else 0
+    score -= 4 if _is_route(word.text) or VALUE_FIELD.fullmatch(word.field) else 0
     return score - (4 if word.is_name and word.text.lower() in ("key", "value") else 0)
 
 
 def _value_score(word: RequestWord) -> int:
-    score = 2 if _SAMPLE_VALUE.fullmatch(word.text) else 0
-    score += 5 if _VALUE_FIELD.fullmatch(word.field) else 0
+    score = 5 if VALUE_FIELD.fullmatch(word.field) else 0
     score += 2 if word.is_last else 0
     score += 2 if word.in_body else 0
-    return score - (6 if word.is_name or _ROUTE.fullmatch(word.text) else 0)
+    return score - (6 if word.is_name or _is_route(word.text) else 0)
 
 
 def _candidate(example: Example, **word_by_placeholder: RequestWord) -> Candidate | None:
@@ -478,11 +494,11 @@ def _repetitions(example: Example, key: RequestWord | None, taken: Collection[Re
     """Yield the other places of a key that stands both in the path and in the body."""
     for word in words_in(example) if key else ():
         is_same = key and word.text == key.text and word.in_body != key.in_body and not word.is_name
-        may_be_option = word.text.isdecimal() and word.field and not _KEY_FIELD.fullmatch(word.field)
+        may_be_option = word.text.isdecimal() and word.field and not KEY_FIELD.fullmatch(word.field)
         if (
             is_same
             and not may_be_option
-            and not _ROUTE.fullmatch(word.text)
+            and not _is_route(word.text)
             and not any(overlap(word, other) for other in taken)
         ):
             yield word

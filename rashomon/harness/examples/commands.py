@@ -9,14 +9,14 @@ from dataclasses import replace
 from pathlib import PurePath
 from typing import NamedTuple
 
-from rashomon.harness.examples.candidates import lacks_value, may_be_operation, method_of_command
+from rashomon.harness.examples.administration import is_administration
+from rashomon.harness.examples.candidates import lacks_value, may_be_operation, mentions_cas, method_of_command
 from rashomon.harness.examples.command_servers import (
     borrow_server,
     has_server,
     join_arguments,
     with_one_server,
 )
-from rashomon.harness.examples.credentials import CREDENTIAL
 from rashomon.harness.examples.curl import (
     ASSIGNMENT,
     MAX_COMMANDS,
@@ -27,17 +27,18 @@ from rashomon.harness.examples.curl import (
     shell_words,
 )
 from rashomon.harness.examples.curl_options import MAX_COMMAND_LENGTH, LeftOut
-from rashomon.harness.examples.example import CommandExample
+from rashomon.harness.examples.example import ARGUMENT, CommandExample
+from rashomon.harness.examples.vocabulary import (
+    CREDENTIAL,
+)
 from rashomon.harness.systems.executables.command_operations import split_command
-from rashomon.harness.systems.start_lines.procfile import SHELL_PROMPT
 
+_PRINTERS = ("echo", "printf")
 _MAX_TYPED_WORDS = 8
 _MAX_LINES_OF_SESSION = 60
 """How far a typed line may follow the call that has started its session."""
-_CONTINUATION = re.compile(r"\\[ \t]*$")
-_LINE_START = re.compile(rf"^\s*(?:[-*] +)?(?:{SHELL_PROMPT.pattern}|# +)?")
-"""Matches what may precede a command: a bullet, and the prompt of a user or of root."""
-_PROMPT = re.compile(r"\s*(?:[\w.:@/()\[\]-]{1,40} ?)?[>»]{1,3} *(?=\w)")
+_PROMPT = re.compile(r"\s*(?:\S+ ){0,2}?\S*?(?:([>»]) *|(?:\]:?|[^\s#]#|[$%]) +)(?=\w)")
+"""Matches up to three words that end like a prompt. Its group is the end of one that cannot be a shell's."""
 _CONNECT = re.compile(r"(?i)(?:connect|open)(?: \S+){1,2}$")
 _ASKED_VALUE = re.compile(r"(?i)\s*[a-z ]*value ?[:>?] *(\S+)\s*")
 _INLINE_CODE = re.compile(r"`([^`]+)`")
@@ -45,15 +46,9 @@ _SEPARATOR = re.compile(r"""(?:'[^']*'|"(?:\\.|[^"\\])*"|\\.|\$\([^()]*\))|(&&|;
 """Matches a quoted text, or else the end of a command, which is its group."""
 _VARIABLE = re.compile(r"(?!PATH=|HOME=|LD_)[A-Z_][A-Z\d_]*=(?:[^/$]|(?<=:)//)*")
 """Matches an assignment that can configure a program, but cannot select other code."""
-_LAUNCHER = re.compile(
-    r"(?:go|cargo) run(?: .*)?|(?:(?:uv|poetry) run )?python[\d.]*(?: -[mu])*|uv run|node|java .*|ruby|perl|sh|bash|"
-    r"timeout \d+s?|"
-)
 _UNNAMED_BUILD = re.compile(r"\b(?:cargo run(?: --release| -[rq]| --quiet)* --|go run (?:\.|main\.go)) ")
 """Matches the start of a project's only program, which is the client if an operation follows."""
-_CONTAINER = re.compile(
-    r"(?:docker|podman)(?:[ -]compose)?(?: -f \S+)? (?:exec|run)(?: (?:-[euw] \S+|-\S+))* ([\w.-]+)"
-)
+_CONTAINER = re.compile(r"(?:docker|podman).* (?:exec|run)(?: (?:-[euw] \S+|-\S+))* ([\w.-]+)")
 _UNIX_SOCKET = re.compile(r"(?:^|=)unixs?:|\.sock(?:et)?$")
 _OPTIONAL_ARGUMENT = re.compile(r"\[[A-Za-z-][\w .=|<>-]*\](?:\.\.\.)?")
 
@@ -65,6 +60,8 @@ class _Call(NamedTuple):
     service: str
     piped: str | None
     """The text that `echo` or `printf` sends to the program."""
+    has_prefix: bool = False
+    """Whether other words than variables and the start of `--command` precede the program's name."""
 
 
 def find_commands(text: str, program: str, is_own_host: Callable[[str], bool]) -> FoundExamples:
@@ -75,13 +72,22 @@ def find_commands(text: str, program: str, is_own_host: Callable[[str], bool]) -
             reader.found.left_out.append(f"everything after line {number}: the limit is {MAX_COMMANDS} commands")
             break
         reader.read(number, line[:MAX_COMMAND_LENGTH])
-    donor = next(
-        (example for example in reader.examples if has_server(example) and may_be_operation(example.path)), None
+    for example in reader.examples:
+        example.method = method_of_command(example)
+    operations = (
+        example for example in reader.examples if may_be_operation(example.path) and not is_administration(example)
     )
+    donor = next(filter(has_server, operations), None)
     for example in reader.examples:
         example = borrow_server(example, donor) if donor else example
-        example.method = method_of_command(example)
-        reader.found.add_unless_administration(example)
+        if (
+            reader.found.add_unless_administration(example)
+            and example.path.count(" <") > 2
+            and not mentions_cas(example)
+        ):
+            reader.found.left_out.append(
+                f"line {example.line}: {example} has other placeholders than a key and a value"
+            )
     return reader.found
 
 
@@ -89,8 +95,10 @@ def joined_lines(text: str) -> Iterator[tuple[int, str]]:
     """Yield each line with its number, joined with the lines that continue it."""
     parts: list[str] = []
     for number, line in enumerate(text.split("\n"), 1):
-        parts.append(_CONTINUATION.sub(" ", line.removeprefix("> ") if parts else line))
-        if not _CONTINUATION.search(line):
+        line = line.removeprefix("> ") if parts else line
+        is_continued = line.rstrip().endswith("\\")
+        parts.append(f"{line.rstrip()[:-1]} " if is_continued else line)
+        if not is_continued:
             yield number - len(parts) + 1, "".join(parts)
             parts = []
 
@@ -104,6 +112,8 @@ class CommandReader:
         self._exported: dict[str, str] = {}
         self._session: CommandExample | None = None
         """The latest call without an operation. It may have started an interactive program."""
+        self._has_later_call = False
+        """Whether a call with an operation has followed it. A line without a prompt then shows only arguments."""
         self._caption = ""
         self.examples: list[CommandExample] = []
         self.found = FoundExamples()
@@ -148,13 +158,13 @@ class CommandReader:
 
     def _read_snippet(self, number: int, text: str) -> None:
         may_call = self._name in text or _UNNAMED_BUILD.search(text)
-        calls = list(self._calls(_LINE_START.sub("", text, count=1))) if may_call else []
+        calls = list(self._calls(text)) if may_call else []
         for call in calls:
             self._add_call(number, call)
         if not calls and self._session and number - self._session.line <= _MAX_LINES_OF_SESSION:
-            prompt = _PROMPT.match(text)
+            prompt = None if _begins_with_verb(text) else _PROMPT.match(text)
             typed = re.split(r"\s+(?:#|//|->|=>)\s", text[prompt.end() if prompt else 0 :])[0].strip()
-            is_request = prompt or (may_be_operation(typed.partition(" ")[0]) and re.match(r"\w+ ", typed))
+            is_request = (prompt and prompt[1]) or (_begins_with_verb(typed) and (prompt or not self._has_later_call))
             if _CONNECT.match(typed) and (server := with_one_server(typed.split(), self._is_own_host)).port:
                 self._session = replace(self._session, opening=" ".join(server.words), port=server.port)
             elif is_request and len(typed.split()) <= _MAX_TYPED_WORDS and typed.isprintable():
@@ -170,32 +180,51 @@ class CommandReader:
                 find_credentials(command, self.values, self.found.credentials)
             if (build := _UNNAMED_BUILD.search(command)) and may_be_operation(command[build.end() :]):
                 command = f"{command[: build.start()]}{shlex.quote(self._name)} {command[build.end() :]}"
-            words = self._words_of(command)
-            if call := self._as_call(words, piped):
+            words = self._words_of(self._without_prompt(command))
+            if (call := self._as_call(words, piped)) and not self._is_prose(words, call):
                 yield call
             piped = _printed_by(words) if end and end[1] == "|" else None
             position = end.end() if end else 0
 
+    def _without_prompt(self, command: str) -> str:
+        """Return a command without the words before its program that a shell could not read, such as `(venv)` or `>`."""
+        words = ARGUMENT.findall(command)
+        if "%" in words[1:3]:  # the prompt of zsh has the directory, which may be named like the program
+            words = words[words.index("%") + 1 :]
+        index = next((index for index, word in enumerate(words) if self.is_program(word) or word in _PRINTERS), 0)
+        if not words or words[index] in _PRINTERS:
+            return " ".join(words[index:])
+        plain = [word for word in words[:index] if "=" in word or set(word).isdisjoint("'()<>#`")]
+        return " ".join([*plain, words[index].replace("\\", "/"), *words[index + 1 :]])
+
+    def _is_prose(self, words: Sequence[str], call: _Call) -> bool:
+        """Return whether a sentence only mentions the program."""
+        has_option = any(word.startswith("-") for word in call.arguments)
+        is_sentence = len(call.arguments) > _MAX_TYPED_WORDS or words[-1].endswith((".", ":", ","))
+        return is_sentence and not has_option and not self.is_program(words[0])
+
     def _as_call(self, words: list[str], piped: str | None) -> _Call | None:
-        """Return a command as a call of the program, if only variables and a known launcher precede the program's name."""
-        for index in (index for index, word in enumerate(words) if self.is_program(word)):
-            assignments = [word for word in words[:index] if re.match(r"\w+=", word)]
-            launcher = " ".join(word for word in words[:index] if word not in (*assignments, "sudo", "env", "time"))
-            container = _CONTAINER.match(launcher)
-            launcher = launcher[container.end() :].strip() if container else launcher
-            if _LAUNCHER.fullmatch(launcher) or launcher == " ".join(self._program[:-1]):
-                arguments = words[index + 1 :]
-                if launcher.startswith("cargo") and "--" in arguments:
-                    arguments = arguments[arguments.index("--") + 1 :]
-                exported = [f"{name}={value}" for name, value in self._exported.items()]
-                variables = [word for word in (*exported, *assignments) if _VARIABLE.fullmatch(word)]
-                ignored = [word.partition("=")[0] for word in assignments if word not in variables]
-                return _Call(variables, ignored, arguments, container[1] if container else "", piped)
-        return None
+        """Return the call that begins at the program's name. Of the words before it, only variables and a container count."""
+        places = [index for index, word in enumerate(words) if self.is_program(word)]
+        if not places:
+            return None
+        index = places[0]
+        if index + 1 in places and index:  # a directory or a container has the program's name
+            index += 1
+        arguments = words[index + 1 :]
+        if "cargo" in words[:index] and "--" in arguments:
+            arguments = arguments[arguments.index("--") + 1 :]
+        assignments = [word for word in words[:index] if "=" in word and word.partition("=")[0].isidentifier()]
+        exported = [f"{name}={value}" for name, value in self._exported.items()]
+        variables = [word for word in (*exported, *assignments) if _VARIABLE.fullmatch(word)]
+        ignored = [word.partition("=")[0] for word in assignments if word not in variables]
+        container = _CONTAINER.search(" ".join(words[:index]))
+        has_prefix = any(word not in (*assignments, *self._program) for word in words[:index])
+        return _Call(variables, ignored, arguments, container[1] if container else "", piped, has_prefix)
 
     def is_program(self, word: str) -> bool:
         """Return whether a word names the program, or the Go source from which it is built."""
-        path = PurePath(word.removesuffix(".exe"))
+        path = PurePath(word.replace("\\", "/").removesuffix(".exe"))
         names = (path.name, path.stem, path.parent.name) if path.suffix == ".go" else (path.name,)
         return self._name.removesuffix(".exe") in names
 
@@ -241,8 +270,11 @@ class CommandReader:
             lines = filter(None, map(str.strip, (call.piped or "").split("\n")))
             self.examples += [typed_in(example, line, number) for line in lines]
             self.examples.append(example)
-        if not may_be_operation(example.path) and call.piped is None:
+        # A command such as `go build -o kv ./cmd` only names the program.
+        may_be_mention = call.has_prefix and self._session and has_server(self._session) and not has_server(example)
+        if not may_be_operation(example.path) and call.piped is None and not may_be_mention:
             self._session = example
+        self._has_later_call = self._session is not example and may_be_operation(example.path)
 
     def _find_named_credentials(self, number: int, words: Sequence[str]) -> None:
         for word, following in zip(words, [*words[1:], ""], strict=True) if words else ():
@@ -251,6 +283,11 @@ class CommandReader:
                 origin = f"the value of `{name}` in line {number}"
                 if not self.found.credentials.add(name.upper(), value if equals else following, origin):
                     self.found.remarks.append(f"line {number}: `{name}` is too short to be redacted")
+
+
+def _begins_with_verb(text: str) -> bool:
+    verb, _, rest = text.strip().partition(" ")
+    return bool(rest) and verb.isidentifier() and may_be_operation(verb)
 
 
 def typed_in(start: CommandExample, line: str, number: int) -> CommandExample:
@@ -262,8 +299,9 @@ def typed_in(start: CommandExample, line: str, number: int) -> CommandExample:
 
 def _printed_by(words: Sequence[str]) -> str | None:
     """Return the output of a simple `echo` or `printf`, or None for another command."""
-    if not words or words[0] not in ("echo", "printf"):
+    if not words or words[0] not in _PRINTERS:
         return None
-    text = " ".join(word for word in words[1:] if not re.fullmatch(r"-[ne]+", word))
-    has_newline = words[0] == "echo" and not any(re.fullmatch(r"-e?ne?", word) for word in words[1:])
+    options = [word for word in words[1:] if re.fullmatch(r"-[ne]+", word)]
+    text = " ".join(word for word in words[1:] if word not in options)
+    has_newline = words[0] == "echo" and not any("n" in option for option in options)
     return text.replace("\\n", "\n").replace("\\r", "\r") + ("\n" if has_newline else "")

@@ -10,11 +10,6 @@ from urllib.parse import quote
 
 from rashomon.harness.systems.redact import MIN_SECRET_LENGTH, is_secret_name
 
-CREDENTIAL = re.compile(
-    r"(?i)auth(?!or(?!iz))|cookie|token|jwt|pass(w|$)|._pwd|^pwd$|secret|credential|(api|access|admin|master)[-_]?key"
-)
-"""Matches the name of a header, a parameter or a variable with a credential."""
-
 
 @dataclass
 class Credential:

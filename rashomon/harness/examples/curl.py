@@ -10,9 +10,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from rashomon.harness.examples.administration import is_administration, is_deletion
-from rashomon.harness.examples.credentials import CREDENTIAL, Credentials
+from rashomon.harness.examples.credentials import Credentials
 from rashomon.harness.examples.curl_options import MAX_COMMAND_LENGTH, CurlCommand, LeftOut
 from rashomon.harness.examples.example import Example
+from rashomon.harness.examples.vocabulary import (
+    CREDENTIAL,
+)
 
 MAX_COMMANDS = 500
 _START = re.compile(r"(?<![\w./-])(?:/usr/bin/)?curl(?:\.exe)?(?=[ \t])")

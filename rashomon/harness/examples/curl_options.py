@@ -8,8 +8,11 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from urllib.parse import quote, unquote
 
-from rashomon.harness.examples.credentials import CREDENTIAL, Credentials
+from rashomon.harness.examples.credentials import Credentials
 from rashomon.harness.examples.example import Example
+from rashomon.harness.examples.vocabulary import (
+    CREDENTIAL,
+)
 from rashomon.harness.text import shorten
 
 MAX_COMMAND_LENGTH = 4000

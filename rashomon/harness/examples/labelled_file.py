@@ -33,6 +33,7 @@ def best_guesses(lines: LabelledLines) -> list[LabelledRequest]:
     by_label = {"setup": lines.candidates("setup"), "create": first if changes else [], "write": changes or first}
     by_label["read"] = reads
     by_label |= {f: lines.candidates(f, first + reads)[:1] for f in ("delete", "cas") if lines.shown(f)}
+    by_label["leader"] = lines.candidates("leader")[:1]
     return [LabelledRequest(label, request) for label, requests in by_label.items() for request in requests]
 
 

@@ -109,10 +109,15 @@ def _words_in_argument(whole: RequestWord) -> Iterator[RequestWord]:
         for word in _words_in_json(whole.text):
             yield word._replace(start=whole.start + word.start, end=whole.start + word.end)
     elif re.search(r"""[(),;'"]""", whole.text):  # as in `put("a", "b")`
-        for part in (part for part in _IN_STRING.finditer(whole.text) if part[1]):
+        parts = [part for part in _IN_STRING.finditer(whole.text) if part[1]]
+        quoted = [part for part in parts if whole.text.endswith(("'", '"'), 0, part.start())]
+        if quoted and whole.text[: quoted[0].start()].count(" ") > 2:  # the other words of a statement are names
+            parts = [part for part in parts if part in quoted or part[0].isdecimal()]
+        for part in parts:
             yield whole._replace(start=whole.start + part.start(), end=whole.start + part.end(), text=part[0])
     else:
-        yield from _words_in_string(whole)
+        name = whole.text.lstrip("/") or whole.text  # a key keeps its prefix
+        yield from _words_in_string(whole._replace(start=whole.end - len(name), text=name))
 
 
 def _words_in_json(body: str) -> Iterator[RequestWord]:

@@ -9,13 +9,14 @@ from typing import Any, NamedTuple
 
 from rashomon.harness.examples.lines import Candidate
 from rashomon.harness.examples.request_words import USUAL_HEADERS
+from rashomon.harness.examples.vocabulary import (
+    REQUEST_ID,
+)
 from rashomon.harness.systems.executables.templates import placeholders_in
 
 OMITTED = object()
 """The replacement that removes a field."""
 _MAX_FIELDS = 4
-_REQUEST_ID = re.compile(r"(?i)(req(uest)?|client).?id|idempoten")
-"""Matches the usual names, because a store may drop duplicates only later, as when it replays its log."""
 _NUMBER = re.compile(r"(\D{0,12})(\d+(?:\.\d+)?)(\D{0,8})")
 _NUMERIC_OPTION = re.compile(r"(?P<start> -{0,2}(?P<name>[A-Za-z][\w-]*)[= ])(?P<number>\d+[a-z]{0,2})(?!\S)")
 """Matches an argument of a command such as `--ttl=30s` or `EX 30`."""
@@ -45,7 +46,7 @@ def variations_of(write: Candidate) -> Iterator[Variation]:
         return
     if _is_base64(write.sample_value):
         yield Variation("base64" if _is_base64(write.sample_key) else "any", encodes_values=True)
-    if ids := {name: _fresh_id(value) for name, value in other_fields(write).items() if _REQUEST_ID.search(name)}:
+    if ids := {name: _fresh_id(value) for name, value in other_fields(write).items() if REQUEST_ID.search(name)}:
         yield Variation(replacements=ids)
     yield Variation()
     like_example = Variation("numbers" if write.sample_key.isdecimal() else "alphanumeric")

@@ -26,8 +26,15 @@ WORD = "<word>"
 TOKEN = r"[\w.:/@+=-]"
 """Matches a character of a name, an address or a time."""
 WILDCARD = re.compile(f"({'|'.join(map(re.escape, (KEY, ANY, ID, ITEMS, NUMBER, RULE, VALUE, WORD)))})")
-_REGEX_BY_WILDCARD = {ANY: ".*", VALUE: ".+", WORD: r"\S+", NUMBER: r"[\d.]+", ID: rf"(?={TOKEN}*\d){TOKEN}+"}
-_REGEX_BY_WILDCARD_IN_OUTPUT = {**_REGEX_BY_WILDCARD, ANY: r"[^\n]*", VALUE: r"\S+", RULE: RULE_REGEX}
+_REGEX_BY_WILDCARD = {
+    ANY: ".*",
+    RULE: RULE_REGEX,
+    VALUE: ".+",
+    WORD: r"\S+",
+    NUMBER: r"[\d.]+",
+    ID: rf"(?={TOKEN}*\d){TOKEN}+",
+}
+_REGEX_BY_WILDCARD_IN_OUTPUT = {**_REGEX_BY_WILDCARD, ANY: r"[^\n]*", VALUE: r"\S+"}
 """A command may report an error after the usual text, so these wildcards end earlier."""
 REPLY = "reply"
 """The status of a response from an interactive program. That of another command is `exit 0`, `exit 1`, and so on."""

@@ -38,7 +38,7 @@ class OperationResponse(RefusedResponse):
         default=ANY,
         description="The whole body, such as `{ok: true, index: <number>}`, in the lists of an operation. The response must "
         "have exactly these fields. `<number>` stands for a number that is not negative, `<positive>` for one above 0, "
-        "`<id>` for a word with a digit, "
+        "`<id>` for a word with a digit, `<rule>` for a horizontal line of a command's table, "
         "`<word>` for any word, `<value>` for a value that a workload writes, `<items>` for an array or object that is not "
         "empty, `<any>` for anything, and `{key}` for the key. Words and values can be part of a string.",
     )

@@ -1,0 +1,90 @@
+"""A labelled line is sent as it stands, apart from its server, or is rejected with the reason."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from inline_snapshot import snapshot
+
+from rashomon.harness.cli.init import init_command
+from rashomon.harness.errors import BadInput
+from rashomon.harness.examples.forms import StoreForms
+from rashomon.harness.examples.labels import has_labels, read_labelled
+from rashomon.harness.examples.lines import LabelledLines
+from rashomon.harness.systems.http.observed import ObservedResponse
+
+
+def read(text):
+    program = "" if "curl" in text else "kv"
+    text += "\nread: kv get {key}" if program else "\nread: curl localhost/{key}"
+    assert has_labels(text)
+    return LabelledLines(read_labelled(text, Path("lines.txt"), program, lambda host: False).usable)
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("write: kv -p 8001 admin reset {key} {value} [x]", {"request": "kv -p {port} admin reset {key} {value} [x]"}),
+        ("Write:\tkv -c \u201cSET {key} \u2018{value}\u2019;\u201d\r", {"request": "kv -c \"SET {key} '{value}';\""}),
+        (
+            "S=localhost:81\nwrite: $ sudo kv -s $S \\\n {key} {value} # ok",
+            {"request": "kv -s {host}:{port} {key} {value}"},
+        ),
+        ("write: echo {value} | C=a/b other {key}", {"request": "C=a/b other {key}", "input": "{value}\n"}),
+        (
+            "session: kv -p 8001\nsession: USE app;\nwrite: SET {key} = '{value}';",
+            {"session": "kv -p {port}", "input": "USE app;", "request": "SET {key} = '{value}';"},
+        ),
+        (
+            "write: curl localhost/{key} -H 'Id: {request_id}' -d '{\"v\": {value}, \"n\": 2}'",
+            {"request": "POST /{key}", "body": {"v": "{value}", "n": 2}, "headers": {"Id": "{request_id}"}},
+        ),
+    ],
+)
+def test_a_line_becomes_its_request(text, expected):
+    assert [write.operation for write in read(text).first_writes] == [expected]
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("wirte: kv {key} {value}", snapshot()),
+        ("write: kv put {key} 5", snapshot()),
+        ("write: kv put {key} {val}", snapshot()),
+        ("setup: kv make {key}", snapshot()),
+        ("write: kv {key} {value} | tail", snapshot()),
+        ("write: kv '{key} {value}", snapshot()),
+        ("read: kv {key}", snapshot()),
+        ("delete: kv {key}", snapshot()),
+        ("write: curl example.com/{key}/{value}", snapshot()),
+    ],
+)
+def test_a_wrong_line_is_named(text, message):
+    with pytest.raises(BadInput) as error:
+        read(text)
+    assert str(error.value) == message
+
+
+def test_a_readme_may_have_a_line_that_looks_labelled():
+    assert not has_labels("A store.\nIt has two routes.\nRead: GET /kv/{key}\ncurl localhost/kv/a")
+
+
+def test_guesses_never_replace_a_file_of_the_user(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("db-examples.txt").write_text("my notes")
+    with pytest.raises(BadInput, match=r"--examples db-examples-2\.txt"):
+        init_command.main(["--name", "db", "--run", "s", "--examples", "db-examples.txt"], standalone_mode=False)
+    assert Path("db-examples.txt").read_text() == "my notes"
+    assert has_labels(Path("db-examples-2.txt").read_text())
+
+
+def test_the_form_of_a_table_does_not_depend_on_its_width():
+    def table(value, rows=1):
+        rule = f"+-{'-' * len(value)}-+"
+        lines = [rule, f"| {'v':{len(value)}} |", rule, *[f"| {value} |"] * rows, rule]
+        return ObservedResponse("n1", "k5.0", "exit 0", {"stdout": "\n".join(lines)})
+
+    (entry,) = StoreForms(["4711001"]).entries([table("4711001")])
+    assert table("4711001000000").matches(entry.pattern)
+    assert not table("4711001", rows=2).matches(entry.pattern)
