@@ -49,15 +49,39 @@ def test_a_line_becomes_its_request(text, expected):
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("wirte: kv {key} {value}", snapshot()),
-        ("write: kv put {key} 5", snapshot()),
-        ("write: kv put {key} {val}", snapshot()),
-        ("setup: kv make {key}", snapshot()),
-        ("write: kv {key} {value} | tail", snapshot()),
-        ("write: kv '{key} {value}", snapshot()),
-        ("read: kv {key}", snapshot()),
-        ("delete: kv {key}", snapshot()),
-        ("write: curl example.com/{key}/{value}", snapshot()),
+        (
+            "wirte: kv {key} {value}",
+            snapshot(
+                "lines.txt, line 1: it has no known label: begin it with one of `session:`, `setup:`, `create:`, `write:`, `read:`, `delete:`, `cas:`, `leader:`, `enqueue:`, `dequeue:`, or with `#`"
+            ),
+        ),
+        (
+            "write: kv put {key} 5",
+            snapshot("lines.txt, line 1: `write:` lacks {value}: write it in place of the sample"),
+        ),
+        (
+            "write: kv put {key} {val}",
+            snapshot("lines.txt, line 1: `write:` has no value for {val}: use {key} and {value}"),
+        ),
+        ("setup: kv make {key}", snapshot("lines.txt, line 1: `setup:` has no value for {key}: write its value")),
+        (
+            "write: kv {key} {value} | tail",
+            snapshot(
+                "lines.txt, line 1: cannot read it from column 17 of its command: close its quotes, and remove pipes and redirections, because it does not run in a shell"
+            ),
+        ),
+        (
+            "write: kv '{key} {value}",
+            snapshot(
+                "lines.txt, line 1: cannot read it from column 3 of its command: close its quotes, and remove pipes and redirections, because it does not run in a shell"
+            ),
+        ),
+        ("read: kv {key}", snapshot("lines.txt, line 2: `read:` occurs twice: keep one of the lines")),
+        ("delete: kv {key}", snapshot("lines.txt has no line with the label `write:`. Add one")),
+        (
+            "write: curl example.com/{key}/{value}",
+            snapshot("lines.txt, line 1: it is for example.com, which is not part of the project"),
+        ),
     ],
 )
 def test_a_wrong_line_is_named(text, message):

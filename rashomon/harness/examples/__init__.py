@@ -9,7 +9,8 @@ Design decisions:
 **Faults teach only refusals.** The store may have a bug, and a description that took its symptom for normal would hide it. A
 response that no experiment settles is left out, and `checkers/run/readings.py` reads it in both ways.
 
-**Words choose requests.** `vocabulary.py` has those that rank the examples, and those that keep harmful requests and credentials
-back. In a response, only words about a leader count: they rank the fields of a status, and prolong the wait for an election.
-Otherwise, responses are compared by their forms (`history/response_forms.py`, `systems/http/refusals.py`).
+**Words choose requests.** `vocabulary.py` has those that rank the examples, and those that keep harmful requests and
+credentials back. In a response, only words about a leader count: they rank the fields of a status, and prolong the wait for an
+election. Otherwise, responses are compared by their forms
+(`history/response_forms.py`, `systems/http/refusals.py`).
 """
