@@ -13,7 +13,10 @@ import yaml
 from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import ClusterError
+from rashomon.harness.cli.new_system.start_lines import setup_from_start_lines
+from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.clusters.start_lines import discovery
+from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.harness.systems.start_lines.procfile import read_start_lines
 from tests.support.external_systems import require_program
 from tests.support.ordinary_user import NOBODY, as_ordinary_user
@@ -90,6 +93,50 @@ def test_a_step_that_needs_the_files_of_a_replica_gets_them(project: Path, monke
     monkeypatch.setattr(discovery, "_REPEAT_SECONDS", 0.0)
     found = discover(project, "./store 8001 one", "./store 8002 two", "test -s two/pid")
     assert [line.files_of for line in found.lines] == ["", "", "n2"]
+
+
+def test_a_cd_that_fails_begins_in_a_new_terminal(project: Path) -> None:
+    lines = ["mkdir a b c", "cd a", "../store 8001 d", "cd ../b", "../store 8002 d", "cd c; ../store 8003 d"]
+    assert [line.run for line in discover(project, *lines).lines] == [*lines[:-1], "cd -P ..", lines[-1]]
+
+
+def test_a_high_port_is_fixed_if_it_recurs(project: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(discovery, "_IDLE_SECONDS", 0.5)
+    (project / "port").write_text("52345")
+    assert discover(project, "./store $(cat port) data").lines[0].ports == [52345]
+
+
+def test_a_console_stays_open_and_a_question_is_quoted(project: Path) -> None:
+    lines = ["./store 8001 a & read -r command; kill $!", "echo Sure?; cat", "cat; ./store 8002 b"]
+    found = discover(project, *lines)
+    assert [line.ports for line in found.lines] == [[8001], [], [8002]]
+    http = {"port": [8001, 8002], "operations": {"role": {"request": "GET /peer"}}}
+    start = [line.model_dump() for line in found.lines]
+    (project / "store.yaml").write_text(json.dumps({"start": start, "http": http}))
+    with make_cluster("local", 2, load_external_system(str(project / "store.yaml"))()) as cluster:
+        cluster.begin_run("first", seed=1)
+        cluster.kill("n1")
+        cluster.restart("n1")
+        assert cluster.state("n1") == "up"
+        assert cluster.scripts.quote_steps() == snapshot("The step `echo Sure?; cat` printed: Sure?. ")
+
+
+def test_the_servers_of_one_script_are_written_as_lines_that_work(project: Path) -> None:
+    (project / "all.sh").write_text("mkdir 'a b'; for n in 1 2; do (cd 'a b'; ID=$n ../store 800$n \"d $n\") & done")
+    with pytest.raises(ClusterError, match=r"now in all\.lines"):
+        setup_from_start_lines(Path("all.sh"))
+    assert "cd 'a b' && ID=2 " in (project / "all.lines").read_text()
+    assert sorted(line.ports for line in setup_from_start_lines(Path("all.lines")).lines) == [[8001], [8002]]
+
+
+def test_erlang_nodes_share_the_port_mapper_and_the_cookie(project: Path) -> None:
+    require_program("erl")
+    node = "erl -noinput -sname {} -kernel inet_dist_listen_min {}"
+    ping = "erl -noinput -sname c -eval \"[pong = net_adm:ping(N) || N <- ['a@$HOST', 'b@$HOST']], halt().\""
+    settings = 'export HOME="$PWD" HOST=$(uname -n | cut -d. -f1)'
+    found = discover(project, settings, node.format("a", 9001), node.format("b", 9002), ping)
+    assert [line.shared_ports for line in found.lines if line.shared_ports] == [[4369]]
+    assert [line.ports for line in found.lines if line.ports] == [[9001], [9002]]
 
 
 def test_old_data_is_hidden_but_not_the_configuration_next_to_it(project: Path) -> None:

@@ -66,6 +66,7 @@ def running_cluster(project: Path, port: int) -> Iterator[RealCluster]:
     require_networks()
     start = [
         "echo step >> from-step",
+        {"run": "./store 8004 registry", "shared_ports": [8004]},
         {"run": f"./store {port} data/1", "ports": [port]},
         {"run": f"./store 8002 {shlex.quote(str(project.parent))}/node2 --daemon", "ports": [8002]},
         {"run": f"./store 8003 data/3 {'--ipv6' if HAS_IPV6 else ''}", "ports": [8003]},
@@ -101,7 +102,7 @@ def test_a_port_leads_to_its_replica_and_not_to_the_owners_server(
     assert select.select([owners_server], [], [], 0)[0] == []
 
 
-@pytest.mark.parametrize("host", ["127.0.0.1", "0.0.0.0", "n2"])
+@pytest.mark.parametrize("host", ["127.0.0.1", "0.0.0.0", "n2", "n1", pytest.param(socket.gethostname(), id="machine")])
 def test_every_name_of_a_replica_works(cluster: RealCluster, host: str) -> None:
     assert probe(cluster, "n1", "tcp", host, 8002) == "8002 sees 127.0.0.1"
 
@@ -124,6 +125,18 @@ def test_a_cut_link_affects_only_its_two_replicas(cluster: RealCluster, kind: st
     assert cluster.ping(Link("n1", "n2"), 0.2).outcome == "timeout"
     for replica in ("n2", "n3"):
         assert probe(cluster, replica, kind, "localhost", 8002) in ("8002 sees 127.0.0.1", "65000")
+
+
+def test_no_fault_affects_a_shared_service(cluster: RealCluster) -> None:
+    cluster.kill("n1")
+    cluster.network.apply(dict.fromkeys(cluster.network.conditions(), Condition(Mode.DROP)))
+    assert probe(cluster, "n2", "tcp", "localhost", 8004) == "8004 sees 127.0.0.1"
+    assert output_of(cluster, "n2", "uname -n") == socket.gethostname()
+
+
+def test_a_replica_reaches_itself_by_its_name(cluster: RealCluster) -> None:
+    script = "import socket; s = socket.create_server(('n1', 0)); print(socket.create_connection(s.getsockname(), 9).send(b'a'))"
+    assert output_of(cluster, "n1", '"$@"', sys.executable, "-ISc", script) == "1"
 
 
 def test_a_link_can_refuse_connections(cluster: RealCluster) -> None:

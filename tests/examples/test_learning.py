@@ -416,7 +416,7 @@ def test_an_acknowledgment_without_effect_is_not_learned_as_a_refusal(init, tmp_
         ("raw", "", "Nothing to see.", snapshot("README.md has no usable `curl` command")),
         ("raw", "", "curl localhost:8000/status", snapshot("README.md has no command that seems to write")),
         ("raw", "login", None, snapshot("The store needs a login")),
-        ("raw", "no-leader", None, snapshot("503 no leader. The cluster may have no leader")),
+        ("raw", "no-leader", None, snapshot("503 no leader. If the replicas have to be joined first")),
         (
             "envelope",
             "",

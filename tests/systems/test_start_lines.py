@@ -46,7 +46,8 @@ def describe(**keys: Any) -> str:
     "content",
     [
         "./kv --id 1\n./kv --id 2",
-        "# Use goreman\none: ./kv --id 1\n\nnode-2:./kv --id 2\n#three: ./kv --id 3\n",
+        "Terminal 1:\n./kv --id 1\nIn a second terminal:\n./kv --id 2\n",
+        "trap 'kill 0' EXIT\n./kv --id 1 &\nA=$!\n./kv --id 2 &\nALL+=($!)\necho $A > pid\nwait $A\nkill ${ALL[@]}",
         "./kv --id 1 &\n  ./kv --id 2&\n",
         "\ufeff./kv --id 1\r\n./kv \\\r\n    --id 2\r\n",
         "./kv --id 1\r\n./kv --id 2\r\n".encode("utf-16"),
@@ -68,6 +69,10 @@ def test_lines_are_read_as_people_save_them(content: str | bytes) -> None:
         "./kv --peers 'a b' --name \"$(hostname)\" 2>&1 # the first",
         "cd one &&\n  ./kv",
         "cat > kv.conf <<END\n# port\nport: 1\nEND",
+        "./kv & echo $! > pid",
+        "A=1 ./kv & B=$!",
+        "wait-for-it localhost:1",
+        "up() {\n  ./kv &\n  A=$!\n}",
         "./kv --json '{\n}'",
         "for n in 1 2; do\n  mkdir $n\ndone",
     ],
@@ -86,9 +91,9 @@ def test_lines_are_read_with_a_locale_that_is_not_installed(monkeypatch: pytest.
 
 
 def test_a_procfile_gets_the_ports_of_foreman() -> None:
-    assert commands_in("a: ./kv $PORT\nb: ./kv ${PORT}") == [
+    assert commands_in("# Use goreman\none: ./kv $PORT\n\nnode-2:./kv\n#three: ./kv\n") == [
         "export PORT=5000; ./kv $PORT",
-        "export PORT=5100; ./kv ${PORT}",
+        "export PORT=5100; ./kv",
     ]
 
 
@@ -116,12 +121,25 @@ def test_a_compose_file_is_recognized_under_any_name() -> None:
     assert [name for name in names if has_start_lines(Path(name))] == ["lines", "Procfile"]
 
 
-@pytest.mark.parametrize("command", ["cd bin", "A=1 B='x y'", "export A=$(cat a | head); cd ..", ". ./env && cd a"])
+@pytest.mark.parametrize(
+    "command",
+    [
+        "cd bin",
+        "A=1 B='x y'",
+        "export A=$(cat a | head); cd ..",
+        ". ./env && cd a",
+        "cd a || exit 1",
+        "A=(1 2)",
+        "up() {\n./kv &\n}",
+    ],
+)
 def test_shell_settings_are_recognized(command: str) -> None:
     assert StartLine(run=command).is_shell_setting
 
 
-@pytest.mark.parametrize("command", ["cd bin && ./kv", "A=1 ./kv", "export A=1\n./kv", "(cd bin)", "cd a; make"])
+@pytest.mark.parametrize(
+    "command", ["cd bin && ./kv", "A=1 ./kv", "export A=1\n./kv", "(cd bin)", "cd a; make", "up() { ./kv; }; up ${A}"]
+)
 def test_other_commands_are_no_shell_settings(command: str) -> None:
     assert not StartLine(run=command).is_shell_setting
 
@@ -207,6 +225,7 @@ def test_the_port_of_an_example_selects_the_same_rank_on_every_replica() -> None
         ({"start": [REPLICAS[0], REPLICAS[0]]}, snapshot("two lines have the port 8001")),
         ({"start": [{"run": "init", "files_of": "n1"}, *REPLICAS]}, snapshot("no earlier line starts n1")),
         ({"start": [REPLICAS[0], {**REPLICAS[1], "files_of": "n1"}]}, snapshot("only a step can use the files")),
+        ({"start": [{**REPLICAS[0], "shared_ports": [1]}]}, snapshot("only a service that is no replica")),
         ({"run": "kv"}, snapshot("`run` cannot be used with `start`")),
         ({"prepare": "kv"}, snapshot("`prepare` cannot be used with `start`")),
         ({"addresses": ["db1"]}, snapshot("a system needs exactly one of")),

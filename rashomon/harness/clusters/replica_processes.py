@@ -72,14 +72,14 @@ def descendants(pid: int) -> list[int]:
     return found
 
 
-def holders_of_sockets(pids: Sequence[int], inodes: Collection[int]) -> list[str]:
-    """Return the command line of each process that has one of these sockets. An inherited socket counts only once."""
+def holders_of_sockets(pids: Sequence[int], inodes: Collection[int]) -> list[int]:
+    """Return each process that has one of these sockets. An inherited socket counts only once."""
     remaining = {f"socket:[{inode}]" for inode in inodes}
     holders = []
     for pid in pids:
         if held := remaining.intersection(open_files(pid).values()):
             remaining -= held
-            holders.append(" ".join(_read_strings(pid, "cmdline")).strip())
+            holders.append(pid)
     return holders
 
 

@@ -59,6 +59,8 @@ class ReplicaSet:
         """The containers that are not replicas and have done their job. They are never restarted."""
         self.has_run = False
         """Whether a run has begun. Until then, a restart counts as the replica's first start."""
+        self.output_by_step: dict[str, str] = {}
+        """The last lines that each step of start lines has printed, redacted."""
         self._down_on_purpose: set[str] = set()
         self._dead: set[str] = set()
         """The replicas that are down because they exited unexpectedly."""

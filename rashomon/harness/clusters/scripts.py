@@ -19,6 +19,7 @@ from rashomon.harness.systems.place import Place, Programs
 
 _POLL_SECONDS = 0.02
 _RETRY_SECONDS = 0.5
+_QUOTED_STEPS = 5
 
 
 class ClusterScripts:
@@ -34,6 +35,13 @@ class ClusterScripts:
 
     def has(self, name: str) -> bool:
         return name in self._replicas.system.cluster_scripts
+
+    def quote_steps(self) -> str:
+        """Return a sentence for each of the last steps of start lines that printed something, each followed by a space."""
+        printed = [
+            f"The step `{step}` printed: {text}. " for step, text in self._replicas.output_by_step.items() if text
+        ]
+        return "".join(printed[-_QUOTED_STEPS:])
 
     def set_up(self, place: Place) -> None:
         """Run `setup` in the shared directory, with the settings of the replica at `place`. Raises `ClusterError`."""

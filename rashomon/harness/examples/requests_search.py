@@ -202,8 +202,8 @@ class RequestSearch:
         if self._is_hopeless():
             return f"{start}. The examples may be for another version or port: correct them, or use --port"
         return (
-            f"no replica accepted a write within {SEARCH_SECONDS:g} s: {start}. The cluster may have no leader. "
-            "If its replicas have to be joined first, do that in the start command or in a job of the Compose file"
+            f"no replica accepted a write within {SEARCH_SECONDS:g} s: {start}. {self._sender.quote_steps()}"
+            "If the replicas have to be joined first, do that in the start commands or in a job of the Compose file"
             f"{self._sender.advice_on_failure}"
         )
 

@@ -104,6 +104,9 @@ class ExampleSender:
     def can_inject_faults(self) -> bool:
         return not self._system.is_attached
 
+    def quote_steps(self) -> str:
+        return self._cluster.scripts.quote_steps()
+
     def cut_off(self, replicas: Sequence[str], mode: Mode) -> AbstractContextManager[None]:
         """Cut each of the replicas off from all others, but not from the clients."""
         links = [link for link in all_links(self.replicas) if link.source != CLIENT and set(link) & set(replicas)]

@@ -89,6 +89,8 @@ class Programs:
     """For a start line, the directory in which it runs. `folder` then receives its changes to any file, and the line may
     leave a daemon behind.
     """
+    has_open_input: bool = field(default=False, kw_only=True)
+    """Whether a read of the standard input waits, as at an unused terminal, instead of finding its end."""
 
 
 class ProgramEnded(ClusterError):

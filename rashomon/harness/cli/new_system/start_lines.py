@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
 import click
 
+from rashomon.faults.cluster import ClusterError
 from rashomon.harness.cli.new_system.replicas import ReplicaSetup
 from rashomon.harness.history.values import visible
 from rashomon.harness.systems.redact import redact
@@ -21,9 +23,14 @@ def setup_from_start_lines(path: Path) -> ReplicaSetup:
     """Start the lines of a file once, and return the keys that describe them. Raises `BadInput` or `ClusterError`."""
     pasted = read_start_lines(path)
     from rashomon.harness.clusters.start_lines.discovery import discover  # unavailable on Windows
+    from rashomon.harness.clusters.start_lines.whole_clusters import SeveralServers
 
     click.echo(f"Trying {counted(len(pasted), 'line')} of {path}, with private files and ports ...")
-    found = discover(path, pasted, Path.cwd().resolve())
+    try:
+        found = discover(path, pasted, Path.cwd().resolve())
+    except SeveralServers as error:
+        loading = [f"set -a; . ./{name}; set +a"] if (name := env_file_of(pasted)) else []
+        raise ClusterError(f"{error}. {_propose(path, [*loading, *error.lines])}") from None
     replica_by_index = {index: replica for replica, index in replica_lines(found.lines).items()}
     for index, line in enumerate(found.lines):
         ports = f"  (port {', '.join(map(str, line.ports))})" if line.ports else ""
@@ -50,6 +57,23 @@ def setup_from_start_lines(path: Path) -> ReplicaSetup:
         keys["env_file"] = env_file
     lowest_ports = [min(ports) for ports in ports_by_replica(found.lines).values()]
     return ReplicaSetup(keys, port=lowest_ports, lines=found.lines)
+
+
+def _propose(original: Path, lines: Sequence[str]) -> str:
+    """Write other start lines to a new file, and return the advice that shows them."""
+    path = Path(f"{original.stem}.lines")
+    text = redact("".join(f"{line}\n" for line in lines))
+    try:
+        with path.open("x", encoding="utf-8", errors="surrogateescape") as file:
+            file.write(text)
+        location = f"They are now in {path}"
+    except OSError as error:
+        location = f"They could not be written to {path} ({error.strerror}), so save them in a file"
+    shown = "".join(f"  {visible(line)}\n" for line in text.splitlines())
+    return (
+        f"These lines start them separately:\n{shown}{location}. Add any steps that create their files or join them, and "
+        "run `init` with that file"
+    )
 
 
 def _as_entry(line: StartLine) -> str | dict[str, Any]:

@@ -31,6 +31,7 @@ keys:
     record          if not empty, the programs run under `strace`, and this new directory receives the trace for
                     `rashomon.harness.clusters.power`
     interactive     whether the program is attached to this process's standard input and terminal
+    open_input      whether any other program gets an empty pipe as its standard input, instead of `/dev/null`
     view            if not null, the programs get this private view of all files; see `private_files.py`
     daemons         whether the member stays up, after its program has succeeded, until its last process exits
 """
@@ -321,12 +322,13 @@ class _MemberPrograms:
         return pid
 
     def _spawn(self, command: list[str], files: Sequence[int] = ()) -> int:
+        no_input = subprocess.PIPE if self._config.get("open_input") else subprocess.DEVNULL
         try:
             process = subprocess.Popen(
                 command,
                 cwd=self._directory,
                 env=self._environment,
-                stdin=None if self._config["interactive"] else subprocess.DEVNULL,
+                stdin=None if self._config["interactive"] else no_input,
                 start_new_session=not self._config["interactive"],
                 preexec_fn=self._switch_user,
                 pass_fds=files,

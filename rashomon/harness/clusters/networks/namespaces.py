@@ -159,6 +159,7 @@ class Namespaces(ClusterNetwork):
             record=programs.record,
             view=view,
             daemons=programs.project is not None,
+            open_input=programs.has_open_input,
         )
 
     def run_clients(self, member: str, command: Sequence[str], variables: Mapping[str, str]) -> Path:

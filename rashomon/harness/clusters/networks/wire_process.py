@@ -80,6 +80,7 @@ def inside_command(
     record: Path | None = None,
     view: Mapping[str, Any] | None = None,
     daemons: bool = False,
+    open_input: bool = False,
 ) -> list[str]:
     """Return the command line that runs programs in a network namespace, using `inside.py`. `network` is the pid of
     `wire.py`.
@@ -98,6 +99,7 @@ def inside_command(
         "interactive": interactive,
         "view": view,
         "daemons": daemons,
+        "open_input": open_input,
     }
     return [*executable_command("inside"), json.dumps(config)]
 

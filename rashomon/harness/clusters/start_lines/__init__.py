@@ -9,6 +9,8 @@ order.py           starts the replicas and runs the steps, in the order of the l
 restart_lines.py   the line with which a replica restarts; `cleanups.py` finds the commands that it leaves out
 servers.py         finds the process that listens, and whether a launcher has started it
 discovery.py       finds out by experiment which lines are replicas, and on which ports they listen
+trial_input.py     the standard input of a line in that experiment
+whole_clusters.py  proposes a line for each server that one script starts
 erlang.py          adds the lines for what Erlang nodes share: `epmd` and the cookie
 data_paths.py      finds the paths at which the lines keep their data
 

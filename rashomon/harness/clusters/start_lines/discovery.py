@@ -9,10 +9,11 @@ from __future__ import annotations
 import math
 import os
 import re
+import shlex
 import tempfile
 import time
 from collections.abc import Callable, Collection, Sequence
-from contextlib import closing, nullcontext, suppress
+from contextlib import ExitStack, closing, nullcontext, suppress
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple, NoReturn
@@ -27,13 +28,16 @@ from rashomon.harness.clusters.start_lines import erlang
 from rashomon.harness.clusters.start_lines.data_paths import ChangedPaths, paths_to_hide
 from rashomon.harness.clusters.start_lines.network import SharedLocalhost
 from rashomon.harness.clusters.start_lines.order import RETRY_SECONDS
+from rashomon.harness.clusters.start_lines.trial_input import TrialInput
 from rashomon.harness.clusters.start_lines.views import STEPS
+from rashomon.harness.clusters.start_lines.whole_clusters import SeveralServers, line_of_server
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.spec.run import MAX_REPLICAS
 from rashomon.harness.systems.client import Client
 from rashomon.harness.systems.death import last_output_of
 from rashomon.harness.systems.place import Place, Programs
 from rashomon.harness.systems.redact import redact
+from rashomon.harness.systems.start_lines.commands import commands_of
 from rashomon.harness.systems.start_lines.env_file import read_env_file
 from rashomon.harness.systems.start_lines.lines import StartLine, ports_by_replica, programs_of_line, replica_lines
 from rashomon.harness.systems.start_lines.procfile import PastedLine, env_file_of
@@ -44,6 +48,9 @@ from rashomon.harness.text import list_first, shorten
 _LINE_SECONDS = 30.0
 """How long a line may take to listen or to end. This is the default of `ready_seconds`."""
 _REPEAT_SECONDS = 10.0
+_IDLE_SECONDS = 3.0
+"""A line that uses no CPU time for this long is taken to wait for something."""
+_IDLE_CPU_SECONDS = 0.1
 _LINE_SETTLE_SECONDS = 0.3
 _CLUSTER_SETTLE_SECONDS = 1.5
 _MAX_SETTLE_SECONDS = 8.0
@@ -55,6 +62,7 @@ _PAUSE = "sleep 3"
 """The step before the first join. A person would not type the next line before the first replica has elected itself."""
 _PORT = re.compile(r"(?<!\d)\d{4,5}(?!\d)")
 _REDIRECTION = re.compile(r"""(?<![<>])>>?\s*(?!&)[^\s;&|'"]+""")
+_CD = re.compile(r"(?:^|[;&\n])\s*(?:cd|pushd)\s")
 _MAX_LISTED = 4
 
 
@@ -87,13 +95,17 @@ def discover(file: Path, pasted: Sequence[PastedLine], project: Path) -> Discove
         return sorted(name_in_project(path, project) for path in paths)
 
     reused = names(chosen.paths.modified)
-    if chosen.error and reused:
+    if chosen.error and reused and not isinstance(chosen.error, SeveralServers):
         advice = f"If an earlier start has left {list_first(reused, _MAX_LISTED)}, move that data away"
         raise ClusterError(f"{chosen.error}. {advice}")
     if chosen.error:
         raise chosen.error
     failed_starts.forget(own=True)
     return Discovery(chosen.lines, names(chosen.paths.created), names(chosen.hidden), reused)
+
+
+def _changes_directory(lines: Sequence[StartLine]) -> bool:
+    return any(line.is_shell_setting and _CD.search(line.run) for line in lines)
 
 
 class _UnknownSystem(System):
@@ -123,13 +135,16 @@ class _Trial:
         self._project = project
         self._variables = read_env_file(project / name) if (name := env_file_of(pasted)) else {}
         self._pasted_by_replica: dict[str, PastedLine] = {}
+        self._inputs = ExitStack()
+        self._earlier_ports: dict[PastedLine, set[int]] = {}
+        """The ports that a line had before it was started again. Those that recur were not chosen by the kernel."""
         names = [f"n{number}" for number in range(1, min(len(pasted), MAX_REPLICAS) + 2)]
         self._children = Children(_UnknownSystem(), len(names))
         self._network = SharedLocalhost(dict.fromkeys(names, ()), self._children, project, list(map(str, hidden)))
 
     def run(self) -> None:
         """Start and stop the lines, and set `lines`, `paths` and `error`."""
-        with closing(self._children), closing(self._network):
+        with self._inputs, closing(self._children), closing(self._network):
             self._children.open()
             self._network.open()
             keeping_logs = failed_starts.explaining(
@@ -152,6 +167,7 @@ class _Trial:
         for pasted in self._pasted:
             if self._needs_pause(pasted.command):
                 self._try_line(pasted._replace(command=_PAUSE))
+            self._open_terminal_if_needed(pasted)
             self._try_line(pasted)
         if not self._pasted_by_replica:
             raise ClusterError(f"every line of {self._file} has ended: add the commands that start the replicas")
@@ -168,6 +184,20 @@ class _Trial:
         open_ports = {port for line in replicas for port in line.ports}
         known_to_first = set(map(int, _PORT.findall(replicas[0].run)))
         return bool(named & open_ports) and not (named & known_to_first) - open_ports
+
+    def _open_terminal_if_needed(self, pasted: PastedLine) -> None:
+        """Return to the project, where a new terminal would begin, if a line after a replica begins with a `cd` that fails."""
+        if not (self._pasted_by_replica and _CD.match(pasted.command) and _changes_directory(self.lines)):
+            return
+        name = f"n{len(self._pasted_by_replica) + 1}"
+        change = commands_of(pasted.command)[0].text.partition("||")[0]
+        self.lines.append(StartLine(run=f"{{ {change}\n}} || {{ pwd -P; false; }}"))
+        has_failed = self._start_last_line(name, pasted)
+        directory = self._children.end_of_log(name).rstrip("\n").rpartition("\n")[2]
+        self.lines.pop()
+        self._discard(name)
+        if has_failed and directory.startswith("/"):
+            self.lines.append(StartLine(run=f"cd -P {shlex.quote(os.path.relpath(self._project, directory))}"))
 
     def _try_line(self, pasted: PastedLine) -> None:
         replica = f"n{len(self._pasted_by_replica) + 1}"
@@ -197,19 +227,30 @@ class _Trial:
         """Start a line, and return its exit code, or None if it listens."""
         changes = self._children.directory / (self.lines[-1].files_of or replica)
         programs = self._programs(len(self.lines) - 1, changes)
-        command = self._network.enter(replica, programs)
+        line_input = self._inputs.enter_context(closing(TrialInput(self._children.directory)))
+        command = self._network.enter(replica, line_input.given_to(programs))
         child = self._children.spawn(replica, command, programs.environment, is_supervised=True)
-        if not self._wait(lambda: child.poll() is not None or bool(self._ports_of(replica, pasted)), _LINE_SECONDS):
-            problem = (
-                f"has neither ended nor listened on a fixed port within {_LINE_SECONDS:g} s{self._output(replica)}"
-            )
-            advice = (
-                "If it compiles a program, build that first. If it waits for a later line, change their order. If it is no "
-                "replica, remove it"
-            )
-            self._fail(replica, pasted, f"{problem}. {advice}")
+        deadline = time.monotonic() + _LINE_SECONDS
+        cpu_seconds = -math.inf
+        while not self._wait(lambda: child.poll() is not None or bool(self._ports_of(replica, pasted)), _IDLE_SECONDS):
+            earlier_cpu_seconds = cpu_seconds
+            cpu_seconds = self._cpu_seconds([replica])
+            is_late = time.monotonic() > deadline
+            if not is_late and cpu_seconds - earlier_cpu_seconds > _IDLE_CPU_SECONDS:
+                continue
+            ports = {listener.port for listener in self._server_sockets(replica)}
+            if ports and pasted not in self._earlier_ports:
+                self._earlier_ports[pasted] = ports
+                self._discard(replica)
+                return self._start_last_line(replica, pasted)
+            if is_late and line_input.is_closed:
+                self._fail_without_port(replica, pasted, ports)
+            if is_late or line_input.is_awaited(self._processes(replica)):
+                line_input.close()
         if child.poll() is None and self._insert_shared_line(replica, pasted):
             return self._start_last_line(replica, pasted)
+        if child.poll() is None and line_input.is_closed:  # a run keeps the input of a replica open
+            self.lines[-1] = StartLine(run=f"exec < /dev/null; {pasted.command}")
         return child.poll()
 
     def _programs(self, index: int, changes: Path) -> Programs:
@@ -223,7 +264,6 @@ class _Trial:
         shared = shared or erlang.cookie_line(pids, directory / name, directory / STEPS)
         if shared is None or shared in self.lines:
             return False
-        self._children.kill(name)
         self._discard(name)
         undone = self.lines.pop()
         if shared.shared_ports:
@@ -261,6 +301,8 @@ class _Trial:
         raise error
 
     def _discard(self, name: str) -> None:
+        """Stop the newest line, and remove its files and its log."""
+        self._children.kill(name)
         self._remove(self._children.directory / name)
         self._children.log_path(name).unlink()
 
@@ -274,11 +316,17 @@ class _Trial:
     def _listeners(self, replica: str, pasted: PastedLine) -> list[Listener]:
         """Return a replica's sockets, without those whose port the kernel has chosen."""
         random_ports = self._network.random_ports(replica)
-        listeners = [
+        return [
             listener
-            for listener in self._network.listeners(replica)
-            if listener.port not in random_ports or str(listener.port) in pasted.command
+            for listener in self._server_sockets(replica)
+            if listener.port not in random_ports
+            or listener.port in self._earlier_ports.get(pasted, ())
+            or str(listener.port) in pasted.command
         ]
+
+    def _server_sockets(self, replica: str) -> list[Listener]:
+        """Return a line's sockets, without those of tools. The second lookup leaves out a tool that has just exited."""
+        listeners = self._network.listeners(replica)
         if listeners and replica not in self._pasted_by_replica:
             passing = erlang.listeners_of_tools(self._processes(replica), listeners)
             return list({*listeners}.difference(passing).intersection(self._network.listeners(replica)))
@@ -295,10 +343,12 @@ class _Trial:
 
     def _settles_idly(self) -> bool:
         """Let the ports settle, and return whether the replicas were nearly idle meanwhile."""
-        pids = [pid for replica in self._pasted_by_replica for pid in self._processes(replica)]
-        before = sum(map(replica_processes.cpu_seconds, pids))
+        before = self._cpu_seconds(self._pasted_by_replica)
         self._settle(_CLUSTER_SETTLE_SECONDS)
-        return sum(map(replica_processes.cpu_seconds, pids)) - before < _BUSY_CORES * _CLUSTER_SETTLE_SECONDS
+        return self._cpu_seconds(self._pasted_by_replica) - before < _BUSY_CORES * _CLUSTER_SETTLE_SECONDS
+
+    def _cpu_seconds(self, replicas: Collection[str]) -> float:
+        return sum(replica_processes.cpu_seconds(pid) for replica in replicas for pid in self._processes(replica))
 
     def _add_new_ports(self) -> bool:
         """Add the ports that replicas have opened to their lines, and return whether there were any."""
@@ -329,9 +379,18 @@ class _Trial:
         counts = sorted([1, *map(len, servers_by_replica.values())])
         for replica, servers in servers_by_replica.items():
             if len(servers) > counts[-2]:
-                commands = "".join(f"\n  {shorten(redact(server), 300)}" for server in servers)
-                problem = f"starts {len(servers)} servers, which faults cannot separate: write a line for each of them"
-                raise ClusterError(f"{self._describe(self._pasted_by_replica[replica])} {problem}:{commands}")
+                problem = f"starts {len(servers)} servers, which faults cannot separate"
+                message = f"{self._describe(self._pasted_by_replica[replica])} {problem}"
+                raise SeveralServers(message, self._with_line_for_each(replica, servers))
+
+    def _with_line_for_each(self, replica: str, servers: Sequence[int]) -> list[str]:
+        """Return all pasted lines, with a line for each of a replica's servers in place of its own line."""
+        index = self._pasted.index(self._pasted_by_replica[replica])
+        base = None if _changes_directory(self.lines) else self._project
+        inherited = replica_processes.environment_of(self._processes(replica)[0])
+        commands = [pasted.command for pasted in self._pasted]
+        commands[index : index + 1] = [line_of_server(pid, inherited, base) for pid in servers]
+        return commands
 
     def _reject_builds(self) -> None:
         """Reject a line that writes its own program, which a power loss would then damage."""
@@ -357,6 +416,13 @@ class _Trial:
             return condition()
 
         return wait_until(is_met, seconds, poll_seconds=0.05)
+
+    def _fail_without_port(self, replica: str, pasted: PastedLine, random_ports: Collection[int]) -> NoReturn:
+        problem = f"has neither ended nor listened on a fixed port within {_LINE_SECONDS:g} s{self._output(replica)}"
+        advice = "If it compiles a program, build that first. If it waits for a later line, change their order"
+        if random_ports:
+            advice = f"Its port {min(random_ports)} changes at every start, so give it a fixed one"
+        self._fail(replica, pasted, f"{problem}. {advice}. If it is no replica, remove it")
 
     def _error_after_exit(self, replica: str, pasted: PastedLine) -> ClusterError:
         child = self._children.get(replica)

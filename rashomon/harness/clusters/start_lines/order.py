@@ -165,14 +165,15 @@ class OrderedReplicas(ReplicaSet):
         place = self.places[self.names[0]]
         programs = system.programs_of_step(index, self.places)
         deadline = timing.monotonic() + self.ready_seconds
+        step = shorten(redact(system.description.start[index].run), 80)
         while True:
             with closing(self.host.start_script("steps", place, programs)) as process:
                 self._wait(lambda: process.exit_code() is not None, self.ready_seconds)
                 result = ScriptResult(process.exit_code(), process.output())
             if result.exit_code == 0:
+                self.output_by_step[step] = result.output
                 return
             if not may_repeat or timing.monotonic() > deadline:
-                step = shorten(redact(system.description.start[index].run), 80)
                 hint = hint_for_failed_line(system.project, result.exit_code, result.output)
                 raise ClusterError(f"the step `{step}` of {system.title_for_people} {result}{hint}")
             timing.sleep(RETRY_SECONDS)

@@ -51,6 +51,7 @@ def interpret_results(record: PairedOperations, initial: Any = None, write_may_r
         for read in reads:
             read.value, read.result = None, read.value if read.type == "ok" else None
             read.has_result = True
+    _interpret_delete_counts(record)
     written: set[str] | None = None
     for operation in record.operations:
         result = operation.result
@@ -76,6 +77,19 @@ def interpret_results(record: PairedOperations, initial: Any = None, write_may_r
             note = f"result {show(result)} = unknown outcome"
             if note not in record.notes and len(record.notes) < _MAX_NOTES_LENGTH:
                 record.notes += f"{'; ' if record.notes else ''}{note}"
+
+
+def _interpret_delete_counts(record: PairedOperations) -> None:
+    """Convert the counts that the deletes of a key-value store return. A number that never varies may be a status instead."""
+    deletes = [
+        operation
+        for operation in record.operations
+        if type(operation.result) is int and operation.f.lower() == "delete"
+    ]
+    if {delete.result for delete in deletes} == {0, 1} and any(other.f.lower() == "put" for other in record.operations):
+        for delete in deletes:
+            delete.result = bool(delete.result)
+        record.notes += f"{'; ' if record.notes else ''}result 1 of a delete = the key existed"
 
 
 def is_error_result(result: Any) -> bool:

@@ -16,10 +16,28 @@ from rashomon.harness.spec.run import MAX_REPLICAS
 from rashomon.harness.systems.place import Programs
 from rashomon.harness.yaml_document import validation_error
 
-_SHELL_SETTINGS = ("cd", "pushd", "popd", "export", "unset", "source", ".", "set", "alias", "ulimit", "umask")
+_SHELL_SETTINGS = (
+    "cd",
+    "pushd",
+    "popd",
+    "export",
+    "unset",
+    "source",
+    ".",
+    "set",
+    "alias",
+    "ulimit",
+    "umask",
+    "shopt",
+    "declare",
+    "readonly",
+)
 """The commands that are built into a shell in order to change that shell."""
-_ASSIGNMENT = re.compile(r"[A-Za-z_]\w*=")
+_ASSIGNMENT = re.compile(r"[A-Za-z_]\w*\+?=")
+_ARRAY = re.compile(r"(?<==)\([^()]*\)")
+_FUNCTION = re.compile(r"\s*(?:function +[\w:.-]+(?: *\(\))?|[\w:.-]+ *\(\))\s*\{.*[\s;&]\}\s*(?:#[^\n]*)?", re.DOTALL)
 _SUBSTITUTION = re.compile(r"\$\(\([^()]*\)\)|\$\([^()]*\)|`[^`]*`")
+_OR_EXIT = re.compile(r"\|\| *exit\b *\d*")
 _PAUSE = re.compile(r"\s*sleep +(\d*\.?\d+)s?\s*(#.*)?")
 
 
@@ -65,7 +83,10 @@ class StartLine(BaseModel):
     @property
     def is_shell_setting(self) -> bool:
         """Whether the line only changes the shell for the following lines, as `cd bin` and `export A=1` do."""
-        lexer = shlex.shlex(_SUBSTITUTION.sub("", self.run).replace("\n", "\n;"), posix=True, punctuation_chars=True)
+        if _FUNCTION.fullmatch(self.run):
+            return True
+        text = _ARRAY.sub("", _SUBSTITUTION.sub("", _OR_EXIT.sub("", self.run)))
+        lexer = shlex.shlex(text.replace("\n", "\n;"), posix=True, punctuation_chars=True)
         lexer.whitespace_split = True
         try:
             words = list(lexer)

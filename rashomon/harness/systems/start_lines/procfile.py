@@ -11,8 +11,9 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats.text import open_text
 from rashomon.harness.systems.death import last_line
 from rashomon.harness.systems.description import PROGRAM_SUFFIXES
-from rashomon.harness.systems.start_lines.commands import syntax_error_of
+from rashomon.harness.systems.start_lines.commands import commands_of, syntax_error_of
 from rashomon.harness.systems.start_lines.env_file import ENV_FILE, read_env_file
+from rashomon.harness.systems.start_lines.lines import StartLine
 
 _MAX_CHARACTERS = 100_000
 _MAX_COMMANDS = 60
@@ -22,7 +23,12 @@ SHELL_PROMPT = re.compile(r"(?:\([\w.-]+\) +)?(?:(?:[\w@.:~/-]+|\[[^]]*\])[$#%]|
 _PROCESS_NAME = re.compile(r"[\w.-]+:(?!//)\s*")
 _CONTINUATION = re.compile(r"\\[ \t]*$")
 _BACKGROUND = re.compile(r"(?<![&\\])\s*&$")
-_FINAL_CD = re.compile(r"""(?:&&|;)\s*(cd [^\s;&|()'"]+)\s*(?:#.*)?$""")
+_FINAL_CD = re.compile(r"""(?:&&|;)\s*(cd [^\s;&|()'"]+(?: *\|\| *exit *\d*)?)\s*(?:#.*)?$""")
+_JOB_COMMAND = re.compile(r"(?:wait|trap|disown)(?:\s|$)")
+_VARIABLE = re.compile(r"\$\{?(!(?!\w)|\w+)")
+_ID_ASSIGNMENT = re.compile(r"(?:export +)?(\w+)\+?=[^=;&\n]*\$!")
+_HEADING = re.compile(r"[A-Z][a-z]+(?: [\w#(),-]+)+:")
+"""Matches a line such as `Terminal 2:`."""
 _FENCE = "```"
 _FIRST_PORT, _PORT_STEP = 5000, 100
 """The values of `$PORT` that foreman, goreman and honcho give to the processes of a Procfile."""
@@ -66,7 +72,7 @@ def read_start_lines(path: Path) -> list[PastedLine]:
             start = start[prompt.end() :]
         elif has_prompts:  # the output of the previous command
             continue
-        if not start or start.startswith(("#", _FENCE)):
+        if not start or start.startswith(("#", _FENCE)) or _HEADING.fullmatch(start):
             continue
         name = _PROCESS_NAME.match(start)
         command = _complete(f"{path}:{number}", start[name.end() :] if name else start, numbered)
@@ -78,6 +84,7 @@ def read_start_lines(path: Path) -> list[PastedLine]:
         lines += [PastedLine(number, part, bool(name)) for part in _split_final_cd(_BACKGROUND.sub("", command))]
         if len(lines) > _MAX_COMMANDS:
             raise BadInput(f"{path} has more than {_MAX_COMMANDS} commands: {_ADVICE}")
+    lines = list(_without_job_control(lines))
     if not lines:
         raise BadInput(f"{path} has no command: write one line for each replica, such as `./server --port 8001`")
     return lines
@@ -92,9 +99,23 @@ def _with_port(command: str, index: int) -> str:
     """Set `$PORT` for a process of a Procfile. The first port may come from `.env`, whose values are never recorded."""
     if Path(ENV_FILE).is_file() and "PORT" in read_env_file(Path(ENV_FILE)):
         return f"export PORT=$((PORT + {_PORT_STEP * index})); {command}"
-    if re.search(r"\$\{?PORT\b", command):
-        return f"export PORT={_FIRST_PORT + _PORT_STEP * index}; {command}"
-    return command
+    return f"export PORT={_FIRST_PORT + _PORT_STEP * index}; {command}"
+
+
+def _without_job_control(lines: Sequence[PastedLine]) -> Iterator[PastedLine]:
+    """Leave out the lines with which a script keeps track of its servers. Every line has its own shell and process IDs."""
+    id_variables = {"!"}
+    for line in lines:
+        uses_ids = not id_variables.isdisjoint(_VARIABLE.findall(line.command))
+        id_variables.update(_ID_ASSIGNMENT.findall(line.command))
+        commands = [command.text.strip() for command in commands_of(line.command)]
+        if not all(_JOB_COMMAND.match(command) or (uses_ids and _is_bookkeeping(command)) for command in commands):
+            yield line
+
+
+def _is_bookkeeping(command: str) -> bool:
+    is_assignment = bool(_ID_ASSIGNMENT.match(command)) and StartLine(run=command).is_shell_setting
+    return is_assignment or command.startswith(("echo ", "printf ", "kill "))
 
 
 def _split_final_cd(command: str) -> list[str]:

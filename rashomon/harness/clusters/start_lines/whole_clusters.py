@@ -1,0 +1,46 @@
+"""Proposes a line for each server that one script has started.
+
+The user has to review these lines. The script may also have joined the servers, which would otherwise be separate stores.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from rashomon.faults.cluster import ClusterError
+from rashomon.harness.clusters import replica_processes
+
+_AUTOMATIC_VARIABLES = ("_", "PWD", "OLDPWD", "SHLVL", "HOSTNAME", "GOTMPDIR", "LC_CTYPE")
+"""The variables that a shell or `executables/inside.py` sets."""
+
+
+class SeveralServers(ClusterError):
+    """One line starts several servers. `lines` are all start lines, with a line for each server in its place."""
+
+    def __init__(self, message: str, lines: Sequence[str]) -> None:
+        super().__init__(message)
+        self.lines = lines
+
+
+def line_of_server(pid: int, inherited: Mapping[str, str], base: Path | None) -> str:
+    """Return a line that starts a running process again, with its directory and the variables that it has not `inherited`.
+
+    `base` is the directory in which the line will begin, or None if that is unknown.
+    """
+    arguments = replica_processes.arguments_of(pid)
+    assignments = [
+        f"{name}={shlex.quote(value)}"
+        for name, value in sorted(replica_processes.environment_of(pid).items())
+        if value and value != inherited.get(name) and name.isidentifier() and name not in _AUTOMATIC_VARIABLES
+    ]
+    command = " ".join([*assignments, shlex.join(arguments)])
+    directory = Path(replica_processes.directory_of(pid))
+    if len(arguments) == 1 and " " in arguments[0] and not (directory / arguments[0]).exists():
+        program = shlex.quote(replica_processes.executable_of(pid))
+        command = f"{program} <arguments>  # it has replaced them with the title {arguments[0].strip()!r}"
+    if directory == base:
+        return command
+    name = shlex.quote(str(directory.relative_to(base) if base and directory.is_relative_to(base) else directory))
+    return f"mkdir -p {name} && cd {name} && {command}"
