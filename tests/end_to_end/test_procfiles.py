@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 import sys
 from pathlib import Path
 from typing import Any
@@ -129,8 +130,8 @@ def test_the_servers_of_one_script_are_written_as_lines_that_work(project: Path)
     assert sorted(line.ports for line in setup_from_start_lines(Path("all.lines")).lines) == [[8001], [8002]]
 
 
+@pytest.mark.skipif(not shutil.which("erl"), reason="needs erl")
 def test_erlang_nodes_share_the_port_mapper_and_the_cookie(project: Path) -> None:
-    require_program("erl")
     node = "erl -noinput -sname {} -kernel inet_dist_listen_min {}"
     ping = "erl -noinput -sname c -eval \"[pong = net_adm:ping(N) || N <- ['a@$HOST', 'b@$HOST']], halt().\""
     settings = 'export HOME="$PWD" HOST=$(uname -n | cut -d. -f1)'

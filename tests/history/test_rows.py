@@ -81,6 +81,12 @@ def test_an_operation_certainly_did_not_happen_only_if_its_type_says_so(tmp_path
         assert run_check(tmp_path, table.format(kind, error))[0] == code, (kind, error)
 
 
+@pytest.mark.parametrize(("counts", "code"), [((1, 0), 0), ((0, 1), 1), ((0, 0), 3)])
+def test_a_delete_may_return_a_count_but_not_a_status(tmp_path, counts, code):
+    table = "f,key,value,result,call,return\nput,a,5,,0,1\ndelete,a,,{},2,3\ndelete,a,,{},4,5\nget,a,,,6,7\n"
+    assert run_check(tmp_path, table.format(*counts))[0] == code
+
+
 def test_a_string_that_looks_like_an_error_is_a_value_if_a_client_wrote_it(tmp_path):
     table = "f,value,result,call,return\nwrite,{},,0,1\nwrite,2,,2,3\nread,,{},4,5\n"
     assert run_check(tmp_path, table.format("failed", "failed"))[0] == 1

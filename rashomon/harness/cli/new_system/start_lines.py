@@ -36,8 +36,9 @@ def setup_from_start_lines(path: Path) -> ReplicaSetup:
         ports = f"  (port {', '.join(map(str, line.ports))})" if line.ports else ""
         if line.shared_ports:
             ports = "  (shared by all replicas, without faults)"
+        command = shorten(" ".join(redact(line.run).split()), 70)
         files = f"  (with the files of {line.files_of})" if line.files_of else ""
-        click.echo(visible(f"  {replica_by_index.get(index, 'step'):<6}{shorten(redact(line.run), 70)}{ports}{files}"))
+        click.echo(visible(f"  {replica_by_index.get(index, 'step'):<6}{command}{ports}{files}"))
     if found.hidden:
         hidden = list_first(found.hidden, _MAX_LISTED)
         click.echo(visible(f"Data from an earlier start is hidden from every run, and stays as it is: {hidden}."))
@@ -52,6 +53,8 @@ def setup_from_start_lines(path: Path) -> ReplicaSetup:
     keys: dict[str, Any] = {"start": list(map(_as_entry, found.lines))}
     if found.data_paths:
         keys["data_paths"] = found.data_paths
+    if found.ready_seconds:
+        keys["ready_seconds"] = found.ready_seconds
     if env_file := env_file_of(pasted):
         click.echo(f"The lines get the variables of {env_file} in every run. Their values are not recorded.")
         keys["env_file"] = env_file

@@ -47,6 +47,10 @@ from rashomon.harness.text import list_first, shorten
 
 _LINE_SECONDS = 30.0
 """How long a line may take to listen or to end. This is the default of `ready_seconds`."""
+_BUSY_LINE_SECONDS = 120.0
+"""The same limit, while the line or an earlier replica keeps using CPU time."""
+_READY_FACTOR = 3
+"""How much slower than in the trial a line may be in a run."""
 _REPEAT_SECONDS = 10.0
 _IDLE_SECONDS = 3.0
 """A line that uses no CPU time for this long is taken to wait for something."""
@@ -73,6 +77,8 @@ class Discovery(NamedTuple):
     """The data paths that exist already."""
     reused: list[str]
     """The existing files that the replicas change, and without which they do not start."""
+    ready_seconds: int | None
+    """The time that a run should allow for each line, or None if the default is enough."""
 
 
 def discover(file: Path, pasted: Sequence[PastedLine], project: Path) -> Discovery:
@@ -101,11 +107,27 @@ def discover(file: Path, pasted: Sequence[PastedLine], project: Path) -> Discove
     if chosen.error:
         raise chosen.error
     failed_starts.forget(own=True)
-    return Discovery(chosen.lines, names(chosen.paths.created), names(chosen.hidden), reused)
+    needed_seconds = math.ceil(_READY_FACTOR * chosen.longest_seconds)
+    ready_seconds = needed_seconds if needed_seconds > _LINE_SECONDS else None
+    return Discovery(chosen.lines, names(chosen.paths.created), names(chosen.hidden), reused, ready_seconds)
 
 
 def _changes_directory(lines: Sequence[StartLine]) -> bool:
     return any(line.is_shell_setting and _CD.search(line.run) for line in lines)
+
+
+class _Activity:
+    """Watches the CPU time of some processes."""
+
+    def __init__(self, cpu_seconds: Callable[[], float]) -> None:
+        self._cpu_seconds = cpu_seconds
+        self._last_seconds = -math.inf
+
+    def was_idle(self) -> bool:
+        """Return whether the processes have done next to nothing since the previous call."""
+        earlier_seconds = self._last_seconds
+        self._last_seconds = self._cpu_seconds()
+        return self._last_seconds - earlier_seconds < _IDLE_CPU_SECONDS
 
 
 class _UnknownSystem(System):
@@ -130,6 +152,8 @@ class _Trial:
         self.lines: list[StartLine] = []
         self.paths = ChangedPaths()
         self.error: ClusterError | None = None
+        self.longest_seconds = 0.0
+        """The longest time that a line has taken to listen or to end."""
         self._file = file
         self._pasted = pasted
         self._project = project
@@ -153,6 +177,7 @@ class _Trial:
             try:
                 with nullcontext() if self.hidden else keeping_logs:  # only the first trial's error is reported
                     self._start_all()
+                self._reject_whole_clusters()
             except ClusterError as error:
                 self.error = error
             except NetworkError as error:
@@ -172,7 +197,6 @@ class _Trial:
         if not self._pasted_by_replica:
             raise ClusterError(f"every line of {self._file} has ended: add the commands that start the replicas")
         self._wait(self._settles_idly, _LINE_SECONDS)
-        self._reject_whole_clusters()
         self._reject_builds()
 
     def _needs_pause(self, command: str) -> bool:
@@ -230,13 +254,13 @@ class _Trial:
         line_input = self._inputs.enter_context(closing(TrialInput(self._children.directory)))
         command = self._network.enter(replica, line_input.given_to(programs))
         child = self._children.spawn(replica, command, programs.environment, is_supervised=True)
-        deadline = time.monotonic() + _LINE_SECONDS
-        cpu_seconds = -math.inf
+        began = time.monotonic()
+        own_activity = _Activity(lambda: self._cpu_seconds([replica]))
+        all_activity = _Activity(lambda: self._cpu_seconds([replica, *self._pasted_by_replica]))
         while not self._wait(lambda: child.poll() is not None or bool(self._ports_of(replica, pasted)), _IDLE_SECONDS):
-            earlier_cpu_seconds = cpu_seconds
-            cpu_seconds = self._cpu_seconds([replica])
-            is_late = time.monotonic() > deadline
-            if not is_late and cpu_seconds - earlier_cpu_seconds > _IDLE_CPU_SECONDS:
+            limit = _LINE_SECONDS if all_activity.was_idle() else _BUSY_LINE_SECONDS
+            is_late = time.monotonic() - began > limit
+            if not (own_activity.was_idle() or is_late):
                 continue
             ports = {listener.port for listener in self._server_sockets(replica)}
             if ports and pasted not in self._earlier_ports:
@@ -244,9 +268,10 @@ class _Trial:
                 self._discard(replica)
                 return self._start_last_line(replica, pasted)
             if is_late and line_input.is_closed:
-                self._fail_without_port(replica, pasted, ports)
+                self._fail_without_port(replica, pasted, ports, limit)
             if is_late or line_input.is_awaited(self._processes(replica)):
                 line_input.close()
+        self.longest_seconds = max(self.longest_seconds, time.monotonic() - began)
         if child.poll() is None and self._insert_shared_line(replica, pasted):
             return self._start_last_line(replica, pasted)
         if child.poll() is None and line_input.is_closed:  # a run keeps the input of a replica open
@@ -417,8 +442,10 @@ class _Trial:
 
         return wait_until(is_met, seconds, poll_seconds=0.05)
 
-    def _fail_without_port(self, replica: str, pasted: PastedLine, random_ports: Collection[int]) -> NoReturn:
-        problem = f"has neither ended nor listened on a fixed port within {_LINE_SECONDS:g} s{self._output(replica)}"
+    def _fail_without_port(
+        self, replica: str, pasted: PastedLine, random_ports: Collection[int], seconds: float
+    ) -> NoReturn:
+        problem = f"has neither ended nor listened on a fixed port within {seconds:g} s{self._output(replica)}"
         advice = "If it compiles a program, build that first. If it waits for a later line, change their order"
         if random_ports:
             advice = f"Its port {min(random_ports)} changes at every start, so give it a fixed one"
