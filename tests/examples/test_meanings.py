@@ -175,3 +175,15 @@ def test_the_silence_of_a_program_that_passes_on_its_input_proves_nothing(write_
     learned = ResponseMeanings(StoreForms(["4711001"]), section, survey, FaultResponses())
     assert (lists_with(learned.read, output("none")), lists_with(learned.read, output(""))) == (["missing"], [])
     assert bool(learned.problems) == has_problem
+
+
+@pytest.mark.parametrize(("text", "expected"), [("ERROR the write was dropped", ["refused"]), ("OK (queued)", [])])
+def test_a_reply_under_a_fault_is_a_refusal_unless_it_has_the_words_of_a_success(text, expected):
+    def reply(text):
+        return ("reply", {"stdout": text})
+
+    write = SurveyWrite("k5.0", 4711001, 1, attempt(reply("OK")))
+    survey = Survey([write], values=[response(reply("4711001"))], missing=[attempt(reply("none"))])
+    faults = FaultResponses(by_change={"write": [response(reply(text))]})
+    learned = ResponseMeanings(StoreForms(["4711001"]), {"operations": {"write": {}, "read": {}}}, survey, faults)
+    assert lists_with(learned.write, reply(text)) == expected

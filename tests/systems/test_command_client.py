@@ -147,6 +147,14 @@ def test_a_prompt_that_changes_is_no_part_of_the_response(client, first, output)
         assert call(session, "write", 1) == {"ok": None}
 
 
+@pytest.mark.parametrize(("output", "outcome"), [("DOWN since noon", "info"), ("QUEUED", "new_response")])
+def test_the_refusal_of_one_command_is_no_success_of_another(client, output, outcome):
+    read = {**READ, "refused": [{"status": "exit 0", "like": {"stdout": "DOWN", "stderr": ""}}]}
+    write = {"request": script(f"echo {output}", "{key} {value}"), "acknowledged": OK}
+    with client({"write": write, "read": read}, learned=True) as session:
+        assert outcome in call(session, "write", 1)
+
+
 def is_gone(pid):
     status = Path(f"/proc/{pid}/stat")
     return not status.exists() or ") Z " in status.read_text()

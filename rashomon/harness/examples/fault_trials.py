@@ -51,6 +51,8 @@ class FaultTrials:
                 while_down(degraded.writers)
         # A command may get its response from the victim through any replica, and may report a lost key like any error.
         self._may_lack_data = [victim] if sender.has_telling_errors else sender.replicas
+        if sender.settings.get("chooses_server"):
+            self._await_writer(victim)
         self._latest = self._await_service(sender.replicas, _RESTART_SECONDS)
         self._may_lack_data = {victim} - set(self._latest.readers)
 
@@ -88,6 +90,14 @@ class FaultTrials:
     def _change(self, f: str, replica: str, written: WrittenKey) -> None:
         attempt = self._probe.change(f, written, replica)
         self.responses.by_change[f] += responses_of([attempt])
+
+    def _await_writer(self, replica: str) -> None:
+        """Collect the refusals of a starting replica. A program that chooses its server responds even before that start."""
+        deadline = timing.monotonic() + _RESTART_SECONDS
+        self._writers.discard(replica)
+        while replica not in self._writers and timing.monotonic() < deadline:
+            self._send_round([replica])
+            timing.sleep(_PAUSE_SECONDS)
 
     def _await_service(self, replicas: Sequence[str], seconds: float) -> Survey:
         """Send requests until the replicas serve them again. Return a survey of that state, which is empty after a timeout.

@@ -27,7 +27,7 @@ from rashomon.harness.examples.sender import ExampleSender
 from rashomon.harness.examples.survey import Survey, responses_of, take_survey
 from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.history.response_forms import ResponseForm, ResponsePattern
-from rashomon.harness.history.response_patterns import REPLY, contains_words_of
+from rashomon.harness.history.response_patterns import REPLY, contains_words_of, is_of_command
 from rashomon.harness.systems.http.observed import ObservedResponse
 from rashomon.harness.systems.http.refusals import FormDifference, refusal_patterns
 
@@ -242,17 +242,19 @@ class ResponseMeanings:
             for read in (*unlisted, *self._faults.reads_after_restart)
             if read.http_status in telling
             and not is_listed(read, [*refused, *self._missing])
-            and not self._is_error_at_prompt(read)
+            and not self._is_error_by_words(read)
         ]
 
-    def _is_error_at_prompt(self, read: ObservedResponse) -> bool:
+    def _is_error_by_words(self, read: ObservedResponse) -> bool:
+        """Return whether runs take a command's output for an error, even if it is not listed."""
+        refusals = [entry.pattern for entry in self.write.lists["refused"]] if is_of_command(read.status) else []
         results = [entry.pattern for entry in (*self.read.lists["acknowledged"], *self._missing)]
-        return read.status == REPLY and not _resembles_any(read, results)
+        return (read.status == REPLY or _resembles_any(read, refusals)) and not _resembles_any(read, results)
 
     def _refuses_read(self, read: ObservedResponse) -> bool:
         if self._is_also_for_writes(read) and is_listed(read, self.write.lists["refused"]):
             return True
-        if self._is_error_at_prompt(read):
+        if self._is_error_by_words(read):
             return True
         form = self._forms.of(read)
         for missing in (ResponseForm(**entry.pattern) for entry in self._missing if entry.sample.status == read.status):
