@@ -71,8 +71,8 @@ class AtLeastOnce(QueueChecker):
         if counts["unaccounted"]:
             parts.append(f"{counts['unaccounted']} missing that dequeues with an unknown outcome may have taken")
         return (
-            f"{counts['enqueued']} values were enqueued and {counts['dequeued']} dequeued: {', '.join(parts)} "
-            f"(allowed: {counts['repeated']} dequeued twice, {counts['reordered']} out of order)"
+            f"{counts['enqueued']} values were enqueued and {counts['dequeued']} dequeued: {', '.join(parts)}; "
+            f"allowed: {counts['repeated']} dequeued twice, {counts['reordered']} out of order"
         )
 
     def add_finding(
