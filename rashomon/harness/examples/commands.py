@@ -133,7 +133,10 @@ class CommandReader:
         variables, others = split_command(shlex.join(words))
         exported = [f"{name}={value}" for name, value in self._exported.items()]
         if call := self._as_call(words, piped):
-            return self._example_of(number, call._replace(variables=[*exported, *variables]), self._program)
+            stated = [
+                word for word in words if word in call.variables or word.partition("=")[0] in call.ignored_variables
+            ]
+            return self._example_of(number, call._replace(variables=[*exported, *stated]), self._program)
         return self._example_of(number, _Call([*exported, *variables], [], others[1:], "", piped), others[:1])
 
     def _words_of(self, command: str, is_exact: bool = False) -> list[str]:

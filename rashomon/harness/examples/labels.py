@@ -17,6 +17,7 @@ from rashomon.harness.examples.commands import CommandReader, joined_lines, type
 from rashomon.harness.examples.curl import ASSIGNMENT, FoundExamples, as_typed, expand, find_credentials, shell_words
 from rashomon.harness.examples.curl_options import CurlCommand, LeftOut
 from rashomon.harness.examples.example import CommandExample, Example
+from rashomon.harness.examples.lines import LabelledLines
 from rashomon.harness.examples.request_words import MARK_BY_PLACEHOLDER, has_json, placeholders_of, template_of
 from rashomon.harness.systems.executables.templates import placeholders_in
 
@@ -73,6 +74,12 @@ def read_labelled(text: str, path: Path, program: str, is_own_host: Callable[[st
             raise BadInput(f"{path}, line {line.number}: {reason}") from None
     if problem := _problem_of_labels({example.label for example in reader.found.usable}):
         raise BadInput(f"{path} {problem}")
+    port = LabelledLines(reader.found.usable).first_writes[0].example.port
+    reader.found.remarks += [
+        f"line {example.line}: it goes to the same port of each replica as the other lines, and not to {example.port}"
+        for example in reader.found.usable
+        if port and example.port not in (None, port)
+    ]
     return reader.found
 
 

@@ -206,7 +206,7 @@ def _confirmed(
     """Yield the requests that the experiments have chosen."""
     yield from (LabelledRequest("setup", step) for step in sender.setup)
     by_label = {
-        "create": requests.creation and requests.creation.create,
+        "create": requests.creation.create if requests.creation else None,
         "enqueue" if requests.is_queue else "write": requests.write,
         "dequeue" if requests.is_queue else "read": requests.read,
     }

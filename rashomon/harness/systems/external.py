@@ -186,8 +186,8 @@ class ExternalSystem(System):
     def unsupported_reason(self, machine: type[Machine], functions: Iterable[str] = ()) -> str | None:
         if self.methods is None:
             return None
-        if self.client_kind.only_creates and {"write", "cas"} <= set(machine.functions) and not functions:
-            return "its `write` cannot change a key: use the workload `write-once`"
+        if self.client_kind.only_creates and machine.name != self.default_workload and not functions:
+            return f"the `write` of {self.path.name} only creates keys"
         wanted = sorted(functions) or machine.functions
         missing = [function for function in wanted if function not in self.methods]
         if missing and (functions or len(missing) == len(machine.functions)):

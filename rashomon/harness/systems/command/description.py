@@ -273,7 +273,11 @@ class CommandDescription(BaseModel):
         for unknown in sorted(request.placeholders.difference(known)):
             choices = ", ".join(f"{{{placeholder}}}" for placeholder in known)
             raise validation_error(f"unknown placeholder {{{unknown}}}: use one of {choices}", *place)
-        if request.placeholders.isdisjoint(_SERVER) and not (self.default_port or self.chooses_server):
+        if (
+            name != "setup"
+            and request.placeholders.isdisjoint(_SERVER)
+            and not (self.default_port or self.chooses_server)
+        ):
             advice = "add {host} or {port} to its command, or set `default_port` or `chooses_server`"
             raise validation_error(f"{name!r} names no server: {advice}", *place)
 

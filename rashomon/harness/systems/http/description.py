@@ -247,7 +247,7 @@ class HttpDescription(BaseModel):
         # Otherwise a read could not return the value that was written with its type.
         may_be_text = self.values != "json" or bool(embedded)
         template: OperationTemplate = {
-            **request,
+            **request,  # type: ignore[typeddict-item]  # it lacks the optional keys
             "result": operation.result,
             "result_text": operation.result_text,
             "result_base64": operation.result_base64,
