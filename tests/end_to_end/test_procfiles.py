@@ -34,7 +34,7 @@ ETCD = (
     " --listen-peer-urls http://localhost:{n}2380 --initial-advertise-peer-urls http://localhost:{n}2380"
     " --initial-cluster e1=http://localhost:12380,e2=http://localhost:22380,e3=http://localhost:32380\n"
 )
-OWN_FILES = ("store.yaml", "break-store.yaml", "store_client.py")
+OWN_FILES = ("store.yaml", "break-store.yaml", "store_client.py", "store-examples.txt")
 
 
 @pytest.fixture
