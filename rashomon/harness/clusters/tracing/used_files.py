@@ -31,6 +31,7 @@ class UsedFiles:
     inspected: set[Path] = field(default_factory=set)
     """The files whose status was read. Python or `make` does no more with a source file that it has compiled before."""
     written: set[Path] = field(default_factory=set)
+    """Also has the resolved path of each opened file, because a link can lead out of a replica's directory."""
 
 
 class FileUseTracer:
@@ -92,5 +93,7 @@ def _add_call(call: LoggedCall, paths: Sequence[Path], used: UsedFiles) -> None:
         used.inspected.add(paths[0])
     elif call.name in _OPENS and words.isdisjoint(_WRITE_FLAGS):
         used.read.add(paths[0])
-    else:
+    elif b"O_TMPFILE" not in words:  # such a file has no name, and the path is its directory
         used.written.update(paths)
+        if resolved := parse_descriptor(call.result_text).path:
+            used.written.add(Path(resolved))
