@@ -5,16 +5,23 @@ from __future__ import annotations
 import json
 import threading
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 from click.testing import CliRunner
 
+from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.cli import explore_real, real_runs
 from rashomon.harness.cli.main import main
 from rashomon.harness.clusters.tracing.used_files import UsedFiles
+from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.capacity import Capacity
+from rashomon.harness.explore.executor import RemoteCallFailed, WorkersLost
+from rashomon.harness.explore.real.execution import RunReport
+from rashomon.harness.explore.real.remote import RemoteSystem
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.trials import RunOutcome
+from rashomon.harness.runs.archive import pack_run
 from tests.explore.test_real_search import LOST, VALID, after_first_pass, describe, has_strace, search_of  # noqa: F401
 
 pytestmark = pytest.mark.slow
@@ -158,3 +165,71 @@ def test_a_workload_keeps_its_own_readers_if_too_few_clients_are_stated(tmp_path
 
     assert mixes_keys(6)
     assert not mixes_keys(3)
+
+
+def explore_with_workers(tmp_path, monkeypatch, execute_in_worker, runs):
+    """Return the JSON document of a search in which each run without other clusters is valid."""
+    monkeypatch.setattr(explore_real, "check_new_clients", lambda *arguments: (0, {}))
+    monkeypatch.setattr(real_runs.LocalMachine, "has_room", lambda self, running: running < 2)
+    monkeypatch.setattr(real_runs.SystemFileUse, "_watch", lambda *arguments: None)
+    monkeypatch.setattr(real_runs, "execute", lambda *arguments: VALID)
+    monkeypatch.setattr(real_runs.LocalMachine, "execute", lambda self, *arguments: execute_in_worker(*arguments))
+    arguments = [str(describe(tmp_path)), "--jobs=2", f"--runs={runs}", "--json", f"--results={tmp_path / 'results'}"]
+    return json.loads(CliRunner().invoke(main, ["explore", *arguments]).stdout)
+
+
+ANNOUNCEMENT = RunReport("violation", (CheckResult("linearizable", "violation", "gone"),))
+
+
+@pytest.mark.parametrize("is_interrupted", [False, True])
+@pytest.mark.parametrize("error", [WorkersLost("no workers"), BadInput("another version"), RemoteCallFailed("died")])
+def test_a_violation_is_not_forgotten_if_its_worker_is_lost(tmp_path, monkeypatch, error, is_interrupted):
+    def execute(request, caller):
+        caller.report(ANNOUNCEMENT)
+        if is_interrupted:
+            caller.interrupt.set()
+        raise error
+
+    document = explore_with_workers(tmp_path, monkeypatch, execute, runs=3)
+    assert document["verdict"] == "unknown"
+    assert "failed after its violation" in document["runs"][1]["reason"]
+
+
+def test_an_error_in_one_run_does_not_discard_the_violation_of_another(tmp_path, monkeypatch):
+    both_running = threading.Barrier(2, timeout=60)
+    has_ended = threading.Event()
+
+    def execute(request, caller):
+        if both_running.wait():
+            raise OSError("cannot start a process")
+        assert has_ended.wait(60)
+        return PROVED
+
+    monkeypatch.setattr(Capacity, "add_cluster", lambda self: has_ended.clear())
+    monkeypatch.setattr(Capacity, "remove_cluster", lambda self: has_ended.set())
+    document = explore_with_workers(tmp_path, monkeypatch, execute, runs=3)
+    assert document["verdict"] == "violation"
+    assert "cannot start a process" in document["error"]
+
+
+@pytest.mark.parametrize(
+    ("reports", "returned", "is_damaged"),
+    [
+        ([], LOST, True),
+        ([ANNOUNCEMENT], VALID, False),
+        ([ANNOUNCEMENT], RunOutcome("unknown", "no fault took effect", "folder", set_aside="faults"), False),
+        ([ANNOUNCEMENT], RunOutcome("unknown", "too few operations", "folder"), False),
+    ],
+)
+def test_a_violation_whose_files_do_not_arrive_keeps_the_search_from_passing(
+    tmp_path, monkeypatch, reports, returned, is_damaged
+):
+    (tmp_path / "empty").mkdir()
+
+    def call(function, caller):
+        for report in reports:
+            caller.report(report)
+        return returned, b"" if is_damaged else pack_run(tmp_path / "empty", tmp_path)
+
+    system = RemoteSystem(SimpleNamespace(call=call), search_of(describe(tmp_path)).subjects[0], None)
+    assert explore_with_workers(tmp_path, monkeypatch, system.execute, runs=3)["verdict"] == "unknown"

@@ -33,7 +33,7 @@ from rashomon.harness.cli.output.real_progress import (
 from rashomon.harness.cli.output.terminal import LiveDisplay, print_indented
 from rashomon.harness.cli.real_files import SystemFileUse
 from rashomon.harness.cli.real_machines import ClusterMachines, LocalMachine, RemoteMachines
-from rashomon.harness.errors import BadInput, RashomonError, RunFailed
+from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.capacity import Capacity
 from rashomon.harness.explore.executor import Caller, RemoteCallFailed, RemoteExecutor, WorkersLost, as_rashomon_error
 from rashomon.harness.explore.exploration import ExplorationBudget
@@ -111,7 +111,7 @@ class SearchRunner:
         self._machines: ClusterMachines = LocalMachine(self._workers, self._capacity, self._files)
         if self.remote:
             self._machines = RemoteMachines(self.remote, self._files)
-        self._worker_error: RashomonError | None = None
+        self._worker_error: Exception | None = None
         self._output_lock = threading.Lock()
         self._cancel_checks = threading.Event()
 
@@ -221,8 +221,8 @@ class SearchRunner:
         self._capacity.remove_cluster()
         try:
             outcome = future.result()
-        except (BadInput, WorkersLost) as error:  # the other runs are still recorded
-            self._worker_error = error if isinstance(error, BadInput) else RunFailed(f"{error}: the search is saved")
+        except Exception as error:
+            self._fail_later(error)
             self._interrupted.append(trial)
             return
         with self._output_lock:
@@ -230,6 +230,10 @@ class SearchRunner:
                 outcome = self.search.confirmations.discount(trial, outcome, self._files.may_share_files(trial))
             self._print_title(trial)
             self._finish(trial, outcome)
+
+    def _fail_later(self, error: Exception) -> None:
+        """Start no further run, and raise the error when the current runs have been recorded."""
+        self._worker_error = RunFailed(f"{error}: the search is saved") if isinstance(error, WorkersLost) else error
 
     def _finish(self, trial: Trial, outcome: RunOutcome) -> None:
         if self.search.with_fewer_clients(trial, outcome):
@@ -265,15 +269,20 @@ class SearchRunner:
                 printed = self.printer.early.sentence_by_key
                 outcome = execute(request, progress, self.interrupt, self._cancel_checks, printed)
             else:
-                outcome = self._execute_in_worker(request, progress)
+                outcome = self._execute_in_worker(request, progress, announced)
         return replace(after_announcement(outcome), was_announced=is_alone) if announced.is_set() else outcome
 
-    def _execute_in_worker(self, request: RunRequest, progress: RunProgress) -> RunOutcome:
+    def _execute_in_worker(self, request: RunRequest, progress: RunProgress, announced: threading.Event) -> RunOutcome:
         caller = Caller(lambda report: report.show(progress), self.interrupt, self._cancel_checks)
         try:
             return self._machines.execute(request, caller)
         except (ProcessExpired, RemoteCallFailed) as error:
             return RunOutcome("failed", str(as_rashomon_error(error)), str(request.directory))
+        except (BadInput, WorkersLost) as error:
+            if not announced.is_set():
+                raise
+            self._fail_later(error)
+            return RunOutcome("failed", str(error), str(request.directory))
 
     def _request(self, trial: Trial) -> RunRequest:
         entry = {**self.search.campaign_of(trial), "absent_without_faults": list(trial.absent_without_faults)}
@@ -322,7 +331,8 @@ class SearchRunner:
         return _WatchedProgress(out, seconds, self.interrupt, show)
 
     def _record(self, trial: Trial, outcome: RunOutcome) -> None:
-        if self.interrupt.is_set() and outcome.verdict != "violation" and not outcome.doubted:
+        has_evidence = outcome.verdict == "violation" or outcome.doubted or outcome.failed_after_violation
+        if self.interrupt.is_set() and not has_evidence:
             self.out.print("[yellow]Interrupted[/]: the next invocation will repeat this run.")
             self._interrupted.append(trial)
             return

@@ -100,7 +100,7 @@ def execute_in_worker(request: RunRequest, caller: Caller) -> RunOutcome:
 
 
 class _RunReporter(logging.Handler, NoProgress):
-    """Passes on the notices of a run, and the findings of its flows."""
+    """Passes on the notices of a run."""
 
     def __init__(self, caller: Caller) -> None:
         super().__init__()
@@ -109,12 +109,6 @@ class _RunReporter(logging.Handler, NoProgress):
     def emit(self, record: logging.LogRecord) -> None:
         notes = tuple(note for note in map(str, record.args or ()) if note in announced)
         self._report(RunReport("note", notes) if notes else RunReport("notice", (record.getMessage(),)))
-
-    def steps(self, text: str) -> None:
-        pass
-
-    def finding(self, key: FindingKey, sentence: str) -> None:
-        self._report(RunReport("finding", (key, sentence)))
 
 
 class _ViolationReporter(_RunReporter):

@@ -13,6 +13,7 @@ from rashomon.harness.clusters.cleanup import clean_up
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.executor import Caller, RemoteExecutor
 from rashomon.harness.explore.real.execution import RunReport, RunRequest, execute_in_worker
+from rashomon.harness.explore.real.outcomes import after_announcement
 from rashomon.harness.explore.real.programs import digest_programs_of_cases
 from rashomon.harness.explore.real.state import LoadedFiles
 from rashomon.harness.explore.real.subject import Subject
@@ -70,9 +71,12 @@ class RemoteSystem:
             try:
                 unpack_run(archive, request.directory)
             except RunFailed as error:
-                return RunOutcome("failed", f"{error}; its verdict was {outcome.verdict}", outcome.folder)
+                failure = RunOutcome("failed", f"{error}; its verdict was {outcome.verdict}", outcome.folder)
+                return after_announcement(failure) if outcome.verdict == "violation" else failure
         if "violation" in kinds and outcome.verdict == "valid":
             return RunOutcome("failed", "its worker was lost, and a repeat on another worker was valid", outcome.folder)
+        if "violation" in kinds and outcome.verdict == "unknown" and outcome.set_aside != "missing":
+            return replace(outcome, set_aside=None, failed_after_violation=True)  # this may be such a repeat too
         return outcome
 
 
