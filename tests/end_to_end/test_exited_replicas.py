@@ -5,13 +5,21 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
+import threading
 from pathlib import Path
 
 import pytest
 
-from rashomon.harness.checkers.run.liveness import DIED, PROGRESS, STALLED
+from rashomon.faults.cluster import ClusterError
+from rashomon.harness.checkers.run.liveness import CRASHED, DIED, PROGRESS, STALLED
+from rashomon.harness.clusters.kinds import make_cluster
+from rashomon.harness.engine.phases import Phases
+from rashomon.harness.explore.real.subject import load_entry
 from rashomon.harness.history.events import read_history
+from rashomon.harness.runs.run import NoProgress, run
+from rashomon.harness.systems.external_loader import load_external_system
 from tests.support.start_lines import STORE
+from tests.support.waiting import wait_for
 from tests.support.wired import require_networks
 
 pytestmark = pytest.mark.long
@@ -59,3 +67,39 @@ def test_the_run_waits_for_the_last_replica(tmp_path: Path) -> None:
     assert "exit code 5" in observations[DIED]
     assert PROGRESS in observations
     assert STALLED not in observations
+
+
+def describe_single_server(project: Path, script: str) -> Path:
+    require_networks()
+    (project / "store.py").write_text(STORE.read_text().replace("127.0.0.1", "0.0.0.0"))
+    description = {"http": {"port": 8000, "operations": OPERATIONS}, "run": script}
+    (project / "store.yaml").write_text(json.dumps(description))
+    return project / "store.yaml"
+
+
+def test_a_replica_that_exits_at_its_first_start_is_not_restarted(tmp_path: Path) -> None:
+    script = "[ -e tried ] || { touch tried; exit 5; }; exec $PYTHON -S $HERE/store.py 8000 data"
+    system = load_external_system(str(describe_single_server(tmp_path, script)))()
+    with make_cluster("local", 1, system) as cluster:
+        wait_for(lambda: cluster.state("n1") == "down", 60)
+        with pytest.raises(ClusterError, match="exit code 5"):
+            cluster.begin_run("run", seed=1)
+
+
+def test_the_probe_ends_with_the_last_replica(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    script = "$PYTHON -S $HERE/store.py 8000 data & until [ -e $HERE/exit ]; do sleep 0.1; done; exit 5"
+    description = describe_single_server(tmp_path, script)
+    probe = Phases._probe
+
+    def exit_and_probe(phases: Phases) -> None:
+        (tmp_path / "exit").touch()
+        wait_for(phases._have_all_exited, 60)
+        probe(phases)
+
+    monkeypatch.setattr(Phases, "_probe", exit_and_probe)
+    campaign = {"systems": str(description), "workloads": "register", "replicas": 1, "faults": "none"}
+    (case,) = load_entry({**campaign, "duration_seconds": 1, "recovery_seconds": 20})
+    result = run(case, tmp_path / "run", NoProgress(), threading.Event())
+    assert CRASHED in result.anomalies
+    history = read_history(tmp_path / "run/history.jsonl")
+    assert sum(event["type"] == "fail" for event in history) <= 2

@@ -253,6 +253,7 @@ class RealCluster:
             self.host.real_disks.workload_began_at = time.time()
 
     def _reset_replicas(self) -> None:
+        health.require_first_start(self._replicas)
         self._repair()
         self._replicas.forget_deaths()  # they belong to an earlier run
         self._membership.reset()

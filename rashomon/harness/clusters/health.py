@@ -15,6 +15,17 @@ _MIN_CLIENT_ERROR_SECONDS = 5.0
 _MANY_REPLICAS = 5
 
 
+def require_first_start(replicas: ReplicaSet) -> None:
+    """Raise `ClusterError` if a replica of a new cluster has exited. Restarting the replica would hide its failed start."""
+    if not (replicas.has_run or replicas.host.outlives_run or replicas.system.is_attached):
+        _require_no_death(replicas)
+
+
+def _require_no_death(replicas: ReplicaSet) -> None:
+    if deaths := replicas.deaths():
+        raise ClusterError(deaths[0].sentence, replica=deaths[0].replica, exit_code=deaths[0].exit_code)
+
+
 def assemble(replicas: ReplicaSet, deadline: float) -> None:
     """Repeat the system's `assemble_command`, if it has one, until it succeeds. Raises `ClusterError` if a replica
     exits or the deadline passes.
@@ -24,8 +35,7 @@ def assemble(replicas: ReplicaSet, deadline: float) -> None:
     while command and (
         reason := replicas.host.execute(place, command, variables, max(0.0, deadline - timing.monotonic()))
     ):
-        if deaths := replicas.deaths():
-            raise ClusterError(deaths[0].sentence, replica=deaths[0].replica, exit_code=deaths[0].exit_code)
+        _require_no_death(replicas)
         if timing.monotonic() > deadline:
             raise ClusterError(f"`assemble` did not succeed within {replicas.ready_seconds:g} s: {reason}")
         notices.report(lambda: f"`assemble` fails: {reason}")
@@ -57,9 +67,7 @@ def wait_until_healthy(replicas: ReplicaSet, deadline: float) -> None:
         )
         if not (preparing or missing) and (replicas.leader_role is None or replicas.leader_role in roles):
             return
-        deaths = replicas.deaths()
-        if deaths:
-            raise ClusterError(deaths[0].sentence, replica=deaths[0].replica, exit_code=deaths[0].exit_code)
+        _require_no_death(replicas)
         if not unreadable:
             unreadable_since = None
         elif timing.monotonic() - (unreadable_since := unreadable_since or timing.monotonic()) > tolerance_seconds:

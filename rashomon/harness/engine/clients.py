@@ -45,6 +45,7 @@ class Clients:
         delays_retries: bool = True,
         functions_without_request_id: Collection[str] = (),
         recognizes_refusals: bool = False,
+        is_cluster_gone: Callable[[], bool] = lambda: False,
     ) -> None:
         """Create the clients. They send the operations of `scenario`, or the workload's operations if there is no
         scenario.
@@ -73,6 +74,7 @@ class Clients:
             ReplicaActivity(has_standbys, recognizes_refusals),
             delays_retries,
             functions_without_request_id,
+            is_cluster_gone=is_cluster_gone,
         )
         self.activity = self._context.activity
         self.lock_holders: LockHolders | None = None

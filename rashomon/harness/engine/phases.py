@@ -152,6 +152,7 @@ class Phases:
             delays_retries=not spec.require,
             functions_without_request_id=cluster.functions_without_request_id if spec.clients.resend else (),
             recognizes_refusals=spec.recognizes_refusals,
+            is_cluster_gone=self._have_exited_after_recovery,
         )
         context = RunContext(
             spec.cluster,
@@ -450,9 +451,12 @@ class Phases:
         """
         if self._unusable is not None and not self._unusable.may_be_temporary:
             return True
-        if self.seconds["recovery"] is not None and self._have_all_exited():
+        if self._have_exited_after_recovery():
             return True
         return bool(self._runtime.interrupted or self._history.error or self._runtime.error or self._is_enough())
+
+    def _have_exited_after_recovery(self) -> bool:
+        return self.seconds["recovery"] is not None and self._have_all_exited()
 
     def _active_faults(self) -> list[str]:
         return self.nemesis.active()

@@ -320,6 +320,12 @@ class ClientContext:
     functions_without_request_id: Collection[str] = ()
     furthest_number: int = 0
     """The highest operation number that a client has planned, including its lag. See `Workload.plan_in_step`."""
+    is_cluster_gone: Callable[[], bool] = lambda: False
+    """Returns whether all replicas have exited for good after the recovery."""
+
+    def must_give_up(self, deadline: float) -> bool:
+        """Return whether a client that waits for a success has to stop trying."""
+        return self.now() > deadline or self.is_cluster_gone()
 
     @property
     def present_replicas(self) -> Sequence[str]:

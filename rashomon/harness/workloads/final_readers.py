@@ -127,7 +127,7 @@ class FinalReader(ClientProcess):
         selector = self._any_replica if bypasses_leader else self.selector
         selector.select(self._reachable(final.replica))
         for _ in range(self._round.attempts):
-            if self.context.now() > self._round.until or (yield Wait(selector.delay_seconds())):
+            if self.context.must_give_up(self._round.until) or (yield Wait(selector.delay_seconds())):
                 return False
             outcome = yield from self.perform(final.operation, selector)
             if outcome is None or outcome.type == "ok":
@@ -181,7 +181,7 @@ class ReplicaReader(ClientProcess):
             for replica, pending in self._pending.items():
                 self.selector.select(replica)
                 while pending:
-                    if self.context.now() > self._until or (yield Wait(0.0)):
+                    if self.context.must_give_up(self._until) or (yield Wait(0.0)):
                         return
                     outcome = yield from self.perform(pending[0].operation)
                     if outcome is None:

@@ -68,7 +68,7 @@ class ProbeClient(ClientProcess):
         next_for_changes = None
         while self._untested and (self.errors or self._needs_effect or sent < _ENOUGH_OPERATIONS):
             pause_seconds = max(self.selector.delay_seconds(), _PAUSE_SECONDS * (sent >= _ENOUGH_OPERATIONS))
-            if (sent and self.context.now() > self._until) or (yield Wait(pause_seconds)):
+            if (sent and self.context.must_give_up(self._until)) or (yield Wait(pause_seconds)):
                 break
             if sent >= _ENOUGH_OPERATIONS:
                 self._skip_to_failed_kind()
@@ -113,7 +113,7 @@ class ProbeClient(ClientProcess):
                     return
                 error = {OperationKind(purpose, True): outcome.error or "it returned nothing"}
                 purpose, operation = steps.send(outcome)
-                if sent >= _QUICK_STEPS and self.context.now() > self._until:
+                if sent >= _QUICK_STEPS and self.context.must_give_up(self._until):
                     self.errors = error
                     return
 
