@@ -6,6 +6,7 @@ import json
 import os
 import re
 import shutil
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -27,9 +28,10 @@ ONLY_CREATE = re.sub(r"write:.*\n", "", WITH_CURL)
 def trial(tmp_path):
     require_networks()
     trial = Trial(tmp_path)
-    trial.place = tmp_path / "project"
-    trial.place.mkdir()
-    return trial
+    with tempfile.TemporaryDirectory() as project:  # the user `postgres` cannot enter `tmp_path`
+        trial.place = Path(project)
+        trial.place.chmod(0o755)
+        yield trial
 
 
 def init(trial, lines, *arguments):

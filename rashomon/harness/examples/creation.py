@@ -12,6 +12,7 @@ from rashomon.harness.examples.key_probe import SAMPLES, Unconfirmed
 from rashomon.harness.examples.lines import Candidate
 from rashomon.harness.examples.sender import ExampleSender
 from rashomon.harness.examples.working_requests import Creation, WorkingRequests
+from rashomon.harness.systems.executables.http_operations import base64_of
 from rashomon.harness.systems.http.observed import ObservedResponse
 
 
@@ -76,7 +77,8 @@ def _try_key(
     again = send(creating, second)
     is_alike = sender.forms.of(again).shape == sender.forms.of(created).shape
     read = creating.await_value(sender, key, second if is_alike else first)
-    if read.response and all(str(value) in str(read.response.body) for value in (first, second)):
+    body = str(read.response and read.response.body)
+    if all(str(value) in body or base64_of(str(value)) in body for value in (first, second)):
         raise Unconfirmed("a key that is created twice has two values. Make the key unique, as PRIMARY KEY does")
     if read.outcome.result not in (first, second):
         raise Unconfirmed(f"after a second creation of a key, a read got {read}")

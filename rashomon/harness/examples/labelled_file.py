@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 from rashomon.harness.examples.command_servers import join_arguments
 from rashomon.harness.examples.credentials import Credentials
 from rashomon.harness.examples.example import CommandExample
-from rashomon.harness.examples.lines import Candidate, LabelledLines
+from rashomon.harness.examples.lines import Candidate, LabelledLines, request_of
 from rashomon.harness.history.values import visible
 from rashomon.harness.systems.redact import redact
 
@@ -48,7 +48,7 @@ def sample_file(program: str) -> str:
 def format_file(
     requests: Iterable[LabelledRequest], credentials: Credentials, response_by_request: Mapping[str, str]
 ) -> str:
-    """Return the text of a file. `response_by_request` has the responses to quote, by the key `request`."""
+    """Return the text of a file. `response_by_request` has the responses to quote, by `request_of`."""
     lines = []
     session = None
     for label, candidate in requests:
@@ -63,7 +63,7 @@ def format_file(
         for line in (*own, f"{label}: {request}"):
             line = line.replace("{host}", "localhost").replace("{port}", str(example.port or "{port}"))
             lines.append(line.replace("$$", "$").replace("\n", "\\n").replace("\r", "\\r"))
-        if response := response_by_request.get(candidate.operation["request"]):
+        if response := response_by_request.get(request_of(candidate.operation)):
             lines.append(f"#   got {visible(redact(response))}")
     return _HEADING + "".join(f"{line}\n" for line in lines)
 

@@ -18,7 +18,7 @@ from rashomon.harness.examples.forms import LearnedOperation, quote, without_zer
 from rashomon.harness.examples.guesses import GuessedLines
 from rashomon.harness.examples.key_probe import KeyProbe
 from rashomon.harness.examples.labelled_file import LabelledRequest, best_guesses, format_file
-from rashomon.harness.examples.lines import Candidate, LabelledLines
+from rashomon.harness.examples.lines import Candidate, LabelledLines, request_of
 from rashomon.harness.examples.queues import DELIVERY_LINE, as_queue
 from rashomon.harness.examples.requests_search import RequestSearch
 from rashomon.harness.examples.responses import FaultResponses, ResponseMeanings, survey_until_settled
@@ -104,7 +104,7 @@ def learn(lesson: Lesson) -> LearnedDescription:
 
 
 def _failure(sender: ExampleSender, lesson: Lesson, error: BadInput) -> LearnedDescription:
-    setup = [f"The setup {step} got {sender.response_by_request[step.operation['request']]}" for step in sender.setup]
+    setup = [f"The setup {step} got {sender.response_by_request[request_of(step.operation)]}" for step in sender.setup]
     sentences = [str(error), *setup, *([_describe_sent(sender)] if sender.sent else [])]
     guesses = ""
     if lesson.lines.are_guessed:
@@ -218,13 +218,13 @@ def _confirmed(
 
 
 def _used_for_role(lines: LabelledLines, role: LearnedRole | None) -> list[Candidate]:
-    sent = role and role.operation.request["request"]
-    return [request for request in lines.candidates("leader") if request.operation["request"] == sent][:1]
+    sent = role and request_of(role.operation.request)
+    return [request for request in lines.candidates("leader") if request_of(request.operation) == sent][:1]
 
 
 def _setup_summary(sender: ExampleSender) -> Iterator[tuple[str, str]]:
     for step in sender.setup:
-        yield "setup", f"{_describe_request(step.operation)} ({sender.response_by_request[step.operation['request']]})"
+        yield "setup", f"{_describe_request(step.operation)} ({sender.response_by_request[request_of(step.operation)]})"
 
 
 def _unused_lines(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, ClassVar, NamedTuple, Self
 
@@ -62,6 +62,11 @@ class LabelledLines:
     def with_all_servers(self) -> Self:
         """Return the lines with their lists of servers as they were written."""
         return replace(self, examples=[example.with_all_servers() for example in self.examples])
+
+
+def request_of(operation: Mapping[str, Any]) -> str:
+    """Return a text that identifies what an operation sends. Several operations may have the same path or command."""
+    return repr([operation.get(name) for name in ("request", "body", "form", "input")])
 
 
 def _needs_strings(example: Example) -> bool:

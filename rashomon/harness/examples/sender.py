@@ -15,7 +15,7 @@ from rashomon.faults.parallel import in_parallel
 from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.errors import BadInput
 from rashomon.harness.examples.forms import LearnedOperation, StoreForms
-from rashomon.harness.examples.lines import Candidate, LabelledLines
+from rashomon.harness.examples.lines import Candidate, LabelledLines, request_of
 from rashomon.harness.systems import setup_requests
 from rashomon.harness.systems.client import RequestId
 from rashomon.harness.systems.executables.http_operations import LAST_RESPONSE, base64_of
@@ -85,7 +85,7 @@ class ExampleSender:
         self._sent: list[str] = []
         self.forms = StoreForms()
         self.response_by_request: dict[str, str] = {}
-        """What each request has got: its first success by status, or else its last error."""
+        """What each `request_of` an operation has got: its last success by status, or else its last error."""
         self._successful_requests: set[str] = set()
         self._setup_rounds: setup_requests.SetupRounds | None = None
         self.setup: list[Candidate] = []
@@ -218,15 +218,15 @@ class ExampleSender:
 
     def send(self, replica: str, section: Mapping[str, Any], f: str, key: str = "", value: Any = None) -> Attempt:
         """Send the operation `f` of a section, whose `settings` are filled in."""
-        request = section["operations"][f]["request"]
-        self._sent.append(request)
+        request = request_of(section["operations"][f])
+        self._sent.append(section["operations"][f]["request"])
         seconds = setup_requests.TIMEOUT_SECONDS if f == "setup" else self.timeout_seconds
         try:
             with self._connected(replica, {**section, **self.settings}, seconds) as client:
                 attempt = self._invoke(client, replica, f, key, value)
         except OSError as error:
             attempt = Attempt(replica, Outcome.info(str(error)), None)
-        if request not in self._successful_requests:
+        if request not in self._successful_requests or attempt.outcome.type == "ok":
             self.response_by_request[request] = str(attempt)
         if attempt.outcome.type == "ok":
             self._successful_requests.add(request)
