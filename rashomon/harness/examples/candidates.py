@@ -257,7 +257,7 @@ def _strength(candidate: Candidate) -> int:
     for text in (json.dumps(candidate.operation), candidate.example.caption):
         words = words_of(text)
         for word, following in zip(words, [*words[1:], ""], strict=False):
-            if word in STRONG:
+            if STRONG.fullmatch(word):
                 return -1 if following == "false" else 1
             if word in WEAK and following != "false":
                 return -1

@@ -31,7 +31,7 @@ CREDENTIAL = re.compile(
 
 # ---- Against false alarms. An experiment may be too short to show what these words ask for.
 
-STRONG = {"consistent", "linearizable", "linearisable", "strong", "quorum"}
+STRONG = re.compile(r"consistent|lineari[sz]able|strong|quorum")
 WEAK = {"stale", "local", "weak", "eventual", "relaxed", "none", "watch", "wait"}
 REQUEST_ID = re.compile(r"(?i)(req(uest)?|client).?id|idempoten")
 """Matches the usual names, because a store may drop duplicates only later, as when it replays its log."""
