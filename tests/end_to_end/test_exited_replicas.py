@@ -6,6 +6,7 @@ import json
 import subprocess
 import sys
 import threading
+from itertools import dropwhile
 from pathlib import Path
 
 import pytest
@@ -15,7 +16,7 @@ from rashomon.harness.checkers.run.liveness import CRASHED, DIED, PROGRESS, STAL
 from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.engine.phases import Phases
 from rashomon.harness.explore.real.subject import load_entry
-from rashomon.harness.history.events import read_history
+from rashomon.harness.history.events import WORK_OVER, read_history
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.systems.external_loader import load_external_system
 from tests.support.start_lines import STORE
@@ -102,4 +103,5 @@ def test_the_probe_ends_with_the_last_replica(tmp_path: Path, monkeypatch: pytes
     result = run(case, tmp_path / "run", NoProgress(), threading.Event())
     assert CRASHED in result.anomalies
     history = read_history(tmp_path / "run/history.jsonl")
-    assert sum(event["type"] == "fail" for event in history) <= 2
+    probed = dropwhile(lambda event: event.get("value") != WORK_OVER, history)
+    assert sum(event["type"] == "invoke" for event in probed) in (1, 2)
