@@ -40,6 +40,11 @@ def search_of(campaign, state=None):
     return Search(subjects, state or new_state(subjects, 1))
 
 
+def test_other_machines_are_rejected_because_flows_cannot_use_them(campaign):
+    result = CliRunner().invoke(explore_command, [str(campaign), "--dry-run", "--executor", "dask:unused"])
+    assert "only flows" in str(result.exception)
+
+
 def test_messages_are_also_lost_with_one_replica(campaign):
     (subject,) = subjects_of(campaign)
     assert [name for item in subject.step_faults({"flow": "bills"}) for name in item] == [

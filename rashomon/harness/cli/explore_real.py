@@ -159,6 +159,8 @@ def _require_movable_clusters(subjects: Sequence[Subject]) -> None:
                 f"{subject.name} cannot run on other machines, because a worker needs a description with `run` or `start`, "
                 "and cannot use containers or a cluster that is already running: remove --executor"
             )
+    if not any(subject.workloads for subject in subjects):
+        raise BadInput("this search has only flows, which always run on this machine: remove --executor")
 
 
 def _require_separate_clusters(subjects: Sequence[Subject]) -> None:
