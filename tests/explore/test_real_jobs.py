@@ -30,6 +30,12 @@ STALL = RunOutcome("violation", "stalled", "folder", ["no progress"])
 PROVED = replace(LOST, order_anomalies=["lost write"])
 
 
+@pytest.fixture
+def private_files(monkeypatch):
+    monkeypatch.setattr(real_runs.SystemFileUse, "may_share_files", lambda *arguments: False)
+
+
+@pytest.mark.usefixtures("private_files")
 @pytest.mark.parametrize(
     ("together", "alone", "runs", "anomalies"),
     [
@@ -195,6 +201,12 @@ def test_a_violation_is_not_forgotten_if_its_worker_is_lost(tmp_path, monkeypatc
     assert "failed after its violation" in document["runs"][1]["reason"]
 
 
+def test_a_violation_next_to_clusters_with_common_files_must_recur_alone_even_with_jobs(tmp_path, monkeypatch):
+    document = explore_with_workers(tmp_path, monkeypatch, lambda *arguments: PROVED, runs=3)
+    assert (document["verdict"], document["findings"]) == ("unknown", [])
+
+
+@pytest.mark.usefixtures("private_files")
 def test_an_error_in_one_run_does_not_discard_the_violation_of_another(tmp_path, monkeypatch):
     both_running = threading.Barrier(2, timeout=60)
     has_ended = threading.Event()

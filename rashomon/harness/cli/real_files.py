@@ -34,7 +34,7 @@ class SystemFileUse:
     results: Path
     interrupt: threading.Event
     is_trusted: bool
-    """Whether the user has asked for several clusters, and thereby vouched for their files."""
+    """Whether the user has asked for several clusters, which then run even if their files cannot be watched."""
     is_separate: dict[int, bool] = field(default_factory=dict)
     """By the index of the system, whether its clusters cannot disturb each other."""
     _used_by_subject: dict[int, UsedFiles | None] = field(default_factory=dict)
@@ -76,7 +76,7 @@ class SystemFileUse:
 
     def may_share_files(self, trial: Trial) -> bool:
         """Return whether rare code could use a file that the watched run has not shown."""
-        return not (self.is_trusted or self.search.subjects[trial.subject].system.has_private_files)
+        return not self.search.subjects[trial.subject].system.has_private_files
 
     def _has_separate_files(self, trial: Trial) -> bool:
         subject = self.search.subjects[trial.subject]
