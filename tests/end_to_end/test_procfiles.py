@@ -113,7 +113,7 @@ def test_a_console_stays_open_and_a_question_is_quoted(project: Path) -> None:
     assert [line.ports for line in found.lines] == [[8001], [], [8002]]
     http = {"port": [8001, 8002], "operations": {"role": {"request": "GET /peer"}}}
     start = [line.model_dump() for line in found.lines]
-    (project / "store.yaml").write_text(json.dumps({"start": start, "http": http}))
+    (project / "store.yaml").write_text(json.dumps({"start": start, "open_input": True, "http": http}))
     with make_cluster("local", 2, load_external_system(str(project / "store.yaml"))()) as cluster:
         cluster.begin_run("first", seed=1)
         cluster.kill("n1")

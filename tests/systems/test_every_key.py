@@ -60,6 +60,7 @@ STARTS: dict[str, dict[str, Any]] = {
         ],
         "data_paths": ["data"],
         "env_file": "variables",
+        "open_input": True,
     },
 }
 OPERATIONS = {"role": {"request": "GET /role", "result": ""}, "read": {"request": "GET /{key}", "result": ""}}

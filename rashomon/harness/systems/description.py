@@ -104,6 +104,10 @@ class Description(BaseModel):
         description="A file with lines of the form `NAME=value`, such as `.env`, whose variables the commands of `start` get. "
         "It is read at every start, and never copied. A relative path starts at the directory of the description.",
     )
+    open_input: bool = Field(
+        default=False,
+        description="Whether the standard input of the replicas in `start` stays open, as a server with a console needs.",
+    )
     addresses: list[str] = Field(
         default=[],
         description="The addresses of an existing cluster that is already running, as `host:port`, or `host` for all ports "
@@ -398,6 +402,8 @@ class Description(BaseModel):
             raise validation_error("only the commands of `start` see existing files: remove this key", "data_paths")
         if self.env_file and not self.start:
             raise validation_error("only the commands of `start` get these variables: remove this key", "env_file")
+        if self.open_input and not self.start:
+            raise validation_error("only the commands of `start` get this input: remove this key", "open_input")
         for key in _NOT_WITH_START if self.start else ():
             if getattr(self, key):
                 raise validation_error(f"`{key}` cannot be used with `start`: write every command as a line there", key)

@@ -50,7 +50,7 @@ def setup_from_start_lines(path: Path) -> ReplicaSetup:
             "There is only one replica. If its line starts a whole cluster, faults cannot separate the members: write a "
             "line for each of them."
         )
-    keys: dict[str, Any] = {"start": list(map(_as_entry, found.lines))}
+    keys: dict[str, Any] = {"start": list(map(_as_entry, found.lines)), "open_input": True}
     if found.data_paths:
         keys["data_paths"] = found.data_paths
     if found.ready_seconds:

@@ -39,7 +39,7 @@ class LineProcesses(Processes):
 
     def _programs_at(self, place: Place, system: System) -> Programs:
         assert isinstance(system, StartLinesSystem)
-        programs = replace(system.programs_at(place), has_open_input=True)
+        programs = system.programs_at(place)
         if place.replica not in self._started:
             self._started.add(place.replica)
             return programs

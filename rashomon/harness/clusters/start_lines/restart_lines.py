@@ -120,7 +120,7 @@ class RestartLines:
         name = f"experiment-{replica}"
         programs = system.programs_in_place_of(replica, script, changes)
         offline = [sys.executable, "-IS", str(EXECUTABLES_DIRECTORY / "offline.py"), *programs.commands["line"]]
-        command = self._network.enter(replica, replace(programs, commands={"line": offline}, has_open_input=True))
+        command = self._network.enter(replica, replace(programs, commands={"line": offline}))
         child = self._children.spawn(name, command, {**programs.environment, **variables}, is_supervised=True)
         ports = system.line_of(replica).ports
 

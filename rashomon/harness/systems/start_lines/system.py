@@ -62,7 +62,7 @@ class StartLinesSystem(ExternalSystem):
 
     def programs_at(self, place: Place) -> Programs:
         programs = self.programs_of_line(replica_lines(self.description.start)[place.replica], place.folder)
-        return replace(programs, record=super().programs_at(place).record)
+        return replace(programs, record=super().programs_at(place).record, has_open_input=self.description.open_input)
 
     def programs_of_line(self, index: int, changes: Path) -> Programs:
         """Return how to run a line. It gets no variable such as `$REPLICAS`, which its program might read."""
@@ -77,7 +77,8 @@ class StartLinesSystem(ExternalSystem):
         """Return how to run a script with the settings of a replica's line."""
         index = replica_lines(self.description.start)[replica]
         lines = [*self.description.start[:index], StartLine(run=script)]
-        return programs_of_line(lines, index, self.project, changes, self._line_variables())
+        programs = programs_of_line(lines, index, self.project, changes, self._line_variables())
+        return replace(programs, has_open_input=self.description.open_input)
 
     def _line_variables(self) -> dict[str, str]:
         name = self.description.env_file
