@@ -28,3 +28,13 @@ def test_the_refusal_of_a_follower_is_a_healthy_response(error, has_standbys, re
     activity.healed(10**9)
     assert activity.is_healthy_response(Outcome.info(error % 2)) == is_healthy
     assert not activity.is_healthy_response(Outcome.info("RuntimeError: status 503 for GET /kv/{key}: starting"))
+
+
+@pytest.mark.parametrize(("replica", "is_healthy"), [("n2", True), ("n1", False)])
+def test_a_standby_may_refuse_a_function_that_it_first_gets_after_healing(replica, is_healthy):
+    activity = ReplicaActivity(recognizes_refusals=True, learns_late=True)
+    activity.record("n1", Outcome.ok(None), 0)
+    activity.record("n2", Outcome.info("RuntimeError: exit 1: declined: cannot publish"), 0)
+    activity.healed(10**10)
+    activity.record(replica, Outcome.info("RuntimeError: exit 1: declined: cannot fetch"), 10**11)
+    assert activity.has_worked_after_healing(replica) == is_healthy

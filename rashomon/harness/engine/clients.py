@@ -71,7 +71,7 @@ class Clients:
             resend_unknown or spec.resend,
             leaders,
             members if used == tuple(replicas) else None,
-            ReplicaActivity(has_standbys, recognizes_refusals),
+            ReplicaActivity(has_standbys, recognizes_refusals, learns_late=workload.keeps_backlog),
             delays_retries,
             functions_without_request_id,
             is_cluster_gone=is_cluster_gone,

@@ -235,7 +235,6 @@ ALL_DELIVERED = HeldRule(
     name="all delivered",
     guarantees=(WRITES_KEPT,),
     state="unknown",
-    scope="schedule",
     requirement="With `delivery: at-least-once`, every acknowledged element was dequeued.",
     problem="Elements are missing that dequeues with an unknown outcome may have taken",
     advice="Let a search run longer, or set the option `dequeue: 0` of `queue`, so that only the drain dequeues",

@@ -117,7 +117,7 @@ class Queue(KeyedWorkload):
         return super().keys_with_missing_writes(history, since)
 
     @property
-    def drains_again(self) -> bool:
+    def keeps_backlog(self) -> bool:
         return self.options.at_least_once
 
     def has_more(self, final_operation: Operation, result: Any) -> bool:

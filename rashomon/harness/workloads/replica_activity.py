@@ -35,12 +35,16 @@ class ReplicaActivity:
     first fault. That can include connection errors, for example when a PostgreSQL client requests a writable session.
     """
 
-    def __init__(self, has_standbys: bool = False, recognizes_refusals: bool = False) -> None:
+    def __init__(
+        self, has_standbys: bool = False, recognizes_refusals: bool = False, learns_late: bool = False
+    ) -> None:
         """Create an empty record. `has_standbys` says whether the system has a leader. Without a leader, only a response
         that the description lists under `refused` can be a standby error.
 
-        Unless `recognizes_refusals` is set, no error with an unknown outcome is a standby error.
+        Unless `recognizes_refusals` is set, no error with an unknown outcome is a standby error. `learns_late` is for a
+        workload that sends some function to a standby only in the end, so that its refusal is new.
         """
+        self._learns_late = learns_late
         self._has_standbys = has_standbys
         self._recognizes_refusals = recognizes_refusals
         self._lock = threading.Lock()
@@ -66,6 +70,8 @@ class ReplicaActivity:
                 errors = self._early_errors.setdefault(replica, {})
                 if len(errors) < _MAX_ERRORS_PER_REPLICA:
                     errors.setdefault(_kind_of_error(outcome), called)
+            elif self._standby_errors and self._learns_late and self._is_refusal_of_standby(replica, outcome):
+                self._standby_errors |= {_kind_of_error(outcome)}
             if self._healed_at is not None and called >= self._healed_at:
                 self._contacted_after_healing.add(replica)
                 if self.is_healthy_response(outcome):
@@ -118,6 +124,10 @@ class ReplicaActivity:
     def has_worked_after_healing(self, replica: str) -> bool:
         """Return whether the replica gave a healthy response to an operation that was called after healing."""
         return replica in self._working_after_healing
+
+    def _is_refusal_of_standby(self, replica: str, outcome: Outcome) -> bool:
+        has_always_refused = replica in self._early_errors and replica not in self._served
+        return has_always_refused and OperationError.parse(outcome.error or "").is_listed_refusal
 
     def _is_standby_error(self, outcome: Outcome) -> bool:
         return _kind_of_error(outcome) in (self._standby_errors or ()) and self._may_come_from_standby(outcome)

@@ -369,8 +369,11 @@ class Workload(ABC):
         return False
 
     @property
-    def drains_again(self) -> bool:
-        """Whether `has_more` also applies while missing writes are awaited, because data may arrive late."""
+    def keeps_backlog(self) -> bool:
+        """Whether clients remove data only after they have added some, and leave a rest that may arrive late.
+
+        `has_more` then also applies while missing writes are awaited.
+        """
         return False
 
     def further_final_operations(

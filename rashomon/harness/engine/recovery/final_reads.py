@@ -198,7 +198,7 @@ class PatientFinalReads:
         until = self._runtime.now() + seconds
         latest = self._send(self._on_every_replica(operations, keys), seconds).events
         events = list(latest)
-        while self._workload.drains_again and (keys := self._keys_with_more(latest)):
+        while self._workload.keeps_backlog and (keys := self._keys_with_more(latest)):
             if self._runtime.now() > until or not self._tick(self._seconds_left):
                 break
             latest = self._send(self._on_every_replica(operations, keys), until - self._runtime.now()).events
