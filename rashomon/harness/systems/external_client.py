@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import json
 import os
 import socket
@@ -37,7 +36,6 @@ _SEARCH_SECONDS = 10.0
 """The time limit for searching the client process for state that is shared between clients."""
 _MAX_ERROR_LENGTH = 300
 """Error messages are truncated to this length."""
-_UUID_NAMESPACE = uuid.NAMESPACE_OID.bytes
 _CHUNK_BYTES = 2**16
 
 
@@ -53,7 +51,7 @@ class OperationFormat:
         self._run_suffix = run and f"-{zlib.crc32(run.encode()):08x}"
 
     def request(self, operation: Operation, request: RequestId) -> dict[str, Any]:
-        request_id = _uuid_of(f"{self._run} {request.client} {request.sequence}")
+        request_id = str(uuid.uuid5(uuid.NAMESPACE_OID, f"{self._run} {request.client} {request.sequence}"))
         if operation["f"] == TRANSACTION:
             steps = [[f, self._key_prefix + key, value] for f, key, value in operation["value"]]
             return {"f": TRANSACTION, "value": steps, "request_id": request_id}
@@ -74,13 +72,6 @@ class OperationFormat:
                 else Outcome.ok(result)
             )
         return Outcome.fail(response["fail"]) if "fail" in response else Outcome.info(response["info"])
-
-
-def _uuid_of(name: str) -> str:
-    """Return `str(uuid.uuid5(uuid.NAMESPACE_OID, name))`, without the cost of a `UUID` object."""
-    digits = hashlib.sha1(_UUID_NAMESPACE + name.encode(), usedforsecurity=False).hexdigest()
-    variant = "89ab"[int(digits[16], 16) % 4]
-    return f"{digits[:8]}-{digits[8:12]}-5{digits[13:16]}-{variant}{digits[17:20]}-{digits[20:32]}"
 
 
 def _presumed(operation: Operation, result: Any, read_as: str, **fields: Any) -> PresumedOutcome:
