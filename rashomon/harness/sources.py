@@ -12,6 +12,7 @@ import shutil
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
+from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
@@ -246,11 +247,16 @@ def short_name(system: str) -> str:
 def files_of_system(path: Path) -> list[Path]:
     """Return the path of a system description, followed by the client file and compose file that it names, if they exist."""
     try:
-        description = yaml.safe_load(path.read_text("utf-8"))
-        named = [str(description.get("client", "")).rpartition(":")[0], str(description.get("compose", ""))]
+        named = _named_files(path.read_text("utf-8"))
     except (OSError, ValueError, AttributeError, yaml.YAMLError):
         return [path]
     return [path, *(path.parent / name for name in named if name and (path.parent / name).is_file())]
+
+
+@lru_cache(maxsize=16)  # each run needs the result several times
+def _named_files(text: str) -> tuple[str, ...]:
+    description = yaml.safe_load(text)
+    return str(description.get("client", "")).rpartition(":")[0], str(description.get("compose", ""))
 
 
 @contextmanager

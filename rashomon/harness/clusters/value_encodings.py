@@ -51,8 +51,12 @@ def needles(tracer: str, encoding: str) -> list[bytes]:
     """Return the bytes that stand for a tracer in an encoding."""
     if encoding in _TEXT_ENCODINGS:
         return [encode(tracer.encode()) for encode in _TEXT_ENCODINGS[encoding]]
-    is_integer = tracer.isdecimal() and 0 < int(tracer) < 2**32
-    return [INTEGER_ENCODINGS[encoding](int(tracer))] if is_integer else []
+    return [INTEGER_ENCODINGS[encoding](int(tracer))] if is_integer(tracer) else []
+
+
+def is_integer(tracer: str) -> bool:
+    """Return whether the `INTEGER_ENCODINGS` apply to a tracer."""
+    return tracer.isdecimal() and 0 < int(tracer) < 2**32
 
 
 def inflate(data: bytes | bytearray, start: int) -> tuple[bytes, int]:

@@ -8,7 +8,7 @@ from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from itertools import accumulate, count, islice
 
-from rashomon.harness.clusters.value_encodings import COMPRESSED, INTEGER_ENCODINGS, inflate, needles
+from rashomon.harness.clusters.value_encodings import COMPRESSED, INTEGER_ENCODINGS, inflate, is_integer, needles
 
 _DIGITS = re.compile(rb"[0-9]{7,}")
 _RECORD_NAME = re.compile(rb"r[0-9]+-[0-9]+")
@@ -33,7 +33,6 @@ class ValueScan:
     """
 
     def __init__(self, tracers: Sequence[str], contents: Sequence[bytes]) -> None:
-        self._tracers = tracers
         self._known = set(tracers)
         self._lengths = {len(tracer) for tracer in tracers}
         self.is_complete = True
@@ -48,8 +47,9 @@ class ValueScan:
         """The part of the contents that shows which encodings are in use."""
         self._ends = list(accumulate(map(len, rest)))
         self._remaining_searches = _MAX_COMPARED_BYTES // max(1, len(self._joined))
+        integers = list(filter(is_integer, tracers))
         for encoding in INTEGER_ENCODINGS if self._joined else ():
-            self._add_integers(encoding)
+            self._add_integers(integers, encoding)
 
     def _as_text(self, content: bytes) -> set[str]:
         """Digits of a key or a length may precede or follow a value, as in the records of SQLite."""
@@ -73,8 +73,7 @@ class ValueScan:
         for match in islice(_BASE64.finditer(content), _MAX_DECODED_PARTS):
             yield base64.b64decode(match[0] + b"A" * (-len(match[0]) % 4))
 
-    def _add_integers(self, encoding: str) -> None:
-        integers = [tracer for tracer in self._tracers if needles(tracer, encoding)]
+    def _add_integers(self, integers: Sequence[str], encoding: str) -> None:
         probes = {*integers[-_PROBES:], *_spread(integers, _PROBES)}
         if sum(needles(probe, encoding)[0] in self._tails for probe in probes) < _MIN_PROBES_FOUND:
             return
