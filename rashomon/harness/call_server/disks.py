@@ -50,9 +50,13 @@ class InterceptedDisk(FileLocation):
     refused_at: float | None = None
     """When the replica's current processes were last denied io_uring, on the monotonic clock."""
 
+    @property
+    def is_faulty(self) -> bool:
+        return bool(self.full or self.sync_fails or self.slow_ms)
+
     def handle(self, call: SuspendedCall) -> None:
         """Complete a call, or hold it until `finish_due` completes it."""
-        is_faulty = self.full or self.sync_fails or self.slow_ms
+        is_faulty = self.is_faulty
         if call.number == Syscall.IO_SUBMIT and is_faulty:
             call = as_ordinary_call(call)
         if call.number == Syscall.IO_URING_SETUP:  # its requests would bypass the filter

@@ -165,7 +165,7 @@ class FileLocation:
 
     def _name_of_link(self, tid: int, link: str) -> str | None:
         shown = os.readlink(link)
-        if not shown.startswith("/"):  # most writes go to sockets
+        if not shown.startswith("/"):
             return None
         status = os.stat(link)
         if shown.endswith(_DELETED) and status.st_nlink:
@@ -187,10 +187,10 @@ class FileLocation:
             if not self.mounts.get(point):
                 return None
             is_relative = self.directory and _is_within(shown, self.directory)
-            return os.path.relpath(shown, self.directory) if is_relative else shown
+            return _relative_path(shown, self.directory) if is_relative else shown
         for root in (self.directory, self.alias):
             if _is_within(shown, root):
-                name = os.path.relpath(shown, root or "/")
+                name = _relative_path(shown, root)
                 if status and not is_deleted:
                     is_same = _is_same_file(f"{self.directory}/{name}", status)
                 else:
@@ -235,6 +235,14 @@ def as_ordinary_call(call: SuspendedCall) -> SuspendedCall:
     return call
 
 
+def writes_to_path(call: SuspendedCall) -> bool:
+    """Return whether one of the `WRITES` goes to anything with a path, unlike a socket or a pipe."""
+    try:
+        return os.readlink(b"/proc/%d/fd/%d" % (call.tid, int32(call.arguments[0]))).startswith(b"/")
+    except OSError:  # the descriptor is invalid, or the thread has ended
+        return False
+
+
 def descriptor_of(call: SuspendedCall) -> int:
     return int32(call.arguments[2 if call.number in COPIES else 0])
 
@@ -256,6 +264,11 @@ def _is_same_file(path: str, status: os.stat_result) -> bool:
 
 def _is_within(path: str, directory: str) -> bool:
     return f"{path}/".startswith(f"{directory.rstrip('/')}/")
+
+
+def _relative_path(path: str, directory: str) -> str:
+    """Like the slower `os.path.relpath`, for a normalized path within the directory."""
+    return path.removeprefix(directory.rstrip("/")).lstrip("/") or "."
 
 
 def _path_argument(

@@ -40,11 +40,13 @@ class FilterListener:
 
     def request(self, code: int, argument: bytes | bytearray) -> bool:
         """Make a request about a call, and return whether that call still exists."""
-        if self._descriptor >= 0:
-            with suppress(FileNotFoundError):
-                fcntl.ioctl(self._descriptor, code, argument)
-                return True
-        return False
+        if self._descriptor < 0:
+            return False
+        try:
+            fcntl.ioctl(self._descriptor, code, argument)
+        except FileNotFoundError:
+            return False
+        return True
 
     def close(self) -> None:
         os.close(self._descriptor)

@@ -57,29 +57,39 @@ class CallServer:
         self._rechecks: list[tuple[float, str]] = []
         self._defers_signals = False
         self._next_signal_poll = 0.0
+        self._may_have_timers = False
+        """Caches `_has_timers`, which is too slow to ask after every call."""
 
     def run(self) -> None:
         """Serve until the harness and all replicas have ended. The replicas of a detached cluster can outlive the harness."""
         next_tick = 0.0
+        requests = self._requests.fileno()
         while self._has_harness or self._starts_by_descriptor:
-            has_timers = self._waits or self._rechecks or self._held_file_calls()
-            for descriptor, events in self._poller.poll(POLL_SECONDS * 1000 if has_timers else None):
-                if descriptor == self._requests.fileno():
+            for descriptor, events in self._poller.poll(POLL_SECONDS * 1000 if self._may_have_timers else None):
+                if descriptor == requests:
                     self._serve_request()
+                    self._may_have_timers = self._has_timers()
                 elif events & select.POLLIN:
                     self._serve_call(descriptor)
                 elif events & select.POLLHUP:
                     self._forget_start(descriptor)
-            if (now := time.monotonic()) >= next_tick:
+            if self._may_have_timers and (now := time.monotonic()) >= next_tick:
                 next_tick = now + POLL_SECONDS
-                self._waits = finish_due(self._waits)
-                for disk in self._disks.values():
-                    disk.finish_due()
-                while self._rechecks and self._rechecks[0][0] <= now:
-                    self._replicas[self._rechecks.pop(0)[1]].synchronize()
-                if self._defers_signals and now >= self._next_signal_poll:
-                    self._next_signal_poll = now + _SIGNAL_POLL_SECONDS
-                    self._admit_signals()
+                self._tick(now)
+
+    def _tick(self, now: float) -> None:
+        self._waits = finish_due(self._waits)
+        for disk in self._disks.values():
+            disk.finish_due()
+        while self._rechecks and self._rechecks[0][0] <= now:
+            self._replicas[self._rechecks.pop(0)[1]].synchronize()
+        if self._defers_signals and now >= self._next_signal_poll:
+            self._next_signal_poll = now + _SIGNAL_POLL_SECONDS
+            self._admit_signals()
+        self._may_have_timers = self._has_timers()
+
+    def _has_timers(self) -> bool:
+        return bool(self._waits or self._rechecks or self._held_file_calls())
 
     def _held_file_calls(self) -> list[SuspendedCall]:
         syncs = [call for disk in self._disks.values() for call, _ in disk.held_syncs.values()]
@@ -96,9 +106,19 @@ class CallServer:
         listener, replica, _ = self._starts_by_descriptor[descriptor]
         if (call := listener.receive()) is None:
             return
+        if call.number in files.WRITES and not self._may_affect_write(replica, call):  # the most frequent case
+            call.pass_to_kernel()
+            return
         if call.number in disks.TESTS_BY_CALL or call.number in files.TESTS_BY_CALL:
             self._serve_file_call(replica, call)
-            return
+        else:
+            self._serve_clock_call(replica, call)
+        self._may_have_timers = self._has_timers()
+
+    def _may_affect_write(self, replica: str, call: SuspendedCall) -> bool:
+        return (replica in self._watches or self._disks[replica].is_faulty) and files.writes_to_path(call)
+
+    def _serve_clock_call(self, replica: str, call: SuspendedCall) -> None:
         outcome = clocks.handle(call, self._replicas[replica])
         if outcome is None:
             call.pass_to_kernel()

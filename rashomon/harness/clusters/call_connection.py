@@ -7,21 +7,21 @@ import json
 import os
 import platform
 import re
-import selectors
+import select
 import socket
 import subprocess
 import sys
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
-from pathlib import Path
 from typing import Any, Protocol
 
 from rashomon.faults.cluster import ClusterError
+from rashomon.harness.clusters.executables import executable_command
+from rashomon.harness.clusters.executables.call_filter import INSIDE
 from rashomon.harness.files import python_path
 
 _SERVER = "rashomon.harness.call_server.server"
-_LAUNCHER = Path(__file__).with_name("executables") / "call_filter.py"
 _OLDEST_KERNEL = (5, 9)  # reports when the last process under a seccomp filter has ended
 _OLDEST_KERNEL_TO_DEFER_SIGNALS = (5, 19)
 NEW_LISTENER = 8  # flags of seccomp(2)
@@ -80,7 +80,9 @@ class CallConnection:
     def wrap(self, replica: str, command: Sequence[str]) -> list[str]:
         """Return a command line that runs a replica's supervisor, so that the calls of its programs reach the server."""
         arguments = [str(self.descriptor), replica, self.filter.hex(), str(self.filter_flags)]
-        return [sys.executable, "-IS", str(_LAUNCHER), *arguments, *command]
+        if command[:-1] == executable_command("inside"):
+            command = [INSIDE, command[-1]]
+        return [*executable_command("call_filter"), *arguments, *command]
 
     def add_container(self, replica: str, pid: int, listener: int) -> None:
         """Pass the server the listener of the filter that the main process of a container has installed."""
@@ -114,11 +116,12 @@ class CallConnection:
 
     def request(self, request: str, **arguments: Any) -> Any:
         # A timeout on the socket would also make the copies that replicas inherit non-blocking.
-        with self._lock, selectors.DefaultSelector() as selector:
+        with self._lock:
             with suppress(OSError):
                 self._socket.send(json.dumps({"request": request, **arguments}).encode())
-                selector.register(self._socket, selectors.EVENT_READ)
-                if selector.select(_RESPONSE_SECONDS) and (response := self._socket.recv(_MAX_RESPONSE_BYTES)):
+                poller = select.poll()
+                poller.register(self._socket, select.POLLIN)
+                if poller.poll(_RESPONSE_SECONDS * 1000) and (response := self._socket.recv(_MAX_RESPONSE_BYTES)):
                     return json.loads(response)
             self._server.kill()  # a late response would be mistaken for that of the next request
             raise ClusterError("the call server does not respond: see calls.log")

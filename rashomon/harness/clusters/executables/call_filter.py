@@ -2,8 +2,9 @@
 
     python call_filter.py SOCKET_DESCRIPTOR REPLICA FILTER_IN_HEX FILTER_FLAGS COMMAND...
 
+The command `inside.py ARGUMENT` runs in this interpreter, because starting another is slow.
 The exit code is EBUSY if an inherited filter has a listener already.
-This file runs as a script on x86-64, and imports only the standard library.
+This file runs as a script on x86-64, and imports only the standard library and `inside.py`.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from __future__ import annotations
 import array
 import ctypes
 import errno
+import importlib
 import json
 import os
 import signal
@@ -18,6 +20,7 @@ import socket
 import struct
 import sys
 
+INSIDE = "inside.py"
 _SYS_SECCOMP, _SET_MODE_FILTER = 317, 1
 _PR_SET_NO_NEW_PRIVS = 38
 _INSTRUCTION_SIZE = 8
@@ -47,6 +50,10 @@ def main() -> None:
         # Until the server has the listener, any call that the filter selects would block forever.
         listener = array.array("i", [install(bytes.fromhex(program), int(flags))])
         server.sendmsg([request], [(socket.SOL_SOCKET, socket.SCM_RIGHTS, listener)])
+    os.close(listener[0])
+    if command[0] == INSIDE:
+        sys.argv = command
+        sys.exit(importlib.import_module("inside").main())
     for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores them, and the command would inherit that
         signal.signal(number, signal.SIG_DFL)
     os.execvp(command[0], command)

@@ -36,9 +36,10 @@ from rashomon.faults.cluster import (
     all_links,
 )
 from rashomon.harness.clusters.children import Children
+from rashomon.harness.clusters.executables import executable_command
 from rashomon.harness.clusters.networks.exchange_watch import ExchangeWatch
 from rashomon.harness.clusters.networks.network import ClusterNetwork
-from rashomon.harness.clusters.networks.wire_process import WireNetwork, executable_command, inside_command
+from rashomon.harness.clusters.networks.wire_process import WireNetwork, inside_command
 from rashomon.harness.clusters.recording import FinishRecording
 from rashomon.harness.files import python_path
 from rashomon.harness.systems.death import last_line

@@ -31,6 +31,7 @@ from rashomon.faults.cluster import (
     PacketsHit,
     Ping,
 )
+from rashomon.harness.clusters.executables import executable_command
 from rashomon.harness.clusters.networks.exchange_watch import ExchangeWatch
 from rashomon.harness.clusters.recording import RecordedTraffic
 from rashomon.harness.systems.death import last_line
@@ -38,12 +39,6 @@ from rashomon.harness.systems.death import last_line
 EXECUTABLES_DIRECTORY = Path(__file__).parents[1] / "executables"
 """The directory that contains the programs `wire.py` and `inside.py`."""
 _CALL_SECONDS = 5.0
-
-
-def executable_command(module: str) -> list[str]:
-    """Return the command that calls `main` in a module of `executables/`. A script would be compiled at every start."""
-    program = f"import sys; sys.path.append({str(EXECUTABLES_DIRECTORY)!r}); import {module}; {module}.main()"
-    return [sys.executable, "-ISc", program]
 
 
 @cache
