@@ -168,7 +168,7 @@ def test_redis_starts_and_is_tested_with_the_commands_of_its_owner(trial: Trial,
     verdict, output = run(trial, PARTITION, clients={"dedicated_readers": True})
     assert verdict == "violation", output
     assert "stale read" in output
-    assert files_of(project, "README.md", "store.yaml", "break-store.yaml") == before
+    assert files_of(project, "README.md", "store.yaml", "break-store.yaml", "store-examples.txt") == before
     trial.assert_nothing_left({})
 
 
