@@ -28,7 +28,7 @@ ONLY_CREATE = re.sub(r"write:.*\n", "", WITH_CURL)
 def trial(tmp_path):
     require_networks()
     trial = Trial(tmp_path)
-    with tempfile.TemporaryDirectory() as project:  # the user `postgres` cannot enter `tmp_path`
+    with tempfile.TemporaryDirectory(dir="/tmp") as project:  # the user `postgres` cannot enter `tmp_path`
         trial.place = Path(project)
         trial.place.chmod(0o755)
         yield trial
@@ -87,4 +87,4 @@ def test_a_standby_of_postgresql_serves_stale_reads(trial):
     assert code == 0 and "left out" not in output, output
     partition = {"partition": {"shape": "isolate", "target": "n3", "at_seconds": [1], "for_seconds": 8}}
     output = run(trial, faults=partition, duration_seconds=10, expect={"violation": ["stale read"]})
-    print(output)
+    assert "violation, as expected: Stale read" in output  # a standby may also lag before the partition
