@@ -19,6 +19,7 @@ from rashomon.harness.workloads import make_workload
 
 ERRORS = {
     "timeout": {"type": "info", "error": "TimeoutError: timed out"},
+    "unlisted": {"type": "info", "error": "RuntimeError: exit 1: try later"},
     "declined": {"type": "info", "error": "RuntimeError: exit 1: declined: not the leader"},
 }
 NOTES = {"healed": {"f": "note", "value": FINAL_READS}, "waited": {"f": LAST_ROUND, "value": ""}}
@@ -50,6 +51,9 @@ def history_of(steps):
         ("+1 declined@n2 healed empty waited empty", "valid"),
         ("+1 healed declined empty waited empty", "valid"),
         ("+1 healed declined@n2 empty waited empty", "lost element"),
+        ("+1 healed unlisted@n2 empty waited empty", "unknown"),
+        ("+1 +2 healed unlisted@n2 empty waited empty", "lost element"),
+        ("+1 healed empty declined waited empty", "unknown"),
         ("+1 empty empty", "unknown"),
         ("+1 healed empty empty", "unknown"),
         ("+1 +2 healed -1 waited empty@n2 empty@n2", "unknown"),
@@ -95,7 +99,7 @@ def test_the_description_chooses_the_checker(tmp_path):
 
 
 def test_a_queue_with_a_fixed_name_is_shared_and_keeps_a_backlog(tmp_path):
-    workload = make_workload(case_of(tmp_path, "jobs", "jobs", delivery="at-least-once"))
+    workload = make_workload(case_of(tmp_path, "jobs", "jobs", delivery="at-least-once").model_copy(update={"seed": 4}))
     memory = {}
     sent = []
     for number in range(200):

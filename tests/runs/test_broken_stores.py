@@ -83,6 +83,23 @@ def test_the_total_of_a_bank_shows_only_transfers_that_are_not_atomic(tmp_path, 
     assert worst(result.verdict for result in results) == ("violation" if store is AppliesHalfOfATransfer else "valid")
 
 
+class ForgetsLastEnqueues(Correct):
+    def recover(self, records):
+        records = list(records)
+        lost = [record for record in records if record["effect"][1][0] == "put"][-2:]
+        super().recover([record for record in records if record not in lost])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_single", [True, False])
+@pytest.mark.parametrize(("store", "expected"), [(Correct, "valid"), (ForgetsLastEnqueues, "violation")])
+def test_interrupted_operations_do_not_hide_a_small_loss_from_a_queue(tmp_path, is_single, store, expected):
+    workload = f"{{queue: {{at_least_once: true, odd_values: 0, single_queue: {is_single}}}}}"
+    faults = "faults: {both: [{pause: {at_seconds: [4], for_seconds: 0.5}}, {kill: {at_seconds: [4.4]}}]}"
+    results = check_store(tmp_path, store, workload, rate=40, more=faults, kills=False)
+    assert worst(result.verdict for result in results) == expected
+
+
 def test_every_workload_is_in_the_matrix():
     assert set(STAND_INS) == {
         name for name in WORKLOADS.paths if not (WORKLOADS[name].machine or WORKLOADS[name].runs_flows)

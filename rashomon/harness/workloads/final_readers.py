@@ -57,6 +57,8 @@ class FinalReadRound:
         self.failed: list[FinalOperation] = []
         self.diverted: list[FinalOperation] = []
         """The operations whose intended replica gave no healthy response, such as a success or a redirect to the leader."""
+        self.has_drained = False
+        """Whether an operation was repeated because it had removed a value."""
         self._events: list[Event] = []
         first = first_new_process(context, clients)
         self._append = context.append
@@ -130,8 +132,14 @@ class FinalReader(ClientProcess):
             if self.context.must_give_up(self._round.until) or (yield Wait(selector.delay_seconds())):
                 return False
             outcome = yield from self.perform(final.operation, selector)
-            if outcome is None or outcome.type == "ok":
-                return outcome is not None
+            if outcome is None:
+                return False
+            if outcome.type == "ok":
+                workload = self.context.workload
+                if workload.keeps_backlog and workload.has_more(final.operation, outcome.result):
+                    self._round.has_drained = True
+                    self._round.queue.append(FinalOperation(final.operation, selector.replica))
+                return True
         return False
 
     def _may_choose_replica(self, final: FinalOperation) -> bool:

@@ -19,6 +19,11 @@ _BACKLOG = 3
 
 A process ends with its first unknown outcome. A queue therefore holds more values than such dequeues can excuse.
 """
+_SEEDS_PER_MIXED_RUN = 4
+"""With `at_least_once`, only one of this many seeds dequeues before the drain.
+
+Each dequeue that a fault interrupts excuses a missing value, which hides the loss of the last few values at a crash.
+"""
 
 
 class _PlannedDequeue(Operation):
@@ -48,8 +53,9 @@ class QueueOptions(StoredValueOptions):
     )
     at_least_once: bool = Field(
         default=False,
-        description="Whether duplicates and order are only measured, by the checker `at-least-once`. Clients then keep a "
-        "backlog in each queue. It is the default for a description with `delivery: at-least-once`.",
+        description="Whether duplicates and order are only measured, by the checker `at-least-once`. Only the drain "
+        "then dequeues, unless the seed is a multiple of 4, because an interrupted dequeue can hide a lost element. "
+        "It is the default for a description with `delivery: at-least-once`.",
     )
     single_queue: bool = Field(
         default=False,
@@ -90,6 +96,8 @@ class Queue(KeyedWorkload):
 
     def plan(self, process: int, number: int) -> Operation:
         weights = {"enqueue": self.options.enqueue, "dequeue": self.options.dequeue}
+        if self.options.at_least_once and self.seed % _SEEDS_PER_MIXED_RUN:
+            del weights["dequeue"]
         f = choose_by_weight(self.rng(process, number), weights)
         key = self.key(process, number)
         if f == "dequeue" and self.options.at_least_once:

@@ -372,7 +372,7 @@ class Workload(ABC):
     def keeps_backlog(self) -> bool:
         """Whether clients remove data only after they have added some, and leave a rest that may arrive late.
 
-        `has_more` then also applies while missing writes are awaited.
+        Each round of final reads then repeats an operation for as long as `has_more` applies.
         """
         return False
 

@@ -17,6 +17,7 @@ from collections.abc import Callable, Collection, Hashable, Sequence
 
 from rashomon.harness.checkers.run.final_reads import FOUND_AGAIN, LAST_ROUND, REPEATING, STOPPED_WAITING
 from rashomon.harness.checkers.run.liveness import UNREAD, observation
+from rashomon.harness.checkers.run.lost_operations import MIN_FINAL_READS
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.monitor import RunCluster
 from rashomon.harness.engine.runtime import History, Tick
@@ -30,6 +31,7 @@ from rashomon.node.machine import Operation
 _FIRST_PAUSE_SECONDS = 0.25
 _MAX_PAUSE_SECONDS = 4.0
 _BRIEF_WAIT_SECONDS = 3.0
+_DRAIN_FACTOR = 3
 RETRY_PAUSE_SECONDS = 1.0
 
 
@@ -56,6 +58,8 @@ class PatientFinalReads:
         self._tick = tick
         self._show_phase = show_phase
         self._deadline = self._runtime.now() + spec.recovery_seconds
+        self._drain_seconds = _DRAIN_FACTOR * spec.duration_seconds if workload.keeps_backlog else 0.0
+        """The time that is left for emptying long queues. It does not count toward `recovery_seconds`."""
         self._waited_seconds = spec.recovery_seconds
         """How long missing writes were awaited, if they never appeared."""
 
@@ -90,7 +94,13 @@ class PatientFinalReads:
         return len(failed_ids)
 
     def _send(self, operations: Sequence[FinalOperation], seconds: float, only_once: bool = False) -> FinalReadRound:
-        return self._clients.send_final_operations(operations, seconds, only_once)
+        began = self._runtime.now()
+        reads = self._clients.send_final_operations(operations, seconds + self._drain_seconds, only_once)
+        if reads.has_drained:
+            used_seconds = min(self._drain_seconds, self._runtime.now() - began)
+            self._drain_seconds -= used_seconds
+            self._deadline += used_seconds
+        return reads
 
     def _add_success(self, final: FinalOperation) -> None:
         """Take note of an operation that succeeded in step 2."""
@@ -184,7 +194,8 @@ class PatientFinalReads:
                 self._record(LAST_ROUND, f"acknowledged writes are still missing, and {why}")
             seconds = self._spec.recovery_seconds if is_last else self._seconds_left
             began = len(events)
-            events += self._read_again(operations, keys, seconds)
+            for _ in range(MIN_FINAL_READS if is_last and self._workload.keeps_backlog else 1):
+                events += self._send(self._on_every_replica(operations, keys), seconds).events
             if is_last:
                 self._after_last_round(events, began)
                 return
@@ -192,24 +203,6 @@ class PatientFinalReads:
             keys = {key for key in self._keys_with_missing_writes(events, began) if key in keys}
             pause_seconds, previous_state = min(2 * pause_seconds, _MAX_PAUSE_SECONDS), state
         self._record(FOUND_AGAIN, "no acknowledged write is missing any more")
-
-    def _read_again(self, operations: Sequence[Operation], keys: Collection[str], seconds: float) -> list[Event]:
-        """Perform a round of step 3, and return its events."""
-        until = self._runtime.now() + seconds
-        latest = self._send(self._on_every_replica(operations, keys), seconds).events
-        events = list(latest)
-        while self._workload.keeps_backlog and (keys := self._keys_with_more(latest)):
-            if self._runtime.now() > until or not self._tick(self._seconds_left):
-                break
-            latest = self._send(self._on_every_replica(operations, keys), until - self._runtime.now()).events
-            events += latest
-        return events
-
-    def _keys_with_more(self, events: Sequence[Event]) -> set[str]:
-        successes = (event for event in events if event["type"] == "ok")
-        return {
-            event["key"] for event in successes if self._workload.has_more(operation_of(event), event.get("result"))
-        }
 
     def _events_of_keys(self, events: Sequence[Event], keys: Collection[str]) -> list[Event]:
         return [event for event in events if event["process"] == HARNESS or _has_any_key(event, keys)]

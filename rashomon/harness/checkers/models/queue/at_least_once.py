@@ -37,8 +37,8 @@ class AtLeastOnce(QueueChecker):
 
     A **lost element** needs a drain: after healing, each replica that serves dequeues finds the queue empty until
     `recovery_seconds` end. Otherwise the verdict is `unknown`. Each dequeue with an unknown outcome excuses one missing
-    value, except for the listed refusals during the drain of a replica that serves none of it. The statistics are those
-    of `queue`.
+    value. That does not apply to the drain's errors at a standby or after the queue was empty: these make the verdict
+    `unknown`, except for a standby's listed refusals. The statistics are those of `queue`.
     """
 
     name = "at-least-once"
@@ -106,15 +106,22 @@ class AtLeastOnce(QueueChecker):
                 f"{drain.doubt or 'the run did not wait for late deliveries'}: keep the final reads on, and raise "
                 "`recovery_seconds`"
             )
+        elif drain.shortfall <= len(drain.doubtful_takers):
+            last = drain.doubtful_takers[-1]
+            self._doubts.append(
+                f"no dequeue has returned {counted(len(drain.missing), 'acknowledged value')} of {history.key}, but final "
+                f"dequeues have an unknown outcome ({last.replica}: {last.error}): if that is the refusal of a standby, "
+                "add it to `refused`, and otherwise repeat the run"
+            )
         else:
-            self.count("lost", drain.shortfall)
-            self.count("unaccounted", len(drain.possible_takers))
             self._add_loss(history, drain)
 
     def _add_loss(self, history: KeyHistory, drain: Drain) -> None:
         first, *others = drain.missing
         last = drain.empty_results[-1]
-        takers = drain.possible_takers
+        takers = [*drain.possible_takers, *drain.doubtful_takers]
+        self.count("lost", len(drain.missing) - len(takers))
+        self.count("unaccounted", len(takers))
         sentence = format_finding(
             "An acknowledged value was lost from the queue.",
             acknowledged(first),

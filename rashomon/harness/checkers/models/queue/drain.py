@@ -5,6 +5,7 @@ One empty result proves nothing there: the replica may be behind, or an element 
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from functools import cached_property
 
@@ -34,22 +35,41 @@ class Drain:
         return [enqueue for enqueue in self._history.ok("enqueue") if canonical(enqueue.value) not in returned]
 
     @cached_property
+    def _unknown_dequeues(self) -> list[HistoryOperation]:
+        return [dequeue for dequeue in self._history.possible("dequeue") if dequeue.type == "info"]
+
+    @cached_property
     def possible_takers(self) -> list[HistoryOperation]:
-        """The dequeues with an unknown outcome. Each may have taken one element, at any later time."""
-        unknown = (dequeue for dequeue in self._history.possible("dequeue") if dequeue.type == "info")
-        return [dequeue for dequeue in unknown if not self._is_refusal_of_standby(dequeue)]
+        """The dequeues with an unknown outcome. Each may have taken one element, at any later time.
 
-    def _is_refusal_of_standby(self, dequeue: HistoryOperation) -> bool:
-        """Return whether a replica that has served no final dequeue has declined one, after all faults were healed.
-
-        The drain asks every replica again and again, so these refusals would otherwise excuse any loss.
+        The drain asks every replica again and again while an element is missing. The errors of a standby, and those after
+        the queue was empty, would therefore excuse any loss, and are left out.
         """
-        is_standby = dequeue.began > self._final_reads and dequeue.replica not in self._serving
-        return is_standby and OperationError.parse(dequeue.error or "").is_listed_refusal
+        emptied = min(map(end_of, self.empty_results), default=math.inf)
+        return [
+            dequeue
+            for dequeue in self._unknown_dequeues
+            if dequeue.began < emptied and not self._is_at_standby(dequeue)
+        ]
+
+    def _is_at_standby(self, dequeue: HistoryOperation) -> bool:
+        """Return whether a final dequeue went to a replica that has served none."""
+        return dequeue.began > self._final_reads and dequeue.replica not in self._serving
+
+    @cached_property
+    def doubtful_takers(self) -> list[HistoryOperation]:
+        """The other dequeues with an unknown outcome, except for a standby's listed refusals."""
+        counted = {dequeue.began for dequeue in self.possible_takers}
+        return [
+            dequeue
+            for dequeue in self._unknown_dequeues
+            if dequeue.began not in counted
+            and not (self._is_at_standby(dequeue) and OperationError.parse(dequeue.error or "").is_listed_refusal)
+        ]
 
     @property
     def shortfall(self) -> int:
-        """The number of missing elements that no dequeue can have taken."""
+        """The number of missing elements beyond the `possible_takers`."""
         return max(0, len(self.missing) - len(self.possible_takers))
 
     @cached_property
