@@ -10,7 +10,7 @@ from inline_snapshot import snapshot
 from rashomon.harness.cli.init import init_command
 from rashomon.harness.errors import BadInput
 from rashomon.harness.examples.forms import StoreForms
-from rashomon.harness.examples.labels import has_labels, read_labelled
+from rashomon.harness.examples.labels import has_labels, read_labelled, remarks_on_ignored_labels
 from rashomon.harness.examples.lines import LabelledLines
 from rashomon.harness.systems.http.observed import ObservedResponse
 
@@ -26,11 +26,25 @@ def read(text):
     ("text", "expected"),
     [
         ("write: kv -p 8001 admin reset {key} {value} [x]", {"request": "kv -p {port} admin reset {key} {value} [x]"}),
-        ("Write:\tkv -c \u201cSET {key} \u2018{value}\u2019;\u201d\r", {"request": "kv -c \"SET {key} '{value}';\""}),
+        (
+            "\u200bWrite:\tkv -c \u201cSET {key} \u2018{value}\u2019;\u201d\r",
+            {"request": "kv -c \"SET {key} '{value}';\""},
+        ),
         (
             "S=localhost:81\nwrite: $ sudo kv -s $S \\\n {key} {value} # ok",
             {"request": "kv -s {host}:{port} {key} {value}"},
         ),
+        ("write: other -d kv {key} {value} PX 9000", {"request": "other -d kv {key} {value} PX 9000"}),
+        ("write: kv db://u@localhost:81?a {key} {value}", {"request": "kv db://u@{host}:{port}?a {key} {value}"}),
+        (
+            "write: kv 'host=localhost port=8001 db=a' {key} {value}",
+            {"request": "kv 'host={host} port={port} db=a' {key} {value}"},
+        ),
+        ('write: kv "\\$set \\`{key}\\`" {value}', {"request": "kv '$$set `{key}`' {value}"}),
+        ("write: printf '%s=%s\\n' {key} {value} | kv", {"request": "kv", "input": "{key}={value}\n"}),
+        ('export A="b c"\nsession: kv\nwrite: D=e kv {key} {value}', {"request": "A='b c' D=e kv {key} {value}"}),
+        ("T=a\nsession: kv\nwrite: put $T {key} {value} # ok", {"session": "kv", "request": "put a {key} {value}"}),
+        ('KV="kv -p 8001"\nwrite: $KV {key} {value}', {"request": "kv -p {port} {key} {value}"}),
         ("write: echo {value} | C=a/b other {key}", {"request": "C=a/b other {key}", "input": "{value}\n"}),
         (
             "session: kv -p 8001\nsession: USE app;\nwrite: SET {key} = '{value}';",
@@ -90,8 +104,31 @@ def test_a_wrong_line_is_named(text, message):
     assert str(error.value) == message
 
 
+@pytest.mark.parametrize(
+    "start",
+    [
+        "kv db://bob:hunter2@localhost:8001",
+        "kv 'host=localhost password=hunter2'",
+        "kv --user bob:hunter2",
+        "kv --no-auth-warning --password hunter2",
+        "kv\nsession: AUTH bob hunter2",
+    ],
+)
+def test_only_the_password_becomes_a_variable(start):
+    text = f"session: {start}\nwrite: put {{key}} {{value}}\nread: get {{key}} \\"
+    found = read_labelled(text, Path("lines.txt"), "kv", lambda host: False)
+    assert [credential.value for credential in found.credentials.known] == ["hunter2"]
+    write = LabelledLines(found.usable).first_writes[0].operation
+    assert "hunter2" not in str(found.credentials.as_variables(write, is_command=True))
+
+
 def test_a_readme_may_have_a_line_that_looks_labelled():
     assert not has_labels("A store.\nIt has two routes.\nRead: GET /kv/{key}\ncurl localhost/kv/a")
+
+
+def test_labels_are_not_ignored_in_silence():
+    assert remarks_on_ignored_labels("write: kv put <key> <value>\n- read: kv get <key>")
+    assert not remarks_on_ignored_labels("Setup: make\nkv put a 1\nkv get a")
 
 
 def test_guesses_never_replace_a_file_of_the_user(tmp_path, monkeypatch):

@@ -155,6 +155,13 @@ def test_the_refusal_of_one_command_is_no_success_of_another(client, output, out
         assert outcome in call(session, "write", 1)
 
 
+@pytest.mark.parametrize(("output", "is_certain"), [("4711001", True), ("request 4711001 timed out", False)])
+def test_an_error_with_a_long_number_is_no_dequeued_element(client, output, is_certain):
+    dequeue = {"request": f"echo {output}", "result": "stdout", "acknowledged": [{"status": "exit 0"}]}
+    with client({"dequeue": dequeue}, learned=True) as session:
+        assert (list(call(session, "dequeue")) == ["ok"]) == is_certain
+
+
 def is_gone(pid):
     status = Path(f"/proc/{pid}/stat")
     return not status.exists() or ") Z " in status.read_text()

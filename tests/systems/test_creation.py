@@ -49,9 +49,15 @@ def test_the_second_request_follows_only_one_without_effect(tmp_path, missing, v
 
 @pytest.mark.parametrize("value", ["it's", "1;2", "1--", "a b", "1),(2", "a\\"])
 def test_a_value_cannot_change_the_statement_of_a_command(value):
-    assert _fill("--value={value}", {"value": value}) == f"--value={value}"
+    assert _fill("--value={value}", {"value": value}, is_learned=True) == f"--value={value}"
     with pytest.raises(NotDone):
-        _fill("SET v = '{value}'", {"value": value})
+        _fill("SET v = '{value}'", {"value": value}, is_learned=True)
+
+
+def test_json_may_have_a_list_but_cannot_end_the_quotation_around_it():
+    assert _fill('{"steps": {value}}', {"value": [1, 2]}) == '{"steps": [1, 2]}'
+    with pytest.raises(NotDone):
+        _fill("""SET v = '["{value}"]'""", {"value": "it's"}, is_learned=True)
 
 
 def test_a_setup_request_is_not_sent_again_once_a_replica_has_accepted_it():

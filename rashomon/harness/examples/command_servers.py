@@ -13,7 +13,7 @@ from rashomon.harness.examples.curl_options import LOOPBACK
 from rashomon.harness.examples.example import ARGUMENT, NUMBERED_SERVER, SERVER, CommandExample
 
 _ADDRESS = re.compile(
-    r"(\w+://)?(?:(\[[\d:]+\]|[\w.-]*):(\d{2,5})|[<$]\{?(?i:[\w:-]*(?:addr|endpoint|server|host)[\w:-]*)[>}]?)(/\S*)?"
+    r"(\w+://(?:[^\s/@]+@)?)?(?:(\[[\d:]+\]|[\w.-]*):(\d{2,5})|[<$]\{?(?i:[\w:-]*(?:addr|endpoint|server|host)[\w:-]*)[>}]?)([/?]\S*)?"
 )
 """Matches a server with its port, or a placeholder for one."""
 _NAMED_VALUE = re.compile(r"((?:--?)?[A-Za-z][\w-]*=)?(.*)", re.DOTALL)
@@ -38,7 +38,14 @@ def with_one_server(words: Sequence[str], is_own_host: Callable[[str], bool]) ->
         option = (start or (previous if previous.startswith("-") else "")).lower().strip("-=")
         is_data = not option and may_be_operation(" ".join(words[max(0, index - 2) : index]))
         addresses = [address for part in value.split(",") if (address := _ADDRESS.fullmatch(part))]
-        if numbered := NUMBERED_SERVER.findall(value):
+        following = (
+            [] if "{key}" in " ".join(words[: index + 1]) else words[index + 1 : index + 2]
+        )  # `PX 9000` is no server
+        if start and " " in value and all("=" in part for part in word.split()):  # as in "host=localhost port=5433"
+            settings = with_one_server(word.split(), is_own_host)
+            ports += [str(settings.port)] if settings.port else []
+            word = " ".join(settings.words)
+        elif numbered := NUMBERED_SERVER.findall(value):
             ports += numbered
         elif len(addresses) == len(value.split(",")) and (not is_data or LOOPBACK.fullmatch(addresses[0][2] or "-")):
             ports += [address[3] or "" for address in addresses]
@@ -46,7 +53,7 @@ def with_one_server(words: Sequence[str], is_own_host: Callable[[str], bool]) ->
         elif _PORT.fullmatch(value) and (option == "p" or option.endswith("port") or previous == "{host}" or not index):
             ports.append(value)
             word = f"{start}{{port}}"
-        elif value and not is_data and _is_host(value, option, words[index + 1 : index + 2], is_own_host):
+        elif value and not is_data and _is_host(value, option, following, is_own_host):
             word = f"{start}{{host}}"
         if not (SERVER.search(word) and word == previous):
             result.append(word)

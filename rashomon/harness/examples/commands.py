@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 import shlex
 from collections.abc import Callable, Iterator, Sequence
@@ -32,8 +33,11 @@ from rashomon.harness.examples.vocabulary import (
     CREDENTIAL,
 )
 from rashomon.harness.systems.executables.command_operations import split_command
+from rashomon.harness.systems.redact import PASSWORD_IN_URL
 
 _PRINTERS = ("echo", "printf")
+_OMITTED_STARTERS = ("sudo", "env", "go", "cargo")
+"""The programs that a labelled line loses before the name of the client. Any other program is started."""
 _MAX_TYPED_WORDS = 8
 _MAX_LINES_OF_SESSION = 60
 """How far a typed line may follow the call that has started its session."""
@@ -94,7 +98,7 @@ def find_commands(text: str, program: str, is_own_host: Callable[[str], bool]) -
 def joined_lines(text: str) -> Iterator[tuple[int, str]]:
     """Yield each line with its number, joined with the lines that continue it."""
     parts: list[str] = []
-    for number, line in enumerate(text.split("\n"), 1):
+    for number, line in enumerate([*text.split("\n"), ""], 1):
         line = line.removeprefix("> ") if parts else line
         is_continued = line.rstrip().endswith("\\")
         parts.append(f"{line.rstrip()[:-1]} " if is_continued else line)
@@ -132,12 +136,27 @@ class CommandReader:
         words = self._words_of(text[pipe.end() :] if pipe and piped else text, is_exact=True)
         variables, others = split_command(shlex.join(words))
         exported = [f"{name}={value}" for name, value in self._exported.items()]
-        if call := self._as_call(words, piped):
+        if not others:
+            raise LeftOut("it calls no program: add one")
+        call = self._as_call(words, piped)
+        if call and (not call.has_prefix or call.service or others[0] in _OMITTED_STARTERS or self._program[1:]):
+            if others[0] == "sudo":
+                self.found.remarks.append(f"line {number}: `sudo` is left out, so the program runs as the current user")
             stated = [
                 word for word in words if word in call.variables or word.partition("=")[0] in call.ignored_variables
             ]
             return self._example_of(number, call._replace(variables=[*exported, *stated]), self._program)
         return self._example_of(number, _Call([*exported, *variables], [], others[1:], "", piped), others[:1])
+
+    def exact_typed_line(self, number: int, text: str) -> str:
+        """Return a labelled line for a prompt, with the values of its variables and without its comment."""
+        comment = next((word.start() for word in ARGUMENT.finditer(text) if word[0] == "#"), None)
+        find_credentials(text, self.values, self.found.credentials)
+        text = expand(text[:comment].rstrip(), self.values)
+        words = ARGUMENT.findall(text)
+        if len(words) > 1 and CREDENTIAL.fullmatch(words[0]):  # as in `AUTH user password`
+            self._add_credential(number, words[0], words[-1].strip("'\";"))
+        return text
 
     def _words_of(self, command: str, is_exact: bool = False) -> list[str]:
         return [expand(word, self.values) for word in shell_words(command, is_exact)]
@@ -282,10 +301,22 @@ class CommandReader:
     def _find_named_credentials(self, number: int, words: Sequence[str]) -> None:
         for word, following in zip(words, [*words[1:], ""], strict=True) if words else ():
             name, equals, value = word.lstrip("-").partition("=")
-            if CREDENTIAL.search(name) and (equals or word.startswith("-")):
-                origin = f"the value of `{name}` in line {number}"
-                if not self.found.credentials.add(name.upper(), value if equals else following, origin):
-                    self.found.remarks.append(f"line {number}: `{name}` is too short to be redacted")
+            if not equals and word.startswith("-") and not (following.startswith("-") or name.startswith("no-")):
+                value = following
+            if CREDENTIAL.search(name) and value and " " not in name:
+                self._add_credential(number, name, value)
+            elif name == "user" and ":" in value:
+                self._add_credential(number, "password", value.partition(":")[2])
+            elif equals and " " in value:  # as in "host=localhost password=..."
+                self._find_named_credentials(number, value.split()[1:])
+            for password in PASSWORD_IN_URL.findall(word):
+                self._add_credential(number, "password", password)
+
+    def _add_credential(self, number: int, name: str, value: str) -> None:
+        if "{key}" in value or "{value}" in value:
+            return
+        if not self.found.credentials.add(name.upper(), value, f"the value of `{name}` in line {number}"):
+            self.found.remarks.append(f"line {number}: `{name}` is too short to be redacted")
 
 
 def _begins_with_verb(text: str) -> bool:
@@ -306,5 +337,9 @@ def _printed_by(words: Sequence[str]) -> str | None:
         return None
     options = [word for word in words[1:] if re.fullmatch(r"-[ne]+", word)]
     text = " ".join(word for word in words[1:] if word not in options)
+    if words[0] == "printf" and words[2:] and (slots := words[1].count("%s")):
+        text = words[1] * math.ceil(len(words[2:]) / slots)
+        for argument in words[2:]:
+            text = text.replace("%s", argument, 1)
     has_newline = words[0] == "echo" and not any("n" in option for option in options)
     return text.replace("\\n", "\n").replace("\\r", "\r") + ("\n" if has_newline else "")

@@ -22,13 +22,16 @@ _START = re.compile(r"(?<![\w./-])(?:/usr/bin/)?curl(?:\.exe)?(?=[ \t])")
 _CONTINUATION = re.compile(r"(?:\\|[ \t][\^`])[ \t]*\n[ \t]*(?:[>#][ \t])?")
 _WORD = re.compile(r"""[ \t]*(?![#&>]|\d>|</)((?:'[^']*'|"(?:\\.|[^"\\])*"|\\.|[^\s'"\\|;`)])+)""")
 """Matches the next word of a command, unless a comment, a pipe, a redirection or the end of the line comes first."""
-ASSIGNMENT = re.compile(r"""^[ \t$]*(?:export +)?(\w+)=["']?([^\s"'`(]*)["']?[ \t]*(?:#.*)?$""", re.MULTILINE)
+ASSIGNMENT = re.compile(
+    r"""^[ \t$]*(?:export +)?(\w+)=["']?((?<=["'])[^\n"'`(]*(?=["'])|[^\s"'`(]*)["']?[ \t]*(?:#.*)?$""", re.MULTILINE
+)
 _VARIABLE = re.compile(r"\$(?:(\w+)|\{(\w+)(?::?[-=]([^{}]*))?\})")
 _ESCAPED_STRING = re.compile(r"(?<=[\s=])\$'((?:\\.|[^'\\])*)'")
+_QUOTED = re.compile(r"""'[^']*'|"(?:\\.|[^"\\])*"|\\.""")
 _JSON_BLOCK = re.compile(r"```json\s*(\{[^`]*\})\s*```[^`]{0,200}```[^`]*\Z")
 """Matches the block of JSON that directly precedes the block of a command."""
 _CAPTION = re.compile(r"#(.*)\n.*\Z")
-_TYPOGRAPHY = str.maketrans("\u2018\u2019\u201c\u201d\u00a0", "''\"\" ")
+_TYPOGRAPHY = str.maketrans("\u2018\u2019\u201c\u201d\u00a0", "''\"\" ", "\u200b\ufeff")
 
 
 @dataclass
@@ -118,12 +121,19 @@ def _unescape(string: re.Match[str]) -> str:
     return shlex.quote(re.sub(r"""\\(x[\da-fA-F]{2}|u[\da-cA-C][\da-fA-F]{3}|[nrt'"\\])""", character, string[1]))
 
 
+def _unescape_substitutions(quoted: re.Match[str]) -> str:
+    """Remove the backslash before a dollar sign or a backtick in double quotes. A shell does so, but `shlex` does not."""
+    if not quoted[0].startswith('"'):
+        return quoted[0]
+    return "\\\\".join(part.replace("\\$", "$").replace("\\`", "`") for part in quoted[0].split("\\\\"))
+
+
 def shell_words(text: str, is_exact: bool = False) -> Iterator[str]:
     """Yield the words of the first command in a text. With `is_exact`, raise `LeftOut` if more than a comment follows."""
     text = _ESCAPED_STRING.sub(_unescape, _CONTINUATION.sub(" ", text))
     position = 0
     while word := _WORD.match(text, position):
-        yield "".join(shlex.split(word[1]))
+        yield "".join(shlex.split(_QUOTED.sub(_unescape_substitutions, word[1])))
         position = word.end()
     rest = text[position:].strip()
     if is_exact and (not position or (rest and not rest.startswith("#"))):

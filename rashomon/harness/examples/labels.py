@@ -16,7 +16,7 @@ from rashomon.harness.examples.command_servers import with_one_server
 from rashomon.harness.examples.commands import CommandReader, joined_lines, typed_in
 from rashomon.harness.examples.curl import ASSIGNMENT, FoundExamples, as_typed, expand, find_credentials, shell_words
 from rashomon.harness.examples.curl_options import CurlCommand, LeftOut
-from rashomon.harness.examples.example import CommandExample, Example
+from rashomon.harness.examples.example import ARGUMENT, CommandExample, Example
 from rashomon.harness.examples.lines import LabelledLines
 from rashomon.harness.examples.request_words import MARK_BY_PLACEHOLDER, has_json, placeholders_of, template_of
 from rashomon.harness.systems.executables.templates import placeholders_in
@@ -64,6 +64,14 @@ def has_labels(text: str) -> bool:
     return has_placeholder and (bool(lines[0].label) or 2 * len(labelled) >= len(lines))
 
 
+def remarks_on_ignored_labels(text: str) -> list[str]:
+    """Return a remark if a text without `has_labels` was probably meant to have them."""
+    labels = {line.label or line.text.lstrip("-* ").partition(":")[0] for line in _lines_of(text)}
+    if _problem_of_labels(labels & ARGUMENTS_BY_LABEL.keys()):
+        return []
+    return ["the labels are ignored: begin every line with its label, and write {key} and {value} in the requests"]
+
+
 def read_labelled(text: str, path: Path, program: str, is_own_host: Callable[[str], bool]) -> FoundExamples:
     """Return the examples of the file at `path`, which call `program` or else `curl`. Raises `BadInput`."""
     reader = _LabelReader(path.parent, program, is_own_host)
@@ -99,6 +107,7 @@ class _LabelReader:
     def __init__(self, directory: Path, program: str, is_own_host: Callable[[str], bool]) -> None:
         self._directory = directory
         self._has_program = bool(program)
+        self._interpreter = shlex.split(program)[:-1]
         self._is_own_host = is_own_host
         self._commands = CommandReader(shlex.split(program or "curl"), is_own_host)
         self._session: CommandExample | None = None
@@ -107,6 +116,9 @@ class _LabelReader:
     def read(self, line: _FileLine) -> None:
         if line.label and not line.text:
             raise LeftOut(f"`{line.label}:` has no request: write it on the same line")
+        if any(word.startswith(("\u2013", "\u2014")) and word[1:] for word in ARGUMENT.findall(line.text)):
+            raise LeftOut("an option begins with a typographic dash: write `-` or `--`")
+        line = line._replace(text=ARGUMENT.sub(lambda word: self._split_variable(word[0]), line.text))
         if line.label == "session":
             self._read_session(line)
         elif line.label:
@@ -115,25 +127,36 @@ class _LabelReader:
             self.found.usable.append(example)
         elif ASSIGNMENT.match(line.text):
             self._commands.read_assignment(line.text)
-        elif self._has_program and not self.found.usable and self._commands.is_program(line.text.split()[0]):
+        elif self._has_program and not self.found.usable and self._calls_program(line):
             self._read_session(line)
         else:
             labels = ", ".join(f"`{label}:`" for label in ARGUMENTS_BY_LABEL)
             raise LeftOut(f"it has no known label: begin it with one of {labels}, or with `#`")
 
+    def _split_variable(self, word: str) -> str:
+        """Return the words of an unquoted variable that has several, such as `$OPTIONS`. Any other word stays."""
+        words = self._commands.values.get(word.strip("${}"), "").split() if word.startswith("$") else []
+        return shlex.join(words) if words[1:] else word
+
+    def _calls_program(self, line: _FileLine) -> bool:
+        """Return whether a line begins with the client program, perhaps after variables or the program's interpreter."""
+        words = (word for word in ARGUMENT.findall(line.text) if "=" not in word and word not in self._interpreter)
+        return self._commands.is_program(next(words, ""))
+
     def _read_session(self, line: _FileLine) -> None:
         if not self._has_program:
             raise LeftOut("`session:` starts a client program: name that program with --command")
-        if self._session is None or self._commands.is_program(line.text.split()[0]):
+        if self._session is None or self._calls_program(line):
             self._session = self._commands.exact_call(line.number, line.text)
             return
-        server = with_one_server(line.text.split(" "), self._is_own_host)
+        server = with_one_server(self._commands.exact_typed_line(line.number, line.text).split(" "), self._is_own_host)
         opening = f"{self._session.opening}\n{' '.join(server.words)}".strip()
         self._session = replace(self._session, opening=opening, port=server.port or self._session.port)
 
     def _command(self, line: _FileLine) -> CommandExample:
-        if self._session and not self._commands.is_program(line.text.split()[0]):
-            return typed_in(self._session, line.text.replace("\\n", "\n"), line.number)
+        if self._session and not self._calls_program(line):
+            text = self._commands.exact_typed_line(line.number, line.text)
+            return typed_in(self._session, text.replace("\\n", "\n"), line.number)
         return self._commands.exact_call(line.number, line.text)
 
     def _curl(self, line: _FileLine) -> Example:

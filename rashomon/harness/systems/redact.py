@@ -18,7 +18,7 @@ from typing import BinaryIO
 from urllib.parse import quote, quote_plus
 
 _SECRET_NAME = re.compile(r"passw|passphrase|secret|token|credential|(key|_pwd)$", re.IGNORECASE)
-_PASSWORD_IN_URL = re.compile(r"://[^/\s:@]*:([^/\s@]+)@")
+PASSWORD_IN_URL = re.compile(r"://[^/\s:@]*:([^/\s@]+)@")
 MIN_SECRET_LENGTH = 6
 """Shorter secrets are not redacted, because they are often ordinary words or numbers that a log contains anyway."""
 _added_variables: set[tuple[str, str]] = set()
@@ -127,7 +127,7 @@ def _secrets_in(variables: Sequence[tuple[str, str]]) -> re.Pattern[str]:
 def secret_values(variables: Sequence[tuple[str, str]]) -> set[str]:
     """Return the values of the variables that are named like secrets, and the passwords in URLs."""
     secrets = {value for name, value in variables if _SECRET_NAME.search(name)}
-    secrets.update(password for _, value in variables for password in _PASSWORD_IN_URL.findall(value))
+    secrets.update(password for _, value in variables for password in PASSWORD_IN_URL.findall(value))
     return secrets
 
 

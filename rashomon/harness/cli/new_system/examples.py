@@ -24,7 +24,7 @@ from rashomon.harness.examples.curl import FoundExamples, find_examples
 from rashomon.harness.examples.example import CommandExample, Example
 from rashomon.harness.examples.guesses import GuessedLines
 from rashomon.harness.examples.labelled_file import sample_file
-from rashomon.harness.examples.labels import has_labels, read_labelled
+from rashomon.harness.examples.labels import has_labels, read_labelled, remarks_on_ignored_labels
 from rashomon.harness.examples.learning import LearnedDescription, Lesson, learn
 from rashomon.harness.examples.lines import LabelledLines
 from rashomon.harness.examples.queues import check_queue_names
@@ -172,6 +172,7 @@ def _find_in_file(path: Path, start: ReplicaSetup, program: str = "") -> FoundEx
         return read_labelled(text, path, program, is_own_host)
     found = find_commands(text, program, is_own_host) if program else find_examples(text, path.parent, is_own_host)
     admit_ordinary_keys(found)
+    found.remarks[:0] = remarks_on_ignored_labels(text)
     return found
 
 

@@ -131,11 +131,15 @@ class CommandOperations(http_operations.DescribedOperations):
         if operation["session"]:
             return self._response(response_patterns.REPLY, stdout=self._type(operation, values))
         start = self._starter(operation["request"], values, is_session=False)
-        output = command_processes.run_once(start, _fill(operation["input"], values).encode(), self._deadline)
+        text = _fill(operation["input"], values, is_learned=self.options["learned"])
+        output = command_processes.run_once(start, text.encode(), self._deadline)
         return self._response(f"exit {output.exit_code}", stdout=output.stdout, stderr=output.stderr)
 
     def _starter(self, command: str, values: Mapping[str, Any], is_session: bool) -> command_processes.Start:
-        assignments, words = ([_fill(word, values) for word in part] for part in split_command(command))
+        assignments, words = (
+            [_fill(word, values, is_learned=self.options["learned"]) for word in part]
+            for part in split_command(command)
+        )
         variables = dict(assignment.split("=", 1) for assignment in assignments)
 
         def start(**streams: Any) -> Any:
@@ -249,19 +253,19 @@ class CommandOperations(http_operations.DescribedOperations):
         raise UnusableResponse(f"{start}: no line is like `{operation['result_text']}`: {self._quote(response)}")
 
 
-def _fill(template: str, values: Mapping[str, Any], needs_words: bool = False) -> str:
+def _fill(template: str, values: Mapping[str, Any], needs_words: bool = False, is_learned: bool = False) -> str:
     """Fill in a word or a line. An argument between double quotes is escaped like a JSON string.
 
-    With `needs_words` or in a statement, any other argument must be one plain word, because the program splits the line itself.
+    With `needs_words` or in a learned statement, any other argument must be one plain word, because the program splits the line
+    itself. A hand-written command may embed a list in JSON instead.
     """
+    needs_words = needs_words or (is_learned and templates.is_statement(template))
 
     def encode(name: str, text: str) -> str:
+        if needs_words and name.startswith("quoted_") and "'" in text and "'" in template:
+            raise NotDone("not sent, because an apostrophe would end a quotation")
         if name in ("key", "value", "old", "new"):
-            is_plain = (
-                templates.is_plain_word(text)
-                if needs_words or templates.is_statement(template)
-                else text == text.strip()
-            )
+            is_plain = templates.is_plain_word(text) if needs_words else text == text.strip()
             if not (is_plain and text.isprintable()):
                 raise NotDone(f"not sent, because the command would not take the {name} as one word")
         return text

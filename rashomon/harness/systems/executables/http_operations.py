@@ -146,9 +146,10 @@ class DescribedOperations:
         if not (is_listed and function == "dequeue" and self.options["learned"]):
             return is_listed
         try:  # `init` lists only the status of a dequeue, because a value proves its success
-            return bool(_patterns()["may_be_value"](self._result_of_success(function, response, key), key))
+            result = self._result_of_success(function, response, key)
         except UnusableResponse:
             return False
+        return bool(_patterns()["may_be_value"](result, key)) and " " not in templates.as_text(result)
 
     def _check_success(self, function: str, response: ServiceResponse, key: str) -> None:
         operation: OperationTemplate = self.options["operations"][function]
