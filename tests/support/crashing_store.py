@@ -8,7 +8,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 BUG = sys.argv[1]
-SNAPSHOT_WRITES = 30
+SNAPSHOT_WRITES = 10_000 if BUG == "keeps-tail" else 30  # a snapshot would repair the journal
 journal = Path("journal")
 lock = threading.Lock()
 
@@ -39,8 +39,11 @@ state = json.loads(read("snapshot", '{"generation": 0, "values": {}}'))
 if BUG == "two-renames" and int(read("generation", "0")) != state["generation"]:
     sys.exit("generation mismatch")
 records = read(journal, "")
-state["values"].update(map(json.loads, records.splitlines()))
-write("journal.new", "w", records)
+intact = records[: records.partition("\0")[0].rfind("\n") + 1]
+if BUG == "refuses-tail" and intact != records:
+    sys.exit("error: the journal file is damaged")
+state["values"].update(map(json.loads, intact.splitlines()))
+write("journal.new", "w", records if BUG == "keeps-tail" else intact)
 if BUG == "recovery":
     journal.unlink(missing_ok=True)
 Path("journal.new").replace(journal)

@@ -11,6 +11,8 @@ snapshot, journal, lock = Path("data/store.dump"), Path("data/journal"), threadi
 journal.parent.mkdir(exist_ok=True)
 journal.touch()
 values = json.loads((snapshot.exists() and snapshot.read_text()) or "{}")
+if (end := journal.read_bytes().partition(b"\0")[0].rfind(b"\n") + 1) < journal.stat().st_size:
+    os.truncate(journal, end)  # a partly written record
 values.update(json.loads(line) for line in journal.read_text().splitlines())
 
 

@@ -31,7 +31,10 @@ class PlainFile:
 
     def load(self):
         self.file.seek(0)
-        return [json.loads(line) for line in self.file if line.endswith("\n")]
+        text = self.file.read()
+        if (end := text.partition("\0")[0].rfind("\n") + 1) < len(text):
+            self.file.truncate(end)  # a partly written record
+        return list(map(json.loads, text[:end].splitlines()))
 
     def append(self, record, syncs):
         print(json.dumps(record), file=self.file, flush=True)

@@ -31,7 +31,10 @@ class Store(ThreadingHTTPServer):
         (options.directory / "pid").write_text(str(os.getpid()))
         self.log = (options.directory / "log").open("a+b", buffering=0)
         self.log.seek(0)
-        self.values = dict(line.split() for line in self.log.readlines())
+        data = self.log.read()
+        if (end := data.partition(b"\0")[0].rfind(b"\n") + 1) < len(data):
+            self.log.truncate(end)  # a partly written record
+        self.values = dict(line.split() for line in data[:end].splitlines())
         self.lock = threading.Lock()
         self.address_family = socket.AF_INET6 if options.ipv6 else socket.AF_INET
         super().__init__(("::1" if options.ipv6 else "127.0.0.1", options.port), Handler)

@@ -11,6 +11,7 @@ from .config import Bug
 from .messages import Message
 
 LAZY_SYNC_SECONDS = 120
+PAGE_BYTES = 4096
 
 
 class Journal:
@@ -23,13 +24,15 @@ class Journal:
         os.close(directory)
 
     def recover(self) -> list[Message]:
-        """Return the stored records, and remove an incomplete last record."""
+        """Return the stored records, and remove an append that was not stored completely."""
         self.file.seek(0)
         content = self.file.read()
-        *lines, incomplete = content.split(b"\n")
+        page_ends = range(PAGE_BYTES - 1, len(content), PAGE_BYTES)
+        hole = next((offset for offset in page_ends if not content[offset]), len(content))  # left by a power loss
+        *lines, incomplete = content[:hole].split(b"\n")
         records = [_decode(line) for line in lines]
-        if incomplete:
-            self.file.truncate(len(content) - len(incomplete))
+        if (end := hole - len(incomplete)) < len(content):
+            self.file.truncate(end)
         os.fsync(self.file.fileno())
         return records
 

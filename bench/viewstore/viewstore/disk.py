@@ -15,6 +15,7 @@ from .process import die
 _FIELDS = struct.Struct("!II")
 _CHECKSUM = struct.Struct("!I")
 _HEADER_BYTES = _FIELDS.size + _CHECKSUM.size
+_PAGE_BYTES = 4096
 _LAZY_SYNC_SECONDS = 120
 _CHECKPOINT = Path("checkpoint")
 
@@ -30,13 +31,15 @@ def _encode(record: Message) -> bytes:
 
 
 def _decode(data: bytes, offset: int) -> tuple[Message, int] | None:
-    """Return the record at `offset` and its end, or None if the data ends before the record does."""
+    """Return the record at `offset` and its end, or None if the record was not stored completely."""
     start = offset + _HEADER_BYTES
     if start > len(data):
         return None
     fields = data[offset : offset + _FIELDS.size]
     (header_checksum,) = _CHECKSUM.unpack_from(data, offset + _FIELDS.size)
     if zlib.crc32(fields) != header_checksum:
+        if _lacks_page(data, offset, start):
+            return None
         raise DamagedFileError(f"wrong checksum of the header at byte {offset}")
     length, body_checksum = _FIELDS.unpack(fields)
     end = start + length
@@ -44,8 +47,16 @@ def _decode(data: bytes, offset: int) -> tuple[Message, int] | None:
         return None
     body = data[start:end]
     if zlib.crc32(body) != body_checksum:
+        if _lacks_page(data, start, end):
+            return None
         raise DamagedFileError(f"wrong checksum of the record at byte {offset}")
     return json.loads(body), end
+
+
+def _lacks_page(data: bytes, start: int, end: int) -> bool:
+    """Return whether a range has zeros up to the end of a page, as a power loss leaves them in an unsynced append."""
+    pages = range(start - start % _PAGE_BYTES, end, _PAGE_BYTES)
+    return not all(any(data[max(start, page) : page + _PAGE_BYTES]) for page in pages)
 
 
 def _sync_directory() -> None:
