@@ -101,6 +101,8 @@ class RunContext:
     """The services of a Compose project, each of which is a valid fault target."""
     chooses_links: bool = False
     """Whether the workload chooses the link of each fault, as flows do at the steps of a request."""
+    can_trace_writes: bool = True
+    """Whether a power loss knows the bytes of each write. A built-in replica records only its syncs."""
 
     @property
     def cluster_kind(self) -> ClusterKind:

@@ -8,13 +8,18 @@ from dataclasses import asdict, replace
 from functools import partial
 from typing import Any, ClassVar
 
-from pydantic import Field
+from pydantic import Field, SerializerFunctionWrapHandler, model_serializer
 
 from rashomon.faults.claims import ReplicaClaim
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
 from rashomon.faults.membership import rejoin
 from rashomon.faults.parallel import in_parallel
+from rashomon.faults.partial_writes import (
+    NO_PARTIAL_WRITES,
+    PartialWrites,
+    StateChoice,
+)
 from rashomon.faults.probing import Measurements, measure_replicas, other_fault
 from rashomon.faults.real_disks import EVENT_FIELDS, real_disks_of
 from rashomon.faults.targets import TargetOptions, choose_targets, target_problem
@@ -95,6 +100,19 @@ class KillOptions(TargetOptions):
         description="whether to emulate a power loss, so that the replica also loses file writes that it has not "
         "synced (fsync); needs a local or simulated cluster",
     )
+    partial_writes: StateChoice = Field(
+        default="none",
+        description="what a power loss leaves of an unsynced append: a tail of `zeros`, a `torn` append, or a `hole`; "
+        "`any` chooses for each file; needs a system description",
+    )
+
+    @model_serializer(mode="wrap")
+    def _leave_out_unused(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
+        """Keep the options of stored runs as they are."""
+        options: dict[str, Any] = serialize(self)
+        if "partial_writes" not in self.model_fields_set:
+            options.pop("partial_writes", None)
+        return options
 
 
 class Kill(ProcessFault):
@@ -123,6 +141,10 @@ class Kill(ProcessFault):
     )
 
     def unsupported_reason(self, run: RunContext) -> str | None:
+        if self.options.partial_writes != "none" and not run.can_trace_writes:
+            return f"{self.name}: `partial_writes` needs a system description, which {run.system} lacks: leave it out"
+        if self.options.partial_writes != "none" and not self.options.power:
+            return f"{self.name}: `partial_writes` needs a power loss: add `power: true`, or leave it out"
         if self.options.power and not (run.cluster_kind.can_lose_unsynced_writes and run.records_syncs):
             return (
                 f"{self.name}: the syncs of {run.system} can't be recorded in a {run.cluster} cluster: leave out `power`, "
@@ -146,18 +168,24 @@ class Kill(ProcessFault):
         injection = super().inject(context, number, random)
         if not self.options.power:
             return injection
+        if self.options.partial_writes != "none":
+            injection.details["partial_writes"] = PartialWrites(
+                self.options.partial_writes, str(random.getrandbits(64))
+            )
         return replace(injection, description=f"{injection.description}, power fails")
 
     def finish_injecting(self, context: FaultContext, injection: Injection) -> Iterator[float]:
         disks = real_disks_of(context.cluster)
         written = context.written_values() if disks else {}
         if disks:
-            disks.begin_crash(injection.targets, written)
+            partial_writes = injection.details.get("partial_writes", NO_PARTIAL_WRITES)
+            disks.begin_crash(injection.targets, written, injection.number, partial_writes)
         if self.options.power:
             lost = in_parallel(context.cluster.lose_unsynced, injection.targets)
             injection.details["lost_bytes"] = dict(zip(injection.targets, lost, strict=True))
             if disks:
                 injection.details["lost_files"] = {name: disks.lost_bytes_by_file(name) for name in injection.targets}
+                injection.details["partial_files"] = {name: disks.partial_files(name) for name in injection.targets}
         if disks:
             injection.details[EVENT_FIELDS] = disks.describe_crash(injection.targets, written, self.options.power)
         yield from ()
@@ -175,6 +203,12 @@ class Kill(ProcessFault):
             for replica, bytes_by_file in files.items()
             for file, count in bytes_by_file.items()
         ]
+        left = []
+        for row in rows:
+            if part := injection.details["partial_files"][row["replica"]].get(row["file"]):
+                row.update(left=part.state, start=part.start, end=part.end)
+                left.append(f"; {row['replica']} has {part.describe(row['file'])}")
+        lost += left[:_MAX_FILES_LISTED]
         return replace(evidence, detail=evidence.detail + "".join(lost), measurements=[*evidence.measurements, *rows])
 
 

@@ -9,6 +9,11 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal, Protocol
 
 from rashomon.faults.cluster import HEALTHY_DISK, Cluster, DiskState
+from rashomon.faults.partial_writes import (
+    NO_PARTIAL_WRITES,
+    PartialFile,
+    PartialWrites,
+)
 
 if TYPE_CHECKING:  # containers import this module too, and have only the standard library
     from rashomon.faults.fault import RunContext
@@ -65,8 +70,19 @@ class RealDisks(Protocol):
     def lost_bytes_by_file(self, replica: str) -> dict[str, int]:
         """Return the files that the replica's last power loss rolled back. Empty for a built-in replica."""
 
-    def begin_crash(self, replicas: Sequence[str], tracer_by_index: Mapping[int, str]) -> None:
-        """Note that replicas were killed, before they lose power. The mapping is `FaultContext.written_values()`."""
+    def partial_files(self, replica: str) -> dict[str, PartialFile]:
+        """Return those of these files that it left partly written."""
+
+    def begin_crash(
+        self,
+        replicas: Sequence[str],
+        tracer_by_index: Mapping[int, str],
+        number: int = 0,
+        partial: PartialWrites = NO_PARTIAL_WRITES,
+    ) -> None:
+        """Note that the fault `number` has killed replicas, before they lose power. The mapping is
+        `FaultContext.written_values()`.
+        """
 
     def describe_crash(
         self, replicas: Sequence[str], tracer_by_index: Mapping[int, str], loses_power: bool

@@ -181,6 +181,13 @@ def test_assertions_need_no_shell_and_services_can_have_any_name(trial: Trial) -
     assert trial.has_happened('"assertion":"script"', '"verdict":"unknown"', "write `run` as a list")
 
 
+def test_a_power_loss_tears_an_append_in_a_volume(trial: Trial) -> None:
+    describe(trial, {"store": RESTRICTED | {"command": ["no-sync"]}}, ["store"])
+    workloads = {"register": {"cas": 0, "value_kinds": {"8-kib": 0.5}}}
+    run(trial, [at(2, "kill", power=True, partial_writes="torn")], workloads=workloads, recovery_seconds=3)
+    assert trial.has_happened('"effective":true', "n1 has data/journal cut off in an append")
+
+
 def test_a_slow_disk_and_a_log_line_that_triggers_a_power_loss(trial: Trial) -> None:
     describe(trial, {"store": RESTRICTED}, ["store"])
     triggered = {"kill": {"power": True, "trigger": {"log": "stored /kv/"}, "first_seconds": 2, "for_seconds": 0.2}}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 import signal
+import subprocess
 import sys
 from pathlib import Path
 
@@ -18,7 +19,7 @@ from tests.support.file_store_runs import CAMPAIGN, DESCRIPTION, completed, run_
 from tests.support.snapshots import wording
 from tests.support.trial import Trial, ended
 from tests.support.waiting import wait_for
-from tests.support.wired import require_disk_errors, require_networks
+from tests.support.wired import require_disk_errors, require_networks, require_strace
 
 pytestmark = pytest.mark.long
 
@@ -112,3 +113,42 @@ def test_the_search_reduces_a_finding_to_its_point(tmp_path):
     code, output = trial.run("run", str(saved), "--results", str(trial.results))
     assert code == 0, output
     assert position in wording(output)
+
+
+def lose_power_before_syncs(directory, bug, partial_writes, times):
+    require_strace()
+    fault = at("sync journal after write", power=True, partial_writes=partial_writes)
+
+    def is_enough(history):
+        heals = completed(history, "heal")
+        return len(heals) >= times or any(heal["type"] == "fail" for heal in heals)
+
+    keys = {"workloads": {"register": {"single_write": 10, "cas": 0}}, "recovery_seconds": 5}
+    return run_until(directory, is_enough, f"{STORE} {bug}", faults=[fault], **keys)
+
+
+@pytest.mark.parametrize(("bug", "partial_writes"), [("none", "zeros"), ("refuses-tail", "none")])
+def test_a_tail_of_zeros_needs_the_option_and_does_not_harm_a_correct_store(tmp_path, bug, partial_writes):
+    results, history = lose_power_before_syncs(tmp_path, bug, partial_writes, times=4)
+    assert verdict_of_checkers(results) == "valid"
+    assert any(fault.partial_files("n1") for fault in find_injections(history)) == (partial_writes == "zeros")
+    assert not (tmp_path / "run/crashes").exists()
+
+
+def test_the_kept_files_repeat_a_failed_start_with_the_server_alone(tmp_path):
+    results, _ = lose_power_before_syncs(tmp_path, "refuses-tail", "zeros", times=20)
+    (crash,) = [finding["crash"] for check in results["checks"] for finding in check["findings"]]
+    assert re.search(r"journal with a \d+-byte tail of zeros at offset \d+.* ext4", crash["states"][0])
+    (kept,) = crash["kept"]
+    server = subprocess.run(
+        ["sh", "-c", kept["command"]], cwd=tmp_path / "run" / kept["path"], capture_output=True, timeout=60, check=False
+    )
+    assert server.stderr == b"error: the journal file is damaged\n"
+    assert kept["path"] in (tmp_path / "run/report.html").read_text()
+
+
+def test_writes_behind_a_damaged_tail_are_lost_at_the_next_restart(tmp_path):
+    results, _ = lose_power_before_syncs(tmp_path, "keeps-tail", "zeros", times=5)
+    first, *_ = (finding for check in results["checks"] for finding in check["findings"])
+    assert "tail of zeros" in first["crash"]["states"][0]
+    assert re.search(rf"ends with <code>\w+ {re.escape(first['key'])}\b", (tmp_path / "run/report.html").read_text())

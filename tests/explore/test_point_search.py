@@ -14,7 +14,7 @@ from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import POINT_RUNS
 from rashomon.harness.explore.real.point_runs import RUN_SECONDS
 from rashomon.harness.explore.real.point_search import PointSearch
-from rashomon.harness.explore.real.state import PointProgress, SavedTrigger, SearchState
+from rashomon.harness.explore.real.state import Learned, PointProgress, SavedTrigger, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.point_coverage import PointCoverage
 from tests.support.search_runs import (
@@ -100,7 +100,7 @@ def test_the_first_run_is_short_and_its_seed_follows_from_that_of_the_search():
     assert next(search_of(seed=2)[0].trials()).choice.seed != first.choice.seed
     record(search, ALONE, tried=[A])
     second = next(search.trials())
-    assert (second.words, second.choice.seconds) == (ALONE, RUN_SECONDS)
+    assert (second.words, second.choice.seconds) == (ALONE_POWER, RUN_SECONDS)
     assert second.choice.seed != first.choice.seed
 
 
@@ -110,7 +110,7 @@ def test_the_kinds_of_run_take_turns():
     for number in range(9):
         names.append(next(search.trials()).words)
         record(search, names[-1], tried=[A._replace(point=f"point {number}")])
-    assert names == [ALONE, ALONE, ALONE_POWER, ONE, ALL, ONE, ALL_POWER, ALONE, ALONE]
+    assert names == [ALONE, ALONE_POWER, ALONE, ONE, ALL, ONE, ALL_POWER, ALONE, ALONE_POWER]
 
 
 def test_a_kind_of_run_that_finds_no_new_point_loses_its_turn_and_its_share():
@@ -199,3 +199,17 @@ def test_missed_points_are_preferred_after_four_runs():
         assert "preferred" not in next(search.trials()).choice.faults[0]["kill"]["trigger"]
         record(search, ALONE, tried=[A], seen=[A.point, B.point])
     assert next(search.trials()).choice.faults[0]["kill"]["trigger"]["preferred"] == [B.point]
+
+
+def test_power_losses_leave_partly_written_files_until_that_has_a_finding():
+    _, state = search_of()
+    learned = Learned(values={"register": {"8-kib": "accepted", "1-kib": "accepted"}})
+    search = PointSearch([Plan(subject_of(), seed=1, learned=learned)], state)
+    only(state, ALONE_POWER)
+    runs = []
+    for outcome in (VALID, LOST, VALID):
+        trial = next(search.promising_trials())
+        runs.append((trial.choice.has_partial_writes, [*trial.choice.workload_options.get("value_kinds", ())]))
+        search.record(trial, replace(outcome, points=PointCoverage.of([], [A if runs[1:] else B])))
+    assert runs == [(True, []), (True, ["8-kib"]), (False, [])]
+    assert search.coverage(0).tried == [A.point, B.point]

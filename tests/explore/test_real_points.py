@@ -63,7 +63,7 @@ def test_points_replace_file_triggers_and_leave_most_of_the_time_to_the_patterns
     assert 0.1 < seconds["points"] / seconds.total() < 0.45
     runs = [(trial, case) for trial, case in done if trial.purpose == "points"]
     assert {trial.words: case.replicas for trial, case in runs} == dict(zip(POINT_RUNS, [1, 1, 3, 3, 3], strict=True))
-    assert runs[1][1].nemesis.point_streams[0].trigger.postponed == many
+    assert runs[2][1].nemesis.point_streams[0].trigger.postponed == many
     assert all(fit_choice(trial.choice, search.plans[0].subject) == trial.choice for trial, _ in runs)
 
 
@@ -170,3 +170,39 @@ def test_a_loss_is_not_attributed_to_the_point_of_a_failed_assertion(tmp_path):
     play(search, with_two_bugs, 30)
     found = [(finding.anomalies, finding.best.choice.points) for finding in search.state.findings]
     assert found[:2] == [(["failed assertion"], [POINTS[1]]), (["lost write"], [POINTS[3]])]
+
+
+def has_partial_writes(case):
+    return any("partial_writes" in choice.options for stream in case.nemesis.streams for choice in stream.choices)
+
+
+@pytest.mark.parametrize(
+    ("is_needed", "phrase"),
+    [
+        (True, snapshot("a run without partly written files did not show it")),
+        (False, snapshot("it also occurs if each file returns to its last sync")),
+    ],
+)
+def test_a_finding_keeps_partial_writes_only_if_it_needs_them(tmp_path, is_needed, phrase):
+    def is_damaged(case, points):
+        return POINTS[0] in points and (has_partial_writes(case) if is_needed else case.loses_power)
+
+    search = search_of(describe(tmp_path))
+    play(search, store(is_damaged), 25)
+    (finding,) = search.state.findings
+    choice = finding.best.choice
+    assert (choice.points, choice.has_partial_writes) == (POINTS[:1], is_needed)
+    assert finding.reproduction.rpartition("; ")[2] == phrase
+    assert fit_choice(choice, search.plans[0].subject) == choice
+    turned_off = search_of(tmp_path / "mine.yaml", explore={"partial_writes": False})
+    assert (fit_choice(choice, turned_off.plans[0].subject) is None) == is_needed
+
+
+@pytest.mark.parametrize(
+    "campaign",
+    [{"explore": {"partial_writes": False}}, {"faults": {"kill": {"power": True, "partial_writes": "none"}}}],
+)
+def test_a_campaign_can_rule_out_partial_writes(tmp_path, campaign):
+    choices = [trial.choice for trial, _ in play(search_of(describe(tmp_path), **campaign), store(), 15)]
+    assert any(choice.points and choice.loses_power for choice in choices)
+    assert not any(choice.has_partial_writes for choice in choices)

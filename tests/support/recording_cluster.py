@@ -56,7 +56,8 @@ class RecordingCluster(FakeCluster):
             self.real_disks = SimpleNamespace(
                 calls=lambda replica: DiskCalls(),
                 lost_bytes_by_file=lambda replica: {},
-                begin_crash=lambda replicas, tracers: None,
+                partial_files=lambda replica: {},
+                begin_crash=self._recorder("crash"),
                 describe_crash=lambda replicas, tracers, loses_power: {},
                 damage=self._recorder("damage", DamagedFile("file", 1, 0, [])),
                 is_damaged=lambda replica: False,

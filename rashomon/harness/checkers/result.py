@@ -104,6 +104,30 @@ class MessageExplanation:
 
 
 @dataclass(frozen=True)
+class KeptFiles:
+    """The files of a replica as they were between a kill and the restart."""
+
+    replica: str
+    kill: int
+    """The number of the fault."""
+    path: str = ""
+    """Their directory within the run directory. Empty if they could not be kept."""
+    command: str = ""
+    """The shell script that starts the replica in that directory."""
+    remarks: list[str] = field(default_factory=list)
+    """Sentences on how the files differ from the originals, or on why they were not kept."""
+
+
+@dataclass(frozen=True)
+class CrashEvidence:
+    """What the kills before a finding left on disk. It does not prove that they caused the finding."""
+
+    states: list[str]
+    """For each partly written file, its bytes and the file systems on which such a state was seen."""
+    kept: list[KeptFiles]
+
+
+@dataclass(frozen=True)
 class Finding:
     """One violation that a checker found, with an explanation and the operations that prove it."""
 
@@ -154,6 +178,8 @@ class Finding:
     """The node that lacks an update, and that update, if this is what the finding reports. It is stored only if it is set."""
     explanation: MessageExplanation | None = field(default=None, repr=False, compare=False, kw_only=True)
     """The messages that explain the finding. It is stored only if it is set."""
+    crash: CrashEvidence | None = field(default=None, repr=False, compare=False, kw_only=True)
+    """What the kills before the finding left on disk. It is stored only if it is set."""
     maelstrom_gap: MaelstromGap | None = field(default=None, repr=False, compare=False, kw_only=True)
     """Why Maelstrom would let this violation pass, or None if it would not. This field is not stored in `results.json`."""
     caused_by: str = field(default="", repr=False, compare=False, kw_only=True)
@@ -271,7 +297,7 @@ class CheckResult:
             del result["unmet"]
         for finding in (*result["findings"], *result["allowed"]):
             del finding["suggests_initial_value"], finding["maelstrom_gap"], finding["caused_by"], finding["assertion"]
-            for optional in ("omission", "explanation"):
+            for optional in ("omission", "explanation", "crash"):
                 if finding[optional] is None:
                     del finding[optional]
         if self.linearization is not None:

@@ -13,6 +13,8 @@ changes were durable, and if all its changes together reproduce exactly the file
 file is left unchanged, which is also a possible result of a real power loss, and is reported. Creating, renaming and
 removing files is treated as immediately durable.
 
+With `PartialWrites`, a file whose unsynced changes only append to it can keep a part of them.
+
 The fault `sync-fails` uses the same replay, but discards only the writes whose sync failed.
 """
 
@@ -32,6 +34,11 @@ from pathlib import Path
 from typing import NamedTuple
 
 from rashomon.faults.cluster import ClusterError
+from rashomon.faults.partial_writes import (
+    NO_PARTIAL_WRITES,
+    PartialFile,
+    PartialWrites,
+)
 from rashomon.harness.clusters.executables.traced_start import STRACE
 from rashomon.harness.clusters.tracing.activity import FileActivity
 from rashomon.harness.clusters.tracing.calls import read_calls
@@ -65,6 +72,7 @@ class LostFile(NamedTuple):
     lost_bytes: int
     modified_at: float
     """The Unix time at which the replica last changed the file."""
+    partial: PartialFile | None = None
 
 
 @dataclass(frozen=True)
@@ -101,6 +109,7 @@ def lose_unsynced(
     only_failed: bool = False,
     mount_points: Collection[Path] = (),
     activity: FileActivity | None = None,
+    partial: PartialWrites = NO_PARTIAL_WRITES,
 ) -> Loss:
     """Roll the files of a stopped replica back to their last synced state, and remove the trace directory `record`.
     With `only_failed`, discard only the writes whose sync failed, and keep other unsynced changes. The files at
@@ -121,24 +130,26 @@ def lose_unsynced(
         if wanted := {file.synced for file in files if file.synced and (file.changes or file.interrupted)}:
             replay = Replay(record, wanted)
             replay.play(read_calls(traces))
-        return _roll_back(replay, directory, record, only_failed, mount_points)
+        return roll_back_files(_paths_by_file(replay, directory, mount_points), directory, record, only_failed, partial)
     finally:
         shutil.rmtree(record, ignore_errors=True)
 
 
-def _roll_back(
-    replay: Replay, directory: Path, record: Path, only_failed: bool, mount_points: Collection[Path]
-) -> Loss:
+def _paths_by_file(replay: Replay, directory: Path, mount_points: Collection[Path]) -> Mapping[File, Sequence[Path]]:
     paths_by_file: defaultdict[File, list[Path]] = defaultdict(list)
     for path in regular_files(directory, mount_points):
         entry = replay.names.find(f"{replay.home_path}/{path.relative_to(directory)}")
         unexpected = File(unknown=replay.names.doubtful.get(path.name, NOT_CREATED))
         paths_by_file[entry if isinstance(entry, File) else unexpected].append(path)
-    return roll_back_files(paths_by_file, directory, record, only_failed)
+    return paths_by_file
 
 
 def roll_back_files(
-    paths_by_file: Mapping[File, Sequence[Path]], directory: Path, record: Path, only_failed: bool
+    paths_by_file: Mapping[File, Sequence[Path]],
+    directory: Path,
+    record: Path,
+    only_failed: bool,
+    partial: PartialWrites = NO_PARTIAL_WRITES,
 ) -> Loss:
     """Roll back the files that have unsynced changes. All files are first compared with their models, before any file is
     modified.
@@ -158,13 +169,38 @@ def roll_back_files(
             apply_changes([change for change in changes if change not in lost], file.synced)
             rollbacks.append((file.synced, paths[0]))
             name = bytes(paths[0].relative_to(directory)).decode("utf-8", "replace")
-            lost_files.append(LostFile(name, sum(change.length or 0 for change in lost), paths[0].stat().st_mtime))
+            status = paths[0].stat()
+            size = file.synced.stat().st_size
+            left = partial.choose(name, size, status.st_size) if _are_appends(lost, size) else None
+            lost_bytes = _keep_part(left, paths[0], file.synced) if left else sum(change.length or 0 for change in lost)
+            lost_files.append(LostFile(name, lost_bytes, status.st_mtime, left))
     for synced, path in rollbacks:
         mode = path.stat().st_mode
         path.chmod(mode | stat.S_IWUSR)
         copy_content(synced, path)
         path.chmod(mode)
     return Loss(sum(file.lost_bytes for file in lost_files), kept, lost_files)
+
+
+def _are_appends(changes: Collection[FileChange], size: int) -> bool:
+    """Return whether the changes only write behind the end of a file of this size, and the kernel may still store them."""
+    return all(
+        change.offset == size if change.length is None else change.offset >= size and not change.failed_at
+        for change in changes
+    )
+
+
+def _keep_part(left: PartialFile, written: Path, synced: Path) -> int:
+    """Give `synced` the content that is left of `written`, and return the number of bytes that are lost."""
+    if left.state == "zeros":
+        os.truncate(synced, left.end)
+        return written.stat().st_size - left.start
+    copy_content(written, synced)
+    count = left.end - left.start
+    apply_changes(
+        [FileChange(left.start) if left.state == "torn" else FileChange(left.start, count, bytes(count))], synced
+    )
+    return count
 
 
 def _verified_changes(file: File, paths: Sequence[Path], record: Path) -> list[FileChange]:

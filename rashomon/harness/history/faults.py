@@ -9,6 +9,10 @@ from functools import cached_property
 from typing import Any, Literal, TypeGuard
 
 from rashomon.faults.cluster import CLIENT
+from rashomon.faults.partial_writes import (
+    FILE_SYSTEMS_BY_STATE,
+    PartialFile,
+)
 from rashomon.harness.crash_points import HeldCall
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.crash_files import CrashFiles, read_crash_files
@@ -102,6 +106,21 @@ class RecordedInjection:
     def crash_files(self) -> CrashFiles | None:
         """The written values in the files of the killed replicas, or None if the history does not record them."""
         return read_crash_files(self.recorded_files)
+
+    def message_logs(self, replica: str) -> set[str]:
+        """Return the files of a killed replica that look like logs of messages, from which it recovers nothing."""
+        surveyed = self.crash_files.by_replica.get(replica) if self.crash_files else None
+        return {file.name for file in surveyed.files if file.is_log} if surveyed else set()
+
+    def partial_files(self, replica: str) -> dict[str, PartialFile]:
+        """Return the files that a power loss left partly written, other than logs of messages."""
+        return {
+            str(row.get("file")): PartialFile(row["left"], row["start"], row["end"])
+            for row in self.measurements
+            if row.get("replica") == replica and str(row.get("left")) in FILE_SYSTEMS_BY_STATE
+            if type(row.get("start")) is type(row.get("end")) is int
+            if str(row.get("file")) not in self.message_logs(replica)
+        }
 
     @property
     def began(self) -> int:

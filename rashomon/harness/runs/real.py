@@ -124,6 +124,8 @@ class RealRun:
         cluster = self._create(spec.cluster, spec.replicas, system)
         if (disks := cluster.host.real_disks) is not None:
             disks.async_io = AsyncIoLimits.of_faults(spec.allowed_faults, spec.loses_power, has_points)
+            if system.client_interface is not None:
+                disks.restart_archive = self._record.restart_archive
         if system.runs_scripts:
             cluster.scripts.interrupt = self.interrupt
         with cluster:

@@ -27,6 +27,7 @@ from rashomon.harness.checkers.run.conditions import RESPONSES_UNDERSTOOD, UNDEC
 from rashomon.harness.checkers.run.error_counts import ErrorCount, count_errors
 from rashomon.harness.checkers.run.liveness import Liveness
 from rashomon.harness.checkers.run.operation_evidence import has_declarations
+from rashomon.harness.clusters.disks.restart_files import RestartArchive
 from rashomon.harness.clusters.recording import RecordedTraffic
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.files import write_atomically
@@ -86,6 +87,7 @@ class RunRecord:
     replayable: bool | None = None
     divergence: str | None = None
     proxy: str | None = None
+    restart_archive: RestartArchive = field(default_factory=RestartArchive)
     recording: RecordedTraffic | None = None
     why_not_recorded: str = ""
     """Why the traffic of a real cluster could not be recorded. Empty if it was recorded, or was not needed."""

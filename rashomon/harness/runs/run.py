@@ -47,6 +47,7 @@ from rashomon.harness.report.explanation.recorded_findings import RecordedCluste
 from rashomon.harness.report.explanation.request_steps import name_confirmed_step
 from rashomon.harness.report.trace_file import stream_steps
 from rashomon.harness.run_result import RunResult
+from rashomon.harness.runs.crash_evidence import with_crash_evidence
 from rashomon.harness.runs.directories import make_run_directory, save_system
 from rashomon.harness.runs.harness_log import logging_to
 from rashomon.harness.runs.kept_data import keep_data_if_failed
@@ -285,6 +286,9 @@ class _Run:
                 record.checks = explain_findings(record.checks, record.saved_history(), stream_steps(self.directory))
             elif record.recording or record.why_not_recorded:
                 record.checks = explain_with_recording(record.checks, record.saved_history(), self._recorded_cluster())
+            record.checks = with_crash_evidence(
+                record.checks, record.injections, record.restart_archive, self.directory
+            )
         except Exception as error:  # the findings are proved without their explanations
             _log.exception("no explanation")
             record.note(f"the findings could not be explained with messages: {type(error).__name__}: {error}")

@@ -13,7 +13,7 @@ from rashomon.harness.spec.base import ExtensibleSpec
 class ExploreSpec(ExtensibleSpec):
     """Restricts what `rashomon explore` randomizes in the runs of a case. Other commands ignore these settings."""
 
-    added = ("bursts", "message_types", "leader_events", "acknowledgments", "election_seconds")
+    added = ("bursts", "message_types", "leader_events", "acknowledgments", "election_seconds", "partial_writes")
 
     replicas: list[Annotated[int, Field(ge=1, le=25)]] = Field(
         default_factory=list,
@@ -43,6 +43,11 @@ class ExploreSpec(ExtensibleSpec):
         description="The events that may trigger each fault, such as `{kill: [send voted, append]}`. An event is `send`, "
         "`deliver` or `append`, optionally followed by a type of message or journal record. `partition: [isolate-leader]` "
         "isolates the leader repeatedly. By default, the search prefers rare events. `{}` disables triggered faults.",
+    )
+    partial_writes: bool = Field(
+        default=True,
+        description="Whether power losses at crash points can leave partly written files. If false, each file returns to its "
+        "last sync.",
     )
     message_types: list[Annotated[str, Field(min_length=1, max_length=80)]] = Field(
         default_factory=list,

@@ -17,6 +17,7 @@ from inline_snapshot import snapshot
 from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.cli.explore_servers import load_server_cases
 from rashomon.harness.errors import BadInput, RunFailed
+from rashomon.harness.history.faults import find_injections
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.checked_clients import has_passed, mark_failed
 from rashomon.harness.runs.client_check import ClientCheck
@@ -130,6 +131,15 @@ def test_faults_of_disks_clocks_and_operators_take_effect(tmp_path: Path) -> Non
         {"restart": {"rolling": True, "between_seconds": 0}},
     ]
     assert_valid_with_evidence(execute(tmp_path, **in_turn(*faults)), len(faults))
+
+
+def test_a_power_loss_leaves_the_same_partly_written_file_in_each_run(tmp_path: Path) -> None:
+    keys = in_turn({"kill": {"target": "n1", "power": True, "partial_writes": "torn"}})
+    keys["workloads"] = {"register": {"cas": 0, "value_kinds": {"8-kib": 0.5}}}
+    spec = load(tmp_path, {"options": {"syncs": False}}, **keys)
+    first, second = (find_injections(simulate(spec).events)[0].partial_files("n1") for _ in range(2))
+    assert first == second
+    assert [file.state for file in first.values()] == ["torn"]
 
 
 def test_a_power_loss_reveals_a_missing_sync(tmp_path: Path) -> None:

@@ -12,6 +12,7 @@ from rashomon.harness.checkers.guarantees import LOSSES, READS_CURRENT, WRITES_K
 from rashomon.harness.checkers.result import CheckResult, MessageExplanation
 from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.harness.cli.output.story import print_crash_evidence
 from rashomon.harness.cli.output.terminal import VERDICT_STYLE, print_finding, print_indented, print_plain
 from rashomon.harness.explore.exploration import ExplorationBudget
 from rashomon.harness.explore.real.estimate import estimate_first_pass
@@ -137,6 +138,8 @@ def print_cause(out: Console, label: str, finding: RealFinding) -> None:
     facts = [fact for fact in explanation.sentences if fact not in repeated] if explanation else []
     for sentence in (*crashes, *proof, *facts):
         print_indented(out, f"  {escape(sentence)}", "    ")
+    for proved in result.findings[finding.proof :][:1]:
+        print_crash_evidence(out, proved, result.directory, "  ")
 
 
 def print_early_violation(out: Console, result: CheckResult) -> None:

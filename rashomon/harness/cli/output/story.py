@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from pathlib import Path
 
 from rich.console import Console
 from rich.markup import escape
 
 from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.text.finding_lines import split_finding
-from rashomon.harness.cli.output.terminal import print_finding, print_indented
+from rashomon.harness.cli.output.terminal import print_finding, print_indented, print_plain
 from rashomon.harness.report.narration.point import CheckedCondition, CheckedPoint
 from rashomon.harness.report.narration.story import Story
 from rashomon.harness.spec.run import RunSpec
@@ -73,6 +74,18 @@ def print_explanation(out: Console, finding: Finding, with_messages: bool = Fals
         out.print(f"{indent}The messages behind this finding:")
         for line in explanation.lines:
             print_indented(out, f"{indent}{escape(line)}", indent + _TEXT_INDENT)
+
+
+def print_crash_evidence(out: Console, finding: Finding, run_directory: Path, indent: str) -> None:
+    """Print the partly written files before a finding, and where the replicas' files are kept."""
+    if (crash := finding.crash) is None:
+        return
+    paths = [run_directory / files.path for files in crash.kept if files.path]
+    problems = [remark for files in crash.kept if not files.path for remark in files.remarks]
+    for sentence in (*crash.states, *problems[:1]):
+        print_indented(out, f"{indent}{escape(sentence)}", f"{indent}  ")
+    if paths:
+        print_plain(out, f"{indent}files before the restart: {paths[0].parent if paths[1:] else paths[0]}")
 
 
 def print_path(out: Console, finding: Finding, indent: str, after: str) -> None:

@@ -20,7 +20,13 @@ from rashomon.harness.checkers.linearizable.checker import without_other_outcome
 from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.run.fault_evidence import FaultsChecker
 from rashomon.harness.checkers.text.finding_lines import split_finding
-from rashomon.harness.cli.output.story import print_explanation, print_path, print_point, print_story
+from rashomon.harness.cli.output.story import (
+    print_crash_evidence,
+    print_explanation,
+    print_path,
+    print_point,
+    print_story,
+)
 from rashomon.harness.cli.output.terminal import (
     VERDICT_STYLE,
     print_finding,
@@ -190,11 +196,13 @@ def _print_findings(
         lines = split_finding(finding.checker, finding.anomaly, finding.sentence)
         if finding.explanation and finding.explanation.replaces_proof and not verbose:
             print_path(out, finding, _INDENT, after=result.headline)
+            print_crash_evidence(out, finding, result.directory, _INDENT)
             continue
         if proof_lines is not None:
             lines = lines._replace(details=(*lines.details[:proof_lines], _REST_OMITTED))
         print_finding(out, f"[red]{escape(lines.label)}[/]", lines, _INDENT, after="" if index else result.headline)
         print_explanation(out, finding, with_messages=with_messages and not index)
+        print_crash_evidence(out, finding, result.directory, _INDENT)
     labels = dict.fromkeys(split_finding(finding.checker, finding.anomaly, "").label for finding in findings)
     if verbose and (more := result.findings_total - len(printed) - len(shown)) > 0:
         _print_line(out, f"and {more} more in the report")

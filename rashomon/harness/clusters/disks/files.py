@@ -10,6 +10,10 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Protocol
 
+from rashomon.faults.partial_writes import (
+    NO_PARTIAL_WRITES,
+    PartialWrites,
+)
 from rashomon.faults.real_disks import DamagedFile, FileDamage
 from rashomon.harness.clusters import power
 from rashomon.harness.clusters.disks.damage import damage_file
@@ -30,7 +34,9 @@ class ReplicaFiles(Protocol):
     def drop_failed_writes(self) -> power.Loss:
         """Discard the writes of the stopped replica whose sync has failed; see `power.lose_unsynced`."""
 
-    def crash(self, search: ValueSearch, loses_power: bool) -> tuple[power.Loss, ReplicaSurvey]:
+    def crash(
+        self, search: ValueSearch, loses_power: bool, partial: PartialWrites = NO_PARTIAL_WRITES
+    ) -> tuple[power.Loss, ReplicaSurvey]:
         """Survey the files of the killed replica, and discard its unsynced writes if it `loses_power`."""
 
     def damage(self, damage: FileDamage) -> DamagedFile:
@@ -65,12 +71,16 @@ class LocalFiles:
     def drop_failed_writes(self) -> power.Loss:
         return self._with_shown_names(self._roll_back(only_failed=True))
 
-    def _roll_back(self, only_failed: bool, activity: FileActivity | None = None) -> power.Loss:
+    def _roll_back(
+        self, only_failed: bool, activity: FileActivity | None = None, partial: PartialWrites = NO_PARTIAL_WRITES
+    ) -> power.Loss:
         if self.record is None:  # a built-in replica exits at its first failed sync, so it has no other unsynced data
             return power.Loss(lose_unsynced(self.directory), {})
-        return power.lose_unsynced(self.directory, self.record, only_failed, activity=activity)
+        return power.lose_unsynced(self.directory, self.record, only_failed, activity=activity, partial=partial)
 
-    def crash(self, search: ValueSearch, loses_power: bool) -> tuple[power.Loss, ReplicaSurvey]:
+    def crash(
+        self, search: ValueSearch, loses_power: bool, partial: PartialWrites = NO_PARTIAL_WRITES
+    ) -> tuple[power.Loss, ReplicaSurvey]:
         paths_by_name = self._paths_by_name()
         changed, earlier = split_by_time(paths_by_name, search.since)
         survey = FileSurvey(paths_by_name, changed, earlier)
@@ -82,7 +92,7 @@ class LocalFiles:
             return loss, survey.finish(search.tracers, uses, rolled_back, has_all_places=False)
         if loses_power and self.record and (root := self.record / "root").exists():
             activity = FileActivity(search.since, self._names_below(os.fsdecode(root.read_bytes())))
-            loss = self._roll_back(False, activity)
+            loss = self._roll_back(False, activity, partial)
             result = survey.finish(search.tracers, activity.uses(), loss, has_all_places=True)
         else:
             loss = power.Loss(0, {})

@@ -13,6 +13,11 @@ from typing import Any
 
 from rashomon.faults import timing
 from rashomon.faults.cluster import HEALTHY_DISK, ClusterError, DiskState
+from rashomon.faults.partial_writes import (
+    NO_PARTIAL_WRITES,
+    PartialFile,
+    PartialWrites,
+)
 from rashomon.faults.real_disks import DamagedFile, DiskCalls, FileDamage
 from rashomon.harness.clusters import power
 from rashomon.harness.clusters.call_connection import CallServers
@@ -20,9 +25,11 @@ from rashomon.harness.clusters.disks.async_io import AsyncIoLimits
 from rashomon.harness.clusters.disks.files import LocalFiles, ReplicaFiles
 from rashomon.harness.clusters.disks.points import WatchedPoints, begin_watch
 from rashomon.harness.clusters.disks.reach import power_reach, replica_values
+from rashomon.harness.clusters.disks.restart_files import RestartArchive
 from rashomon.harness.clusters.disks.survey import ReplicaSurvey, ValueSearch
 from rashomon.harness.history.crash_files import CrashFiles
 from rashomon.harness.systems.death import Death
+from rashomon.harness.systems.place import Programs
 from rashomon.harness.systems.redact import redact
 from rashomon.harness.text import list_first
 
@@ -47,6 +54,9 @@ class _ReplicaDisk:
     """The values that the latest crash is searched for."""
     survey: ReplicaSurvey | None = None
     """The files at the latest crash."""
+    killed_by: int | None = None
+    """The number of the fault that has killed the replica, until its restart."""
+    partial: PartialWrites = NO_PARTIAL_WRITES
     damaged_file: str = ""
     is_left_out: bool = False
     files_lock: threading.RLock = field(default_factory=threading.RLock)
@@ -68,6 +78,7 @@ class LocalDisks:
         self.server: CallServers | None = None
         """The call server, if it intercepts the replicas' writes and syncs."""
         self.async_io = AsyncIoLimits()
+        self.restart_archive: RestartArchive | None = None
         self.workload_began_at = -math.inf
         """The Unix time at which the cluster was ready for the workload."""
         self.preparation = "`prepare`"
@@ -192,7 +203,9 @@ class LocalDisks:
         with disk.files_lock:
             disk.dropped_syncs = self.calls(replica).failed_syncs
             with _discarding(replica):
-                loss, disk.survey = disk.files.crash(ValueSearch(disk.tracers, self.workload_began_at), True)
+                loss, disk.survey = disk.files.crash(
+                    ValueSearch(disk.tracers, self.workload_began_at), True, disk.partial
+                )
         self._note_kept(replica, loss)
         self._lost_bytes.append(loss.lost_bytes)
         self._disks[replica].lost_files = loss.files
@@ -202,6 +215,9 @@ class LocalDisks:
 
     def lost_bytes_by_file(self, replica: str) -> dict[str, int]:
         return {redact(file.name): file.lost_bytes for file in self._disks[replica].lost_files}
+
+    def partial_files(self, replica: str) -> dict[str, PartialFile]:
+        return {redact(file.name): file.partial for file in self._disks[replica].lost_files if file.partial}
 
     def _drop_failed_writes(self, replica: str) -> None:
         if self.calls(replica).failed_syncs > self._disks[replica].dropped_syncs:
@@ -217,10 +233,27 @@ class LocalDisks:
 
     # The files at a crash
 
-    def begin_crash(self, replicas: Sequence[str], tracer_by_index: Mapping[int, str]) -> None:
+    def begin_crash(
+        self,
+        replicas: Sequence[str],
+        tracer_by_index: Mapping[int, str],
+        number: int = 0,
+        partial: PartialWrites = NO_PARTIAL_WRITES,
+    ) -> None:
         tracers = list(tracer_by_index.values())
-        for disk in filter(None, map(self._disks.get, replicas)):
+        for replica in filter(self._disks.__contains__, replicas):
+            disk = self._disks[replica]
             disk.tracers, disk.survey = tracers, None
+            disk.killed_by = number
+            disk.partial = partial._replace(seed=f"{partial.seed} {replica}")
+
+    def archive_files(self, replica: str, programs: Programs) -> None:
+        """Remember the files of a replica that is about to start, if a fault has killed it."""
+        disk = self._disks[replica]
+        if self.restart_archive is not None and disk.killed_by is not None:
+            with disk.files_lock:
+                self.restart_archive.add(disk.killed_by, replica, programs)
+        disk.killed_by = None
 
     def describe_crash(
         self, replicas: Sequence[str], tracer_by_index: Mapping[int, str], loses_power: bool

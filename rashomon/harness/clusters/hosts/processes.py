@@ -84,6 +84,7 @@ class Processes(Host):
         if self._server is None:
             self._start_call_server(system)
         self._disks.before_start(place.replica, directory, programs.record, system.harness_files, programs.project)
+        self._disks.archive_files(place.replica, programs)
         if Interception.POINTS in system.interceptions.get(place.replica, Interception(0)):
             self._disks.watch_first_start(place.replica)
         if self._disks.calls(place.replica).errors:

@@ -23,6 +23,10 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.faults.cluster import ClusterError
+from rashomon.faults.partial_writes import (
+    NO_PARTIAL_WRITES,
+    PartialWrites,
+)
 from rashomon.faults.real_disks import FileDamage
 from rashomon.harness.clusters.call_connection import NEW_LISTENER, CallConnection
 from rashomon.harness.clusters.disks.damage import damage_one_of
@@ -187,20 +191,24 @@ class Interceptor:
 
     # Files
 
-    def crash(self, tracers: Sequence[str], since: float, loses_power: bool) -> dict[str, Any]:
+    def crash(
+        self, tracers: Sequence[str], since: float, loses_power: bool, partial: Sequence[Any] = ()
+    ) -> dict[str, Any]:
         """Survey the files of the killed service, and roll them back if it `loses_power`."""
         paths_by_name = {str(name): path for volume in self._volumes for name, path in volume.files().items()}
         survey = FileSurvey(paths_by_name, *split_by_time(paths_by_name, since))
         activity = FileActivity(since, self._tracked_name)
         is_traced = loses_power and self._tracer is not None
-        loss = self.roll_back(False, activity) if loses_power else {"kept": {}, "files": []}
+        loss = self.roll_back(False, activity, PartialWrites(*partial)) if loses_power else {"kept": {}, "files": []}
         result = survey.finish(tracers, activity.uses(), Loss(0, loss["kept"], loss["files"]), is_traced)
         return {**loss, "survey": result}
 
     def _tracked_name(self, path: str) -> str | None:
         return path[1:] if any(volume.holds(path) for volume in self._volumes) else None
 
-    def roll_back(self, only_failed: bool, activity: FileActivity | None = None) -> dict[str, Any]:
+    def roll_back(
+        self, only_failed: bool, activity: FileActivity | None = None, partial: PartialWrites = NO_PARTIAL_WRITES
+    ) -> dict[str, Any]:
         """Discard the unsynced writes in all volumes."""
         kept: dict[str, str] = {}
         files: list[LostFile] = []
@@ -212,7 +220,7 @@ class Interceptor:
             if tracer.returncode:
                 raise ClusterError(f"strace failed, and may have missed syncs ({_tracer_message()})")
             for volume in self._volumes:
-                loss = volume.roll_back([_EARLIER_CALLS, _TRACE], only_failed, activity)
+                loss = volume.roll_back([_EARLIER_CALLS, _TRACE], only_failed, activity, partial)
                 activity = None  # all volumes have the same trace
                 kept |= {str(volume.name_of(name)): reason for name, reason in loss.kept.items()}
                 files += [file._replace(name=str(volume.name_of(file.name))) for file in loss.files]

@@ -14,6 +14,11 @@ from typing import Any
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.parallel import in_parallel
+from rashomon.faults.partial_writes import (
+    NO_PARTIAL_WRITES,
+    PartialFile,
+    PartialWrites,
+)
 from rashomon.faults.real_disks import DamagedFile, FileDamage
 from rashomon.harness.clusters import power
 from rashomon.harness.clusters.disks.local import LocalDisks
@@ -197,10 +202,12 @@ class _VolumeFiles:
     def drop_failed_writes(self) -> power.Loss:
         return _loss_in(self._request("roll_back", only_failed=True))
 
-    def crash(self, search: ValueSearch, loses_power: bool) -> tuple[power.Loss, ReplicaSurvey]:
+    def crash(
+        self, search: ValueSearch, loses_power: bool, partial: PartialWrites = NO_PARTIAL_WRITES
+    ) -> tuple[power.Loss, ReplicaSurvey]:
         if not self.has_own_volume:
             return power.Loss(0, {}), ReplicaSurvey()
-        response = self._request("crash", **search._asdict(), loses_power=loses_power)
+        response = self._request("crash", **search._asdict(), loses_power=loses_power, partial=partial)
         files, *flags = response["survey"]
         return _loss_in(response), ReplicaSurvey([SurveyedFile(*file) for file in files], *flags)
 
@@ -218,4 +225,5 @@ class _VolumeFiles:
 
 def _loss_in(response: Mapping[str, Any]) -> power.Loss:
     files = [power.LostFile(*file) for file in response["files"]]
+    files = [file._replace(partial=file.partial and PartialFile(*file.partial)) for file in files]
     return power.Loss(sum(file.lost_bytes for file in files), response["kept"], files)

@@ -8,6 +8,10 @@ import stat
 from collections.abc import Collection, Mapping
 from pathlib import Path
 
+from rashomon.faults.partial_writes import (
+    NO_PARTIAL_WRITES,
+    PartialWrites,
+)
 from rashomon.harness.clusters import power
 from rashomon.harness.clusters.tracing.activity import FileActivity
 from rashomon.harness.clusters.tracing.calls import parse_path
@@ -85,11 +89,15 @@ class MountedVolume:
                 shutil.copyfile(path, copy)
 
     def roll_back(
-        self, traces: Collection[Path], only_failed: bool, activity: FileActivity | None = None
+        self,
+        traces: Collection[Path],
+        only_failed: bool,
+        activity: FileActivity | None = None,
+        partial: PartialWrites = NO_PARTIAL_WRITES,
     ) -> power.Loss:
         for trace in traces:
             (self._record / trace.name).hardlink_to(trace)
-        return power.lose_unsynced(self._directory, self._record, only_failed, self._nested, activity)
+        return power.lose_unsynced(self._directory, self._record, only_failed, self._nested, activity, partial)
 
     def close(self) -> None:
         os.close(self._descriptor)

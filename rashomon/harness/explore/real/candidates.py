@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 from rashomon.harness.crash_points import ANY
 from rashomon.harness.explore.real.choice import FaultItem, RunChoice, schedule_of
 from rashomon.harness.explore.real.plan import estimate_seconds
-from rashomon.harness.explore.real.point_runs import RUN_SECONDS, with_points
+from rashomon.harness.explore.real.point_runs import RUN_SECONDS, with_points, without_partial_writes
 from rashomon.harness.explore.real.point_suspects import Suspects
 from rashomon.harness.explore.real.state import Purpose, RealFinding, SuspectedPoints, SuspectedStep, Version
 from rashomon.harness.explore.real.subject import Subject
@@ -96,6 +96,19 @@ def point_candidates(finding: RealFinding, evidence: SuspectedPoints, subject: S
             choice, seconds=min(seconds, subject.entry.get("duration_seconds", RUN_SECONDS)), seed=best.seed + number
         )
         yield ReductionCandidate("point isolation", Version(choice=choice), choice)
+
+
+def partial_writes_control(finding: RealFinding, subject: Subject) -> ReductionCandidate | None:
+    """Return the run that tells whether a finding at crash points needs partly written files, unless that is known."""
+    best = finding.best.choice
+    if not (finding.points and best.has_partial_writes) or finding.reduction.without_partial_writes != "untried":
+        return None
+    choice = replace(
+        without_partial_writes(best),
+        faults_name=f"{best.faults_name}, without partial writes",
+        seconds=min(RUN_SECONDS, subject.max_seconds),
+    )
+    return ReductionCandidate("point isolation", Version(choice=choice), choice)
 
 
 def smaller_versions(choice: RunChoice) -> Iterator[tuple[str, RunChoice]]:

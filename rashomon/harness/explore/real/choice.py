@@ -9,6 +9,8 @@ from typing import Any
 from rashomon.harness.report.fault_kinds import in_order, kind_of_fault
 from rashomon.harness.workloads.value_kinds import ValueKind
 
+PARTIAL_WRITES = "partial_writes"
+
 FaultItem = dict[str, Any]
 """One item of a campaign's list of faults, such as `{"kill": {"target": "leader", "at_seconds": [2]}}`, or a `mix`."""
 
@@ -78,6 +80,10 @@ class RunChoice:
     @property
     def loses_power(self) -> bool:
         return any(options.get("power") for _, options in self.named_faults)
+
+    @property
+    def has_partial_writes(self) -> bool:
+        return any(options.get(PARTIAL_WRITES, "none") != "none" for _, options in self.named_faults)
 
     @property
     def has_steps(self) -> bool:

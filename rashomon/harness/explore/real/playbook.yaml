@@ -202,9 +202,9 @@ reactions:
 # and hide damage, so most of these runs leave none running.
 point_runs:
   the only replica crashes at each point:
-    {fault: kill, options: {target: all, power: false, for_seconds: 0.05}, is_alone: true, turns: [1, 2]}
+    {fault: kill, options: {target: all, power: false, for_seconds: 0.05}, is_alone: true, turns: [1, 3]}
   the only replica loses power at each point:
-    {fault: kill, options: {target: all, power: true, for_seconds: 0.05}, is_alone: true, turns: [3]}
+    {fault: kill, options: {target: all, power: true, for_seconds: 0.05}, is_alone: true, turns: [2]}
   one replica crashes at each point:
     fault: kill
     options: {power: false, for_seconds: 0.05}

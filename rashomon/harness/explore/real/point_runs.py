@@ -6,15 +6,18 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from rashomon.harness.crash_points import ANY, MAX_POINTS
-from rashomon.harness.explore.real.choice import FaultItem, RunChoice, points_of, split_named
+from rashomon.harness.explore.real.choice import PARTIAL_WRITES, FaultItem, RunChoice, points_of, split_named
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import POINT_RUNS
 from rashomon.harness.explore.real.subject import SINGLE_WRITE
 from rashomon.harness.spec.trigger import MAX_CALL_PATTERNS
+from rashomon.harness.workloads.value_kinds import ValueKind
 
 RUN_SECONDS = 28
 MANY_SINGLE_WRITES = 10
 """The weight of writes to keys that are never written again, so that no later write hides their loss."""
+_LONG_VALUES: tuple[ValueKind, ...] = ("8-kib", "1-kib")
+_SHARE_OF_LONG_VALUES = 0.25
 _PLAIN_KILLS = {"first_seconds": 1.5, "every_seconds": 2}
 
 
@@ -73,6 +76,38 @@ def _without_faults(plan: Plan, seconds: float, seed: int) -> RunChoice:
         skips_idle_time=subject.may_skip_idle_time,
         has_maintenance=subject.allows_maintenance,
     )
+
+
+def with_partial_writes(plan: Plan, choice: RunChoice, has_long_values: bool) -> RunChoice:
+    """Return the run with power losses that leave partly written files, as far as the campaign and the system allow.
+
+    Short records seldom cross a page boundary, so they mostly leave zeros. Long values slow a run down.
+    """
+    faults = [
+        {fault: {**options, PARTIAL_WRITES: options.get(PARTIAL_WRITES, "any")} if options.get("power") else options}
+        for fault, options in choice.named_faults
+    ]
+    changed = replace(choice, faults=faults)
+    if not (plan.subject.explore.partial_writes and changed.has_partial_writes) or plan.subject.why_impossible(changed):
+        return choice
+    if has_long_values and choice.workload in plan.workloads_with_varied_values():
+        for kind in _LONG_VALUES:
+            if plan.learned.values.get(choice.workload, {}).get(kind) == "accepted":
+                return changed.with_value_kinds({kind: _SHARE_OF_LONG_VALUES})
+    return changed
+
+
+def without_partial_writes(choice: RunChoice) -> RunChoice:
+    """Return the run with power losses that return each file to its last sync."""
+
+    def plain(item: FaultItem) -> FaultItem:
+        if "mix" in item:
+            return {**item, "mix": list(map(plain, item["mix"]))}
+        fault, options = split_named(item)
+        options.pop(PARTIAL_WRITES, None)
+        return {fault: options}
+
+    return replace(choice, faults=list(map(plain, choice.faults)))
 
 
 def with_more_points(choice: RunChoice, points: Sequence[str]) -> RunChoice:

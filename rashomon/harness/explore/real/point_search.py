@@ -8,7 +8,7 @@ from rashomon.faults.randomness import rng_for
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import POINT_RUNS
-from rashomon.harness.explore.real.point_runs import RUN_SECONDS, point_run
+from rashomon.harness.explore.real.point_runs import RUN_SECONDS, point_run, with_partial_writes
 from rashomon.harness.explore.real.state import PointProgress, Purpose, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.point_coverage import PointCoverage
@@ -78,6 +78,8 @@ class PointSearch:
             seed = rng_for(self._state.seed, name, progress.runs).randrange(1, 1_000_000)
             choice = point_run(plan, name, seconds, seed, self._postponed(subject, name), self._missed(subject))
             if choice is not None and not plan.subject.why_impossible(choice):
+                if not progress.fails_with_partial_writes:
+                    choice = with_partial_writes(plan, choice, has_long_values=progress.runs % 2 == 1)
                 yield Trial("points", subject, choice, name)
 
     def _postponed(self, subject: int, name: str) -> list[str]:
@@ -101,6 +103,14 @@ class PointSearch:
     def record(self, trial: Trial, outcome: RunOutcome) -> None:
         progress = self._state.point_runs.setdefault(trial.pattern_key, PointProgress())
         progress.runs += 1
+        if (
+            outcome.verdict == "violation"
+            and trial.choice.has_partial_writes
+            and not progress.fails_with_partial_writes
+        ):
+            progress.fails_with_partial_writes = True
+            progress.coverage += outcome.points
+            return
         has_new_points = not set(outcome.points.tried).issubset(progress.coverage.tried)
         progress.is_promising = has_new_points and outcome.verdict != "violation"
         progress.coverage += outcome.points

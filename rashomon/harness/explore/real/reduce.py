@@ -2,6 +2,7 @@
 
     control     without the steps or crash points; if the finding recurs, none of them is its cause
     isolation   with fewer steps or points; a candidate is kept as soon as it shows the finding
+                then without partly written files, if the run has any
     repetition  unchanged, to measure in how many of `REPETITIONS` runs the finding occurs
     reduction   smaller in any other way; a candidate is kept if it shows the finding as often
 
@@ -15,6 +16,7 @@ from itertools import islice
 
 from rashomon.harness.explore.real.candidates import (
     ReductionCandidate,
+    partial_writes_control,
     point_candidates,
     smaller_versions,
     step_candidates,
@@ -28,7 +30,7 @@ from rashomon.harness.run_result import Damage
 
 def next_candidate(finding: RealFinding, subject: Subject) -> ReductionCandidate | None:
     """Return the version of a finding to run next, or None if nothing is left to try."""
-    if candidate := _next_isolation(finding, subject):
+    if candidate := _next_isolation(finding, subject) or partial_writes_control(finding, subject):
         return candidate
     if not finding.is_repeated:
         return ReductionCandidate("repetition", finding.best, finding.best.next_choice)
@@ -58,6 +60,14 @@ def record_attempt(finding: RealFinding, subject: Subject, trial: Trial, outcome
     progress = finding.reduction
     is_isolating = candidate.purpose in ISOLATING
     sighting = count_attempt(version, finding, trial, outcome)
+    if (
+        is_isolating
+        and finding.best.choice.has_partial_writes
+        and finding.points
+        and not trial.choice.has_partial_writes
+    ):
+        _record_partial_writes_control(finding, version, outcome, sighting)
+        return
     if is_isolating:
         progress.tried += 1
         if sighting and version is not finding.best:
@@ -75,6 +85,19 @@ def record_attempt(finding: RealFinding, subject: Subject, trial: Trial, outcome
         _update_suspects(finding, trial, outcome, sighting)
         _update_stage(finding, subject, outcome, sighting)
     progress.smaller = _next_smaller(finding, subject) if finding.is_repeated and finding.best.showed else None
+
+
+def _record_partial_writes_control(
+    finding: RealFinding, version: Version, outcome: RunOutcome, sighting: Damage | None
+) -> None:
+    if sighting:
+        finding.reduction.without_partial_writes = "shown"
+        finding.keep(version)
+        use_as_example(finding, outcome, sighting)
+        return
+    has_reached_points = {held.point for held in finding.confirmed_crashes}.issubset(outcome.points.tried)
+    is_absent = outcome.verdict == "valid" and outcome.faults_took_effect and has_reached_points
+    finding.reduction.without_partial_writes = "absent" if is_absent else "inconclusive"
 
 
 def _is_rarer(version: Version, best: Version) -> bool:

@@ -10,7 +10,7 @@ import json
 from dataclasses import replace
 from typing import Any
 
-from rashomon.harness.explore.real.choice import FaultItem, RunChoice, split_named
+from rashomon.harness.explore.real.choice import PARTIAL_WRITES, FaultItem, RunChoice, split_named
 from rashomon.harness.explore.real.plan import KEY_OPTIONS, VALUE_OPTIONS
 from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS, OPTIONAL_PATTERNS
 from rashomon.harness.explore.real.point_runs import MANY_SINGLE_WRITES
@@ -100,6 +100,9 @@ def _fault(item: FaultItem, subject: Subject, must_be_allowed: bool) -> FaultIte
         schedule = {key: value for key, value in item.items() if key in _SCHEDULE_KEYS}
         return {"mix": [_fault(choice, subject, must_be_allowed) for choice in item["mix"]], **schedule}
     name, options = split_named(item)
+    is_declared = any(PARTIAL_WRITES in stated for stated in subject.declared_options(name))
+    if PARTIAL_WRITES in options and not (is_declared or subject.explore.partial_writes):
+        raise ValueError("the campaign does not allow partly written files")
     # The description's `survives` may restrict a fault, and may have changed although the campaign has not.
     must_be_allowed = must_be_allowed or ("faults" not in subject.entry and bool(subject.declared_options(name)))
     allowed = subject.allowed(name, options) if must_be_allowed else {name: options}

@@ -30,6 +30,12 @@ _HIGHEST_ASSUMED_RATE = 0.4
 """A few repetitions cannot prove a higher rate of a finding, and a change that does not fix the bug may lower the rate."""
 _LOWEST_ASSUMED_RATE = 0.25
 _MAX_NAMED_POINTS = 3
+_PHRASE_BY_CONTROL = {
+    "untried": "not tried without partly written files yet",
+    "shown": "it also occurs if each file returns to its last sync",
+    "absent": "a run without partly written files did not show it",
+    "inconclusive": "the run without partly written files proved nothing",
+}
 
 Purpose = Literal[
     "shape",  # a fault pattern
@@ -147,6 +153,8 @@ class Reduction(BaseModel):
     """The smaller version that is being tried after the repetitions."""
     rejected: list[str] = []
     """The changes that have made the finding rarer."""
+    without_partial_writes: Literal["untried", "shown", "absent", "inconclusive"] = "untried"
+    """The result of the run whose power losses leave no partly written files."""
 
 
 class SuspectedStep(BaseModel):
@@ -167,6 +175,8 @@ class PointProgress(BaseModel):
     is_promising: bool = True
     """Whether the latest run has tried a point for the first time, and had no finding."""
     runs: int = 0
+    fails_with_partial_writes: bool = False
+    """Whether a run with partly written files had a finding. Later runs have none, because it could hide other bugs."""
     failures: int = 0
     why_no_points: str = ""
     """The reason of the latest run that saw no point."""
@@ -273,6 +283,9 @@ class RealFinding(BaseModel):
         """A phrase that says how often the finding has recurred, and whether its step is known."""
         showed, tried = len(self.best.showed), self.best.tried
         phrase = f"reproduced in {showed} of {counted(tried, 'run')}" if tried else "not repeated yet"
+        control = self.reduction.without_partial_writes
+        if self.points and (self.best.choice.has_partial_writes or control == "shown"):
+            phrase += f"; {_PHRASE_BY_CONTROL[control]}"
         if self.points and self.best.choice.points and not self.confirmed_crashes:
             return f"{phrase}; its crash point has not been isolated"
         if self.isolation is None:

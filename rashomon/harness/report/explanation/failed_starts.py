@@ -58,8 +58,7 @@ def _only_stops(fault: RecordedInjection) -> bool:
 
 def _lost_files(replica: str, fault: RecordedInjection) -> list[tuple[str, int]]:
     """Return the files in which a replica lost unsynced bytes, with their number. Logs of messages are left out."""
-    surveyed = fault.crash_files.by_replica.get(replica) if fault.crash_files else None
-    logs = {file.name for file in surveyed.files if file.is_log} if surveyed else set()
+    logs = fault.message_logs(replica)
     rows = ((row.get("file"), row.get("lost_bytes")) for row in fault.measurements if row.get("replica") == replica)
     return [
         (name, count)
@@ -82,7 +81,9 @@ def _names(error: str, file: str) -> bool:
 def _explain(replica: str, fault: RecordedInjection, error: str) -> MessageExplanation:
     facts = [fault.held.describe_as_last()] if fault.held else []
     cause = f"{replica} could not start again after {'a crash' if fault.held else f'{fault.fault} #{fault.number}'}"
-    if lost := [f"{count:,} bytes of {name}" for name, count in _lost_files(replica, fault) if _names(error, name)]:
+    if any(_names(error, name) for name in fault.partial_files(replica)):
+        cause = f"{replica} could not start after a power loss had left a file partly written"
+    elif lost := [f"{count:,} bytes of {name}" for name, count in _lost_files(replica, fault) if _names(error, name)]:
         loss = f"{replica} lost {list_first(lost, _MAX_LISTED)} that were not synced"
         cause = f"{replica} could not start after a power loss had discarded its unsynced writes"
         facts = [" ".join([*facts, f"{loss}."])]  # several facts would replace the replica's own error

@@ -18,10 +18,10 @@ any screen. It needs no script, and can be selected and printed.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from itertools import count
 
-from rashomon.harness.checkers.result import CheckResult, Finding, MessageExplanation
+from rashomon.harness.checkers.result import CheckResult, CrashEvidence, Finding, MessageExplanation
 from rashomon.harness.checkers.text.finding_lines import FindingLines, split_finding
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.fault_timeline import replica_order
@@ -123,6 +123,7 @@ class FindingView:
     ended: int
     picture: Picture | None
     """The picture of the finding's operations, or None if it has no operations."""
+    crash: CrashEvidence | None = field(default=None, kw_only=True)
     explanation: str = ""
     """What the messages behind a finding about a program show, or why a value cannot be followed."""
     cause: str = ""
@@ -197,6 +198,7 @@ def _view(
         picture=render_picture(proof, same_key, faults) if proof else None,
         explanation=plain_text(explanation.summary),
         cause=plain_text(explanation.cause),
+        crash=finding.crash,
         facts=as_sentences(explanation.facts),
     )
 

@@ -16,6 +16,10 @@ from typing import Any
 from weakref import WeakKeyDictionary
 
 from rashomon.faults.cluster import DiskState
+from rashomon.faults.partial_writes import (
+    NO_PARTIAL_WRITES,
+    PartialWrites,
+)
 from rashomon.faults.real_disks import DamagedFile, DiskCalls, FileDamage
 from rashomon.harness.clusters import power
 from rashomon.harness.clusters.disks.damage import damage_file
@@ -167,7 +171,9 @@ class ServerDisk:
     def drop_failed_writes(self) -> power.Loss:
         return self.roll_back(only_failed=True)
 
-    def crash(self, search: ValueSearch, loses_power: bool) -> tuple[power.Loss, ReplicaSurvey]:
+    def crash(
+        self, search: ValueSearch, loses_power: bool, partial: PartialWrites = NO_PARTIAL_WRITES
+    ) -> tuple[power.Loss, ReplicaSurvey]:
         paths_by_name = self._paths_by_name()
         number_by_name = {name: number for name, path in paths_by_name.items() if (number := self._number_of(path))}
         uses = {name: self._uses[number] for name, number in number_by_name.items() if number in self._uses}
@@ -177,7 +183,7 @@ class ServerDisk:
         inside = (name for name in number_by_name if not name.startswith("/"))
         unseen = [name for name in inside if self._has_unseen_changes(number_by_name[name], paths_by_name[name])]
         uses |= {name: replace(uses.get(name, FileUse()), has_unseen_changes=True) for name in unseen}
-        loss = self.roll_back(only_failed=False)
+        loss = self.roll_back(only_failed=False, partial=partial)
         loss = replace(loss, kept=dict.fromkeys(unseen, UNSEEN) | loss.kept)
         return loss, survey.finish(search.tracers, uses, loss, has_all_places=True)
 
@@ -202,7 +208,7 @@ class ServerDisk:
         paths = {f"{prefix}{path.relative_to(root)}": path for prefix, root in roots for path in regular_files(root)}
         return dict(sorted(paths.items()))
 
-    def roll_back(self, only_failed: bool) -> power.Loss:
+    def roll_back(self, only_failed: bool, partial: PartialWrites = NO_PARTIAL_WRITES) -> power.Loss:
         """Discard the unsynced changes, or with `only_failed` those whose sync has failed."""
         paths_by_file: defaultdict[File, list[Path]] = defaultdict(list)
         seconds_by_name: dict[str, float] = {}
@@ -211,7 +217,7 @@ class ServerDisk:
             if model is not None and (model.changes or model.unknown):
                 paths_by_file[model].append(path)
                 seconds_by_name[str(path.relative_to(self._directory))] = self._changed_seconds.get(model, 0.0)
-        loss = power.roll_back_files(paths_by_file, self._directory, self._scratch, only_failed)
+        loss = power.roll_back_files(paths_by_file, self._directory, self._scratch, only_failed, partial)
         self.discard_trace()
         files = [file._replace(modified_at=seconds_by_name.get(file.name, 0.0)) for file in loss.files]
         return replace(loss, files=files)

@@ -1,0 +1,109 @@
+"""The states in which a power loss leaves a file with unsynced changes."""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+
+from rashomon.faults.partial_writes import PAGE_BYTES, PartialWrites
+from rashomon.harness.clusters.power import roll_back_files
+from rashomon.harness.clusters.tracing.files import File, FileChange, apply_changes
+
+
+class TrackedFile:
+    """A real file, and the model that a trace of its calls would give."""
+
+    def __init__(self, directory, content):
+        (directory / "root").touch()
+        self.path = directory / "log"
+        self.model = File(directory / "synced", len(content), replays_content=True)
+        for path in (self.path, self.model.synced):
+            path.write_bytes(content)
+
+    def change(self, offset, data=None, **fields):
+        change = FileChange(offset, data and len(data), data or b"", **fields)
+        apply_changes([change], self.path)
+        self.model.add(change)
+
+    def lose_power(self, states, seed=""):
+        directory = self.path.parent
+        loss = roll_back_files({self.model: [self.path]}, directory, directory, False, PartialWrites(states, seed))
+        assert not loss.kept
+        return loss
+
+
+@pytest.mark.parametrize(
+    ("state", "synced", "appended", "zeros", "kept"),
+    [
+        ("zeros", 100, 20, 20, 0),
+        ("zeros", 100, 5000, 3996, 0),
+        ("zeros", 4096, 20, 0, 0),
+        ("zeros", 0, 20, 0, 0),
+        ("torn", 100, 5000, 0, 3996),
+        ("torn", 100, 3996, 0, 0),
+        ("hole", 100, 5000, 3996, 1004),
+        ("hole", 0, 5000, 4096, 904),
+        ("hole", 100, 20, 0, 0),
+        ("none", 100, 5000, 0, 0),
+    ],
+)
+def test_what_is_left_of_an_append(tmp_path, state, synced, appended, zeros, kept):
+    file = TrackedFile(tmp_path, b"s" * synced)
+    file.change(synced, b"a" * appended)
+    assert file.lose_power(state).lost_bytes == appended - kept
+    assert file.path.read_bytes() == b"s" * synced + bytes(zeros) + b"a" * kept
+
+
+def test_an_append_whose_sync_failed_is_lost_completely(tmp_path):
+    file = TrackedFile(tmp_path, b"s")
+    file.change(1, b"a" * 9000)
+    file.model.fail_sync(1, 2)
+    file.lose_power("torn")
+    assert file.path.read_bytes() == b"s"
+
+
+def test_the_state_follows_from_the_seed_and_the_name():
+    def states(seed):
+        return [PartialWrites("any", seed).choose(name, 100, 50_000) for name in "abcdefgh"]
+
+    assert states("1") == states("1") != states("2")
+    assert len(set(states("1"))) > 1
+
+
+def change_at_random(file, rng):
+    """Append, overwrite, resize and sync. Return the content that is durable."""
+    durable = file.path.read_bytes()
+    for action in rng.choices(["append", "write", "resize", "sync"], [6, 1, 1, 2], k=rng.randint(1, 8)):
+        offset = file.model.size if action == "append" else rng.randint(0, file.model.size + 100)
+        if action == "sync":
+            file.model.sync(1)
+            durable = file.path.read_bytes()
+        elif action == "resize":
+            file.change(offset)
+        else:
+            file.change(offset, rng.randbytes(rng.choice([1, 50, PAGE_BYTES - 1, PAGE_BYTES, 9000])))
+    return durable
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("batch", range(10))
+def test_every_state_keeps_the_synced_bytes_and_invents_only_zeros(tmp_path, batch):
+    seen = set()
+    for seed in range(100 * batch, 100 * batch + 100):
+        rng = random.Random(seed)
+        file = TrackedFile(tmp_path, rng.randbytes(rng.choice([0, 1, 100, PAGE_BYTES, 5000])))
+        durable = change_at_random(file, rng)
+        written = file.path.read_bytes()
+        part = next((lost.partial for lost in file.lose_power("any", str(seed)).files), None)
+        left = file.path.read_bytes()
+        seen.add(part and part.state)
+        assert left.startswith(durable), seed
+        assert (left == durable) == (part is None), seed
+        if part:
+            assert len(left) == len(written) or (len(left) < len(written) and len(left) % PAGE_BYTES == 0), seed
+            assert not any(left[part.start : part.end]), seed
+            for page in range(0, len(left), PAGE_BYTES):
+                unsynced = slice(max(page, len(durable)), page + PAGE_BYTES)
+                assert left[unsynced] == written[unsynced] or not any(left[unsynced]), seed
+    assert seen == {None, "zeros", "torn", "hole"}
