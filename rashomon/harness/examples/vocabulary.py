@@ -37,7 +37,7 @@ REQUEST_ID = re.compile(r"(?i)(req(uest)?|client).?id|idempoten")
 """Matches the usual names, because a store may drop duplicates only later, as when it replays its log."""
 TIME_TO_LIVE = re.compile(r"(?i)ttl|expir|max.?age")
 
-# ---- Ranking. Each of these words is needed by an example in `tests/examples/`, most of them by one in `corpus.txt`.
+# ---- Ranking. `tests/examples/corpus.txt` has the forms of examples that these words must cover.
 
 WRITING = {"set", "put", "write", "insert", "update", "propose", "create"}
 READING = {"get", "read", "query", "fetch", "lookup", "select"}
