@@ -187,3 +187,10 @@ def test_a_reply_under_a_fault_is_a_refusal_unless_it_has_the_words_of_a_success
     faults = FaultResponses(by_change={"write": [response(reply(text))]})
     learned = ResponseMeanings(StoreForms(["4711001"]), {"operations": {"write": {}, "read": {}}}, survey, faults)
     assert lists_with(learned.write, reply(text)) == expected
+
+
+@pytest.mark.parametrize(("failed_read", "is_undecided"), [("Oops: EOF", False), ("Oops: no rows", True)])
+def test_the_label_of_a_missing_key_alone_does_not_mark_errors(failed_read, is_undecided):
+    faults = FaultResponses({"write": [response("Oops: locked")]}, failed_reads=[response(failed_read)])
+    learned = meanings("done", "Oops: no rows", faults)
+    assert bool(learned.undecided("write", learned.write)) == is_undecided

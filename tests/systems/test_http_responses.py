@@ -160,3 +160,26 @@ def test_a_status_in_results_is_no_refusal_by_itself(tmp_path):
     """
     assert send(tmp_path, http, "read", 404, b"")[0] == {"ok": None}
     assert "info" in send(tmp_path, http, "read", 404, b"not leader")[0]
+
+
+@pytest.mark.parametrize(
+    ("acknowledgment", "refused_read", "f", "body", "read_as"),
+    [
+        ("done", "Oops: EOF", "write", b"Oops: locked", None),
+        ("done", "Oops: EOF", "read", b"Oops: locked", None),
+        ("done", "Oops: EOF", "read", b"Oops: no rows on disk", "missing"),
+        ("done", "Oops: EOF", "write", b"Oops: done, but only here", "acknowledged"),
+        ("done", "Oops: EOF", "write", b"Note: queued", "acknowledged"),
+        ("done", "busy", "write", b"Oops: queued", "acknowledged"),
+        ("Oops: done", "Oops: EOF", "write", b"Oops: queued", "acknowledged"),
+    ],
+)
+def test_a_label_that_only_failed_reads_have_marks_an_error(tmp_path, acknowledgment, refused_read, f, body, read_as):
+    write = {"request": "PUT /{key}", "body": "{value}", "acknowledged": [{"like": acknowledgment}]}
+    texts = {"acknowledged": "<value>", "missing": "Oops: no rows", "refused": refused_read}
+    lists = {name: [{"status": 200, "like": text}] for name, text in texts.items()}
+    read = {"request": "GET /{key}", "result": "", **lists}
+    http = yaml.safe_dump({"learned": True, "operations": {"write": write, "read": read}})
+    outcome = OperationFormat("", "").outcome({"f": f}, send(tmp_path, http, f, 200, body, 5)[0])
+    assert outcome.type == ("ok" if read_as else "info")
+    assert getattr(outcome, "response", {}).get("read_as") == read_as

@@ -52,6 +52,10 @@ _SLOW_PROGRAM = (
 )
 
 
+class ClosedPort(BadInput):
+    """A replica has stopped listening, so other examples would fare no better."""
+
+
 class CommandExampleSender(ExampleSender):
     section_name = "command"
     has_telling_errors = False
@@ -171,18 +175,17 @@ class CommandExampleSender(ExampleSender):
         self._last_listened[replica] = timing.monotonic()
         return True
 
-    def _describe_closed_port(self) -> str | None:
-        """Return a message if a replica is still running, but has not listened for some time."""
+    def _check_ports(self) -> None:
+        """Raise `ClosedPort` if a replica is still running, but has not listened for some time."""
         for replica, last_listened in self._last_listened.items():
             is_closed = self._port_by_replica[replica] not in self._listening[replica]
             if is_closed and timing.monotonic() - last_listened > _REOPENING_SECONDS:
                 log = self._cluster.host.log_file(replica).read_text(encoding="utf-8", errors="replace")
                 ending = f"ends with: {last_lines(log, 2)}" if log.strip() else "is empty"
-                return (
+                raise ClosedPort(
                     f"{replica} has stopped listening at port {self._port_by_replica[replica]}. Check that it survives a "
                     f"connection that is closed without a request, which is how its health is checked. Its log {ending}"
                 )
-        return None
 
     def check_replicas(self) -> str | None:
         """Also find out how the program reaches a replica. Raises `BadInput` if it never does."""
@@ -194,7 +197,10 @@ class CommandExampleSender(ExampleSender):
             if write.example.line == self._writes[0].example.line
         }
         writes = cycle(sorted(alike.values(), key=self._writes.index))
-        while not (death := super().check_replicas() or self._describe_closed_port()) and not self._has_route:
+        while not (death := super().check_replicas()):
+            self._check_ports()
+            if self._has_route:
+                break
             write = next(writes)
             attempt = self._find_route(write)
             self._measure_cost()

@@ -9,7 +9,7 @@ from typing import Any
 from rashomon.harness.errors import BadInput
 from rashomon.harness.examples.adjustments import with_strongest_read, without_expiry
 from rashomon.harness.examples.changes import LearnedChanges, learn_changes
-from rashomon.harness.examples.command_sender import CommandExampleSender
+from rashomon.harness.examples.command_sender import ClosedPort, CommandExampleSender
 from rashomon.harness.examples.creation import complete_write
 from rashomon.harness.examples.credentials import Credentials
 from rashomon.harness.examples.example import CommandExample
@@ -107,7 +107,7 @@ def _failure(sender: ExampleSender, lesson: Lesson, error: BadInput) -> LearnedD
     setup = [f"The setup {step} got {sender.response_by_request[request_of(step.operation)]}" for step in sender.setup]
     sentences = [str(error), *setup, *([_describe_sent(sender)] if sender.sent else [])]
     guesses = ""
-    if lesson.lines.are_guessed:
+    if lesson.lines.are_guessed and not isinstance(error, ClosedPort):
         guesses = format_file(best_guesses(lesson.lines), lesson.credentials, sender.response_by_request)
     return LearnedDescription("", [], [], guesses=guesses, failure=redact(". ".join(sentences)))
 
@@ -284,9 +284,12 @@ def _summary(
     refusals = [entry for operation in (meanings.read, meanings.write) for entry in operation.lists["refused"]]
     distinct = {entry.sample.form().shape: entry.sample for entry in refusals}
     yield from (("refusal", quote(sample)) for sample in list(distinct.values())[:_MAX_QUOTED])
-    for f, responses in meanings.undecided.items():
-        yield from (("undecided", f"{quote(response)} to a {f}; runs try both meanings") for response in responses[:1])
-    yield from (("no effect", f"{quote(response)} to a write, which may be lost") for response in meanings.lost[:1])
+    names = {"write": "an enqueue", "read": "a dequeue"} if is_queue else {}
+    for f, operation in (operations | {"write": meanings.write, "read": meanings.read}).items():
+        for response in meanings.undecided(f, operation)[:1]:
+            yield "undecided", f"{quote(response)} to {names.get(f, f'a {f}')}; runs try both meanings"
+    for response in meanings.lost[:1]:
+        yield "no effect", f"{quote(response)} to {names.get('write', 'a write')}, which may be lost"
     yield "leader", role.evidence if role else "not found, so faults cannot target it"
 
 

@@ -27,7 +27,7 @@ from rashomon.harness.examples.sender import ExampleSender
 from rashomon.harness.examples.survey import Survey, responses_of, take_survey
 from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.history.response_forms import ResponseForm, ResponsePattern
-from rashomon.harness.history.response_patterns import REPLY, contains_words_of, is_of_command
+from rashomon.harness.history.response_patterns import REPLY, contains_words_of, may_be_error_text
 from rashomon.harness.systems.http.observed import ObservedResponse
 from rashomon.harness.systems.http.refusals import FormDifference, refusal_patterns
 
@@ -97,7 +97,7 @@ class ResponseMeanings:
         self._effective = forms.entries(survey.acknowledgments, _VERSIONS)
         self.problems: list[str] = []
         """A sentence for each thing that must be changed before a run."""
-        self.undecided: dict[str, list[ObservedResponse]] = {}
+        self._unlisted: dict[str, list[ObservedResponse]] = {}
         """The responses to each operation whose status suggests a result, but that no list has."""
         ineffective = responses_of(survey.ineffective_writes)
         acknowledged = forms.entries(self._acknowledgments(), _VERSIONS)
@@ -118,6 +118,10 @@ class ResponseMeanings:
     @property
     def section(self) -> dict[str, Any]:
         return {**self._general, "operations": {"write": self.write.keys, "read": self.read.keys}}
+
+    def undecided(self, f: str, operation: LearnedOperation) -> list[ObservedResponse]:
+        """Return the responses to an operation that runs read in both ways."""
+        return [response for response in self._unlisted.get(f, ()) if not self._is_error_by_words(response, operation)]
 
     def _acknowledgments(self) -> list[ObservedResponse]:
         """Return the responses to effective writes, except those that deny another. A refused write can still take effect."""
@@ -186,7 +190,7 @@ class ResponseMeanings:
             [*(entry.sample for entry in listed), *self._resembling(unlisted, refusals, successes)],
         )
         operation.lists["refused"] = with_samples(patterns, refusals)
-        self.undecided[f] = [response for response in unlisted if not is_listed(response, operation.lists["refused"])]
+        self._unlisted[f] = [response for response in unlisted if not is_listed(response, operation.lists["refused"])]
 
     def _resembling(
         self, responses: Sequence[ObservedResponse], refusals: Sequence[ObservedResponse], successes: list[ResponseForm]
@@ -237,24 +241,23 @@ class ResponseMeanings:
         patterns = refusal_patterns(list(map(self._forms.of, refusals)), None, accepted)
         patterns += refusal_patterns(list(map(self._forms.of, errors)), self._forms.of(accepted[0]), accepted)
         refused = self.read.lists["refused"] = with_samples(patterns, unlisted)
-        self.undecided["read"] = [
+        self._unlisted["read"] = [
             read
             for read in (*unlisted, *self._faults.reads_after_restart)
             if read.http_status in telling
             and not is_listed(read, [*refused, *self._missing])
-            and not self._is_error_by_words(read)
         ]
 
-    def _is_error_by_words(self, read: ObservedResponse) -> bool:
-        """Return whether runs take a command's output for an error, even if it is not listed."""
-        refusals = [entry.pattern for entry in self.write.lists["refused"]] if is_of_command(read.status) else []
-        results = [entry.pattern for entry in (*self.read.lists["acknowledged"], *self._missing)]
-        return (read.status == REPLY or _resembles_any(read, refusals)) and not _resembles_any(read, results)
+    def _is_error_by_words(self, response: ObservedResponse, operation: LearnedOperation) -> bool:
+        """Return whether runs take a response for an error, even if it is not listed."""
+        results = [entry.pattern for name, entries in operation.lists.items() if name != "refused" for entry in entries]
+        may_be_error = may_be_error_text(self.section["operations"], response.status, response.body, response.key)
+        return may_be_error and not _resembles_any(response, results)
 
     def _refuses_read(self, read: ObservedResponse) -> bool:
         if self._is_also_for_writes(read) and is_listed(read, self.write.lists["refused"]):
             return True
-        if self._is_error_by_words(read):
+        if self._is_error_by_words(read, self.read):
             return True
         form = self._forms.of(read)
         for missing in (ResponseForm(**entry.pattern) for entry in self._missing if entry.sample.status == read.status):

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 KEY = "{key}"
@@ -38,6 +38,8 @@ _REGEX_BY_WILDCARD_IN_OUTPUT = {**_REGEX_BY_WILDCARD, ANY: r"[^\n]*", VALUE: r"\
 """A command may report an error after the usual text, so these wildcards end earlier."""
 REPLY = "reply"
 """The status of a response from an interactive program. That of another command is `exit 0`, `exit 1`, and so on."""
+_LABEL = re.compile(r"[A-Za-z]+:|[(\[][A-Za-z]+[)\]]|-?[A-Z]{2,}(?= [A-Z]?[a-z])")
+"""Matches a first word that stands apart from its sentence, such as `Error:`, `(error)` or `ERR`."""
 
 
 def is_of_command(status: int | str) -> bool:
@@ -119,19 +121,48 @@ def regex_of(like: str, key: str, is_output: bool) -> str:
     return re.sub(r"(\\ )+", " +", regex) if is_output else regex  # a table pads its cells
 
 
-def contains_words_of(pattern: Mapping[str, Any], output: Mapping[str, Any], key: str) -> bool:
-    """Return whether a command's output has all words of a pattern, and a value if the pattern has one.
+def contains_words_of(pattern: Mapping[str, Any], output: Any, key: str) -> bool:
+    """Return whether a text or a command's output has all words of a pattern, and a value if the pattern has one.
 
     A pattern with neither says nothing by which another output could resemble it.
     """
-    like = pattern.get("like", ANY)
-    streams = like.values() if isinstance(like, dict) else [like]
-    expected = "\n".join([pattern.get("text", ""), *map(as_text, streams)])
-    text = "\n".join(map(as_text, output.values())).replace(key, "")
+    expected = _expected_text(pattern)
+    text = _joined_streams(output).replace(key, "")
     words = _words_of(WILDCARD.sub(" ", expected))
     words = {word for word in words if not word.isdecimal()} or words  # a term may change during a fault
     has_content = may_be_value(text, key) if VALUE in expected else bool(words)
     return has_content and words <= _words_of(text)
+
+
+def may_be_error_text(operations: Mapping[str, Any], status: int | str, body: Any, key: str) -> bool:
+    """Return whether a store is known to report errors in responses like this one, whatever their status suggests."""
+
+    def listed(name: str, functions: Iterable[str] = operations) -> list[Mapping[str, Any]]:
+        return [pattern for f in functions for pattern in operations.get(f, {}).get(name, ())]
+
+    if is_of_command(status):
+        if status == REPLY or any(contains_words_of(pattern, body, key) for pattern in listed("refused")):
+            return True
+    elif status >= 300 or not isinstance(body, str):
+        return False
+    if not (label := _LABEL.match(_joined_streams(body).lstrip())):
+        return False
+
+    def have_label(patterns: list[Mapping[str, Any]]) -> bool:
+        texts = (_expected_text(pattern) for pattern in patterns if pattern.get("status") in (None, status))
+        return any(text.lstrip().startswith(label[0]) for text in texts)
+
+    # Only reads can show that a label marks errors: a write without effect may have been acknowledged and lost.
+    marks_errors = all(have_label(listed(name, ("read", "dequeue"))) for name in ("missing", "refused"))
+    return marks_errors and not have_label(listed("acknowledged"))
+
+
+def _expected_text(pattern: Mapping[str, Any]) -> str:
+    return "\n".join([pattern.get("text", ""), _joined_streams(pattern.get("like", ANY))])
+
+
+def _joined_streams(output: Any) -> str:
+    return "\n".join(map(as_text, output.values() if isinstance(output, dict) else [output]))
 
 
 def _words_of(text: str) -> set[str]:

@@ -154,7 +154,8 @@ class ClientErrors(Checker):
             worst = max((error for error in errors if error.f == f), key=lambda error: error.of_missing_keys)
             sentence = (
                 f"`{f}` always fails for a key that has not been written yet ({worst.text}), so it cannot reveal a lost write. "
-                "Make it return the value of a missing key, such as null (under `http`: `results: {404: null}`)"
+                "If only a missing key gets that response, make the client return its value, such as null (in a description, "
+                "list the response under `missing`). Otherwise make the store respond differently to a missing key"
             )
             return CheckResult(self.name, "unknown", sentence)
         without_replica, elsewhere = _successes_while_unreachable(history)

@@ -49,7 +49,6 @@ DESCRIBE = "command description"
 _ASSIGNMENT = re.compile(r"[A-Za-z_]\w*=")
 _IN_QUOTES = re.compile(r'"\{(key|value|old|new)\}"')
 _LABELED_WORD = re.compile(r"""([A-Za-z_][\w-]*)"?[ \t]*[:=][ \t]*"?([^\s",]+)""")
-_RESULT_LISTS = ("acknowledged", "mismatch", "missing")
 _MAX_WORDS = 100
 
 
@@ -218,23 +217,6 @@ class CommandOperations(http_operations.DescribedOperations):
         except UnusableResponse:
             return False  # an error stands where the value should be
         return True
-
-    def _meaning_of_new_form(self, function: str, response: ServiceResponse, key: str) -> str | None:
-        """Like the base class, but the words decide in a session, and if any operation has such a refusal."""
-        meaning = super()._meaning_of_new_form(function, response, key)
-        if meaning is None:
-            return None
-        output = http_operations.parsed_body(response)
-        operations = self.options["operations"]
-
-        def resembles(patterns: list[dict[str, Any]]) -> bool:
-            return any(response_patterns.contains_words_of(pattern, output, key) for pattern in patterns)
-
-        if response.ending == response_patterns.REPLY or any(
-            resembles(other["refused"]) for other in operations.values()
-        ):
-            return next((name for name in _RESULT_LISTS if resembles(operations[function][name])), None)
-        return meaning
 
     def _result(self, function: str, response: ServiceResponse, key: str) -> Any:
         """Return the value in the last line that is like `result_text`. Other lines may repeat the key, or be a log."""

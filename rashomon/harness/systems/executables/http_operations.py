@@ -41,6 +41,7 @@ LAST_RESPONSE = "http last response"
 RETURN_VALUES = ("read", "dequeue")
 _OF_MISSING_KEY = (*range(200, 300), 404)
 _VALUE_ARGUMENTS = ("value", "old", "new")
+_RESULT_LISTS = ("acknowledged", "mismatch", "missing")
 _GONE = (404, 410)
 _ROLE_ARGUMENTS = {"key": "rashomon-role", "value": 4_710_000}
 _LETTER_BY_SEPARATOR = {".": "x", "-": "y", "_": "z"}
@@ -164,7 +165,19 @@ class DescribedOperations:
         return self._result(function, response, key)
 
     def _meaning_of_new_form(self, function: str, response: ServiceResponse, key: str) -> str | None:
-        """Return the list in which a response belongs by its status, if a learned description does not list its form."""
+        """Return the list in which a response seems to belong, if a learned description does not list its form."""
+        if (meaning := self._meaning_of_status(function, response, key)) is None:
+            return None
+        body = parsed_body(response)
+        operations = self.options["operations"]
+        if not _patterns()["may_be_error_text"](operations, response.stated_status, body, key):
+            return meaning
+        for name in _RESULT_LISTS:
+            if any(_patterns()["contains_words_of"](pattern, body, key) for pattern in operations[function][name]):
+                return name
+        return None
+
+    def _meaning_of_status(self, function: str, response: ServiceResponse, key: str) -> str | None:
         operation: OperationTemplate = self.options["operations"][function]
         lists_forms = self.options["learned"] and operation["acknowledged"] and function != "role"
         if not lists_forms or response.status in self.options["not_done"]:
