@@ -8,8 +8,9 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.checkers.run.fault_evidence import FaultsChecker
+from rashomon.harness.checkers.run.fault_evidence import FaultsChecker, describe_failed_healings
 from rashomon.harness.history.events import Event
+from rashomon.harness.history.faults import RecordedInjection
 from tests.support.snapshots import wording
 
 
@@ -131,3 +132,16 @@ def test_a_failed_injection_is_not_said_to_have_had_no_effect() -> None:
     result = check(begin, {**injection, "type": "fail", "error": "n1 was killed"})
     assert result.verdict == "unknown"
     assert result.sentence == snapshot("no fault was fully injected (corrupt #1: n1 was killed)")
+
+
+def test_a_replica_that_does_not_return_is_named_with_the_faults_of_that_time() -> None:
+    def described(state: str, other_healed_at: int) -> str:
+        row = {"replica": "n3", "state": state, "answers": False, "as_expected": False}
+        kill = RecordedInjection(1, "kill", 0, 0, healed_at=5, healing="ineffective", healing_measurements=[row])
+        return describe_failed_healings([kill, RecordedInjection(2, "pause", 1, 1, healed_at=other_healed_at)])
+
+    assert described("up", 9) == snapshot(
+        "healing kill #1 was not confirmed: n3 was running but did not respond, during pause #2"
+    )
+    assert described("up", 2) == snapshot("healing kill #1 failed: n3 was running but did not respond; see the logs")
+    assert described("down", 9) == snapshot("healing kill #1 failed: n3 was down; see the logs")

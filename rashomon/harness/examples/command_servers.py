@@ -65,7 +65,9 @@ def _is_host(word: str, option: str, following: Sequence[str], is_own_host: Call
     if LOOPBACK.fullmatch(word) and not re.fullmatch(r"n\d+", word):
         return True
     precedes_port = not option and any(map(_PORT.fullmatch, following)) and not may_be_operation(word)
-    return (option == "h" or option.endswith("host") or precedes_port) and is_own_host(word) and word[0].isalnum()
+    is_address = word.count(".") == 3 and word.replace(".", "").isdecimal()
+    may_be_host = is_own_host(word) or is_address or (option in ("h", "host") and "." in word and " " not in word)
+    return (option == "h" or option.endswith("host") or precedes_port) and may_be_host and word[0].isalnum()
 
 
 def join_arguments(words: Sequence[str]) -> str:

@@ -244,8 +244,7 @@ class ResponseMeanings:
         self._unlisted["read"] = [
             read
             for read in (*unlisted, *self._faults.reads_after_restart)
-            if read.http_status in telling
-            and not is_listed(read, [*refused, *self._missing])
+            if read.http_status in telling and not is_listed(read, [*refused, *self._missing])
         ]
 
     def _is_error_by_words(self, response: ObservedResponse, operation: LearnedOperation) -> bool:

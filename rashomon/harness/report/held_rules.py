@@ -72,8 +72,8 @@ LASTING_WRITE = HeldRule(
     name="lasting write",
     guarantees=(WRITES_KEPT,),
     requirement="A lasting write was acknowledged before the fault ended.",
-    problem="Later writes could have hidden the loss of each earlier write",
-    advice="Let the faults begin later, or set the option `single_write` of `register`",
+    problem="The final reads could not have shown the loss of an earlier write",
+    advice="Let the faults begin later. If the workload overwrites its keys, set its option `single_write`",
 )
 LASTING_DELETE = HeldRule(
     name="lasting delete",

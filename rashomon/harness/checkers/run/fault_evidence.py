@@ -66,7 +66,23 @@ def describe_failed_healings(injections: Sequence[RecordedInjection]) -> str:
         return ""
     first = unhealed[0]
     more = f" (and {len(unhealed) - 1} more)" if len(unhealed) > 1 else ""
-    return f"healing {_title(first)} failed{more}: {first.healing_detail or 'it was still in effect'}"
+    rows = [row for row in first.healing_measurements if row.get("as_expected") is False]
+    if not rows or not all({"replica", "state", "answers"} <= row.keys() for row in rows):
+        return f"healing {_title(first)} failed{more}: {first.healing_detail or 'it was still in effect'}"
+    states = ", ".join(
+        f"{row['replica']} was {'running but did not respond' if row['state'] == 'up' else row['state']}"
+        for row in rows
+    )
+    active = [_title(other) for other in injections if _outlasts_healing(other, first)]
+    if active and all(row["state"] == "up" for row in rows):  # a replica may wait for its peers before it listens
+        return f"healing {_title(first)} was not confirmed{more}: {states}, during {' and '.join(active)}"
+    return f"healing {_title(first)} failed{more}: {states}; see the logs"
+
+
+def _outlasts_healing(other: RecordedInjection, healed: RecordedInjection) -> bool:
+    if other.applied_at is None or healed.ended is None:
+        return False
+    return other.applied_at < healed.ended and (other.ended is None or healed.ended < other.ended)
 
 
 def _verdict(injections: Sequence[RecordedInjection], faults_expected: bool) -> tuple[Verdict, str]:
