@@ -143,7 +143,7 @@ def may_be_error_text(operations: Mapping[str, Any], status: int | str, body: An
     if is_of_command(status):
         if status == REPLY or any(contains_words_of(pattern, body, key) for pattern in listed("refused")):
             return True
-    elif status >= 300 or not isinstance(body, str):
+    elif as_http_status(status) >= 300 or not isinstance(body, str):
         return False
     if not (label := _LABEL.match(_joined_streams(body).lstrip())):
         return False

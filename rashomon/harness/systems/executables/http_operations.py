@@ -187,11 +187,8 @@ class DescribedOperations:
         if response.status < 500 and any(pattern["status"] == response.status for pattern in operation["mismatch"]):
             return "mismatch"
         is_like_missing = any(pattern["status"] == response.status < 500 for pattern in operation["missing"])
-        return (
-            "missing"
-            if is_like_missing or (response.status in _GONE and function in (*RETURN_VALUES, "delete"))
-            else None
-        )
+        is_gone = response.status in _GONE and function in (*RETURN_VALUES, "delete")
+        return "missing" if is_like_missing or is_gone else None
 
     def _presume(self, function: str, meaning: str, response: ServiceResponse, key: str) -> Any:
         """Return the result that the status of a response suggests, and tell the harness that its form is new."""
