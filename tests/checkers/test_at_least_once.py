@@ -115,3 +115,11 @@ def test_a_fixed_name_needs_both_operations_and_a_cluster_of_its_own(tmp_path):
         case_of(tmp_path, "{key}", "jobs")
     with pytest.raises(BadInput, match="would consume the messages"):
         case_of(tmp_path, "jobs", "jobs", run="", addresses=["localhost:1"])
+
+
+@pytest.mark.parametrize(("weights", "functions"), [({}, {"enqueue"}), ({"dequeue": 2}, {"enqueue", "dequeue"})])
+def test_a_stated_mix_applies_to_every_seed(tmp_path, weights, functions):
+    case = case_of(tmp_path, "jobs", "jobs", delivery="at-least-once").model_copy(update={"seed": 1})
+    case.workload.options.update(weights)
+    workload = make_workload(case)
+    assert {workload.plan(0, number)["f"] for number in range(50)} == functions

@@ -93,6 +93,7 @@ DEPENDENT: list[dict[str, Any]] = [
     CLIENTS["http"] | {"maintenance": {"compact": {"request": "POST /compact", "body": 1}}},
     CLIENTS["client"] | {"maintenance": {"compact": {"call": "compact"}}},
     CLIENTS["client"] | {"options": {"entries": 1000}, "search_options": {"entries": 5}},
+    CLIENTS["client"] | {"delivery": "at-least-once"},
 ]
 """Keys that need other keys."""
 _FLOW_SETTINGS = {"ignore": ["etag"], "quiet_seconds": 1.0, "fail_on_errors": True}
@@ -206,6 +207,7 @@ class Descriptions:
         self._caplog = caplog
         self._numbers = count()
         methods = "def connect(self, host, timeout): ...\n    def role(self): ...\n    def compact(self, host): ...\n"
+        methods += "    def dequeue(self, key): ...\n"
         (directory / "client.py").write_text(f"class Client:\n    {methods}class Clientx:\n    {methods}")
         for name in ("services.yml", "services.ymlx"):
             services = {"api": {"image": "api"}, "apix": {"image": "api", "scale": 2}, "db": {"image": "postgres"}}
@@ -268,7 +270,7 @@ def observe(system: ExternalSystem) -> list[object]:
     seen += [system.replicas, system.parts, system.addresses, system.services(1), getattr(system, "compose_path", None)]
     seen += [system.leader_role, system.record_name, system.survived_faults, system.ready_seconds]
     seen += [system.maintenance, system.search_options]
-    seen += [system.consistency, system.may_promise_less]
+    seen += [system.consistency, system.may_promise_less, system.workload_defaults]
     seen += [system.stale_seconds(options), system.isolation_level(options), system.client_command]
     seen.append(system.client_interface.fitted_load(ClientsSpec().model_dump(), 3))
     if description.compose:

@@ -14,6 +14,8 @@ from rashomon.harness.workloads.workload import Memory, OperationNeeds, Workload
 from rashomon.node.machine import Operation
 from rashomon.node.option_types import PositiveWeight, Weight
 
+_ENQUEUE_WEIGHT = 5.0
+_DEQUEUE_WEIGHT = 6.0
 _BACKLOG = 3
 """With `at_least_once`, the number of values that a process leaves in a queue.
 
@@ -46,16 +48,16 @@ class QueueOptions(StoredValueOptions):
         description="The number of queues that are drained first. Up to 100 times as many are drained afterwards.",
     )
     enqueue: PositiveWeight = Field(
-        default=5.0, description="The weight of enqueues in the operation mix, relative to `dequeue`."
+        default=_ENQUEUE_WEIGHT, description="The weight of enqueues in the operation mix, relative to `dequeue`."
     )
     dequeue: Weight = Field(
-        default=6.0, description="The weight of dequeues in the operation mix, relative to `enqueue`."
+        default=_DEQUEUE_WEIGHT, description="The weight of dequeues in the operation mix, relative to `enqueue`."
     )
     at_least_once: bool = Field(
         default=False,
-        description="Whether duplicates and order are only measured, by the checker `at-least-once`. Only the drain "
-        "then dequeues, unless the seed is a multiple of 4, because an interrupted dequeue can hide a lost element. "
-        "It is the default for a description with `delivery: at-least-once`.",
+        description="Whether duplicates and order are only measured, by the checker `at-least-once`. An interrupted "
+        "dequeue can hide a lost element, so with the default weights, only the drain then dequeues, unless the seed is a "
+        "multiple of 4. It is the default for a description with `delivery: at-least-once`.",
     )
     single_queue: bool = Field(
         default=False,
@@ -94,9 +96,14 @@ class Queue(KeyedWorkload):
     def key(self, process: int, number: int) -> str:
         return self.key_name(0, 0, False) if self.options.single_queue else super().key(process, number)
 
+    @property
+    def _only_drains(self) -> bool:
+        has_default_mix = (self.options.enqueue, self.options.dequeue) == (_ENQUEUE_WEIGHT, _DEQUEUE_WEIGHT)
+        return self.options.at_least_once and has_default_mix and self.seed % _SEEDS_PER_MIXED_RUN != 0
+
     def plan(self, process: int, number: int) -> Operation:
         weights = {"enqueue": self.options.enqueue, "dequeue": self.options.dequeue}
-        if self.options.at_least_once and self.seed % _SEEDS_PER_MIXED_RUN:
+        if self._only_drains:
             del weights["dequeue"]
         f = choose_by_weight(self.rng(process, number), weights)
         key = self.key(process, number)
