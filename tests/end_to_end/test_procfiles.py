@@ -272,3 +272,11 @@ def test_exec_runs_in_the_private_files_of_a_replica(trial: Trial) -> None:
     finally:
         trial.run("down")
     assert not (project / "new").exists()
+
+
+def test_a_child_that_listens_while_its_replica_joins_is_no_second_server(
+    project: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(discovery, "_LINE_SECONDS", 5.0)
+    found = discover(project, "./store 8001 a", "timeout 6 ./store 8003 copy & exec ./store 8002 b")
+    assert [line.ports for line in found.lines if line.ports] == [[8001], [8002, 8003]]

@@ -194,3 +194,33 @@ def test_the_label_of_a_missing_key_alone_does_not_mark_errors(failed_read, is_u
     faults = FaultResponses({"write": [response("Oops: locked")]}, failed_reads=[response(failed_read)])
     learned = meanings("done", "Oops: no rows", faults)
     assert bool(learned.undecided("write", learned.write)) == is_undecided
+
+
+@pytest.mark.parametrize(
+    ("replica", "text", "is_refusal"),
+    [
+        ("n1", "Oops: locked", True),
+        ("n2", "Oops: forwarded", False),
+        ("n1", "Oops: done here", False),
+        ("n1", "Note: queued", False),
+    ],
+)
+def test_a_healthy_writer_refuses_with_the_label_of_a_missing_key(replica, text, is_refusal):
+    faults = FaultResponses({"write": [response(text, "n3")]})
+    learned = meanings("done", "Oops: no rows", faults, ineffective_writes=[attempt(text, replica)])
+    assert lists_with(learned.write, text) == (["refused"] if is_refusal else [])
+
+
+@pytest.mark.parametrize(
+    ("acknowledgment", "text", "is_stored", "is_refusal"),
+    [
+        ("D-d24c2c0f", "ALONE No peers", False, True),
+        ("D-d24c2c0f", "ALONE No peers", True, False),
+        ("D-d24c2c0f", "ALONE Kept as D-e35d3d1a", False, False),
+        ("D-d24c2c0f", "queued for later", False, False),
+        ("OK", "ALONE No peers", False, False),
+    ],
+)
+def test_a_labelled_text_in_place_of_a_receipt_is_a_refusal(acknowledgment, text, is_stored, is_refusal):
+    faults = FaultResponses({"write": [response(text)]}, stored=[response(text)] if is_stored else [])
+    assert lists_with(meanings(acknowledgment, faults=faults).write, text) == (["refused"] if is_refusal else [])

@@ -27,7 +27,13 @@ from rashomon.harness.examples.sender import ExampleSender
 from rashomon.harness.examples.survey import Survey, responses_of, take_survey
 from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.history.response_forms import ResponseForm, ResponsePattern
-from rashomon.harness.history.response_patterns import REPLY, contains_words_of, may_be_error_text
+from rashomon.harness.history.response_patterns import (
+    REPLY,
+    contains_words_of,
+    label_of,
+    lacks_receipt,
+    may_be_error_text,
+)
 from rashomon.harness.systems.http.observed import ObservedResponse
 from rashomon.harness.systems.http.refusals import FormDifference, refusal_patterns
 
@@ -196,7 +202,8 @@ class ResponseMeanings:
         self, responses: Sequence[ObservedResponse], refusals: Sequence[ObservedResponse], successes: list[ResponseForm]
     ) -> list[ObservedResponse]:
         """Return the responses that would be no refusals even on a healthy cluster. No pattern may match them."""
-        others = (response for response in responses if response not in refusals)
+        labelled = [self._forms.of(refusal) for refusal in refusals if label_of(refusal.status, refusal.body)]
+        others = (other for other in responses if other not in refusals and self._forms.of(other) not in labelled)
         return [response for response in others if not self._refuses(response, successes, is_healthy=True)]
 
     def _refuses(self, response: ObservedResponse, successes: Sequence[ResponseForm], is_healthy: bool) -> bool:
@@ -211,15 +218,30 @@ class ResponseMeanings:
             return False
         if form.shape in self._stored_shapes and not all(difference.negates for difference in differences):
             return False
-        if response.status == REPLY and not _resembles_any(response, [success.pattern for success in successes]):
+        acknowledged = [success.pattern for success in successes]
+        may_be_error = response.status == REPLY or self._has_error_label(response, acknowledged)
+        if may_be_error and not _resembles_any(response, acknowledged):
             return True
         return all(
             difference.denies(is_healthy and difference.has_other_fields, is_also_for_reads)
             for difference in differences
         )
 
+    def _has_error_label(self, response: ObservedResponse, acknowledged: Sequence[ResponsePattern]) -> bool:
+        """Return whether the response to a change has a label in place of a receipt, or has the label of a missing key.
+
+        A follower or a cut-off replica may use the second for a write that it loses, so only a healthy writer counts.
+        """
+        label = label_of(response.status, response.body)
+        if not label or any(success.matches({"text": label}) for success in self._survey.acknowledgments):
+            return False
+        if lacks_receipt(acknowledged, response.body, response.key):
+            return True
+        is_healthy = response in responses_of(self._survey.ineffective_writes)
+        return is_healthy and response.replica in self._survey.writers and self._marks_missing_keys({"text": label})
+
     def _marks_missing_keys(self, condition: dict[str, Any]) -> bool:
-        """Return whether a field with some value tells all missing keys from all existing ones, as `status: error` may."""
+        """Return whether a label or a field's value tells all missing keys from all existing ones, as `status: error` may."""
         missing = responses_of(self._survey.missing)
         is_in_values = any(response.matches(condition) for response in self._survey.values)
         return bool(missing) and all(response.matches(condition) for response in missing) and not is_in_values

@@ -140,21 +140,32 @@ def may_be_error_text(operations: Mapping[str, Any], status: int | str, body: An
     def listed(name: str, functions: Iterable[str] = operations) -> list[Mapping[str, Any]]:
         return [pattern for f in functions for pattern in operations.get(f, {}).get(name, ())]
 
-    if is_of_command(status):
-        if status == REPLY or any(contains_words_of(pattern, body, key) for pattern in listed("refused")):
-            return True
-    elif as_http_status(status) >= 300 or not isinstance(body, str):
-        return False
-    if not (label := _LABEL.match(_joined_streams(body).lstrip())):
+    refusals = listed("refused") if is_of_command(status) else []
+    if status == REPLY or any(contains_words_of(pattern, body, key) for pattern in refusals):
+        return True
+    if not (label := label_of(status, body)):
         return False
 
     def have_label(patterns: list[Mapping[str, Any]]) -> bool:
         texts = (_expected_text(pattern) for pattern in patterns if pattern.get("status") in (None, status))
-        return any(text.lstrip().startswith(label[0]) for text in texts)
+        return any(text.lstrip().startswith(label) for text in texts)
 
-    # Only reads can show that a label marks errors: a write without effect may have been acknowledged and lost.
-    marks_errors = all(have_label(listed(name, ("read", "dequeue"))) for name in ("missing", "refused"))
-    return marks_errors and not have_label(listed("acknowledged"))
+    changes = listed("acknowledged", ("write", "enqueue"))
+    marks_errors = have_label(listed("missing")) or lacks_receipt(changes, body, key)
+    return marks_errors and have_label(listed("refused")) and not have_label(listed("acknowledged"))
+
+
+def lacks_receipt(acknowledged: Sequence[Mapping[str, Any]], body: Any, key: str) -> bool:
+    """Return whether every acknowledgment is nothing but an ID, such as that of a new job, and a response has no ID."""
+    has_id = any(map(str.isdecimal, _joined_streams(body).replace(key, "")))
+    return {_expected_text(pattern).strip() for pattern in acknowledged} == {ID} and not has_id
+
+
+def label_of(status: int | str, body: Any) -> str:
+    """Return the label with which a plain text begins, if its status suggests a success. Otherwise return ""."""
+    is_text = is_of_command(status) or isinstance(body, str)
+    label = _LABEL.match(_joined_streams(body).lstrip())
+    return label[0] if label and is_text and as_http_status(status) < 300 else ""
 
 
 def _expected_text(pattern: Mapping[str, Any]) -> str:

@@ -30,7 +30,7 @@ from rashomon.harness.clusters.start_lines.network import SharedLocalhost
 from rashomon.harness.clusters.start_lines.order import RETRY_SECONDS
 from rashomon.harness.clusters.start_lines.trial_input import TrialInput
 from rashomon.harness.clusters.start_lines.views import STEPS
-from rashomon.harness.clusters.start_lines.whole_clusters import SeveralServers, line_of_server
+from rashomon.harness.clusters.start_lines.whole_clusters import SeveralServers, has_listening_child, line_of_server
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.spec.run import MAX_REPLICAS
 from rashomon.harness.systems.client import Client
@@ -197,6 +197,7 @@ class _Trial:
         if not self._pasted_by_replica:
             raise ClusterError(f"every line of {self._file} has ended: add the commands that start the replicas")
         self._wait(self._settles_idly, _LINE_SECONDS)
+        self._wait_for_joins()
         self._reject_builds()
 
     def _needs_pause(self, command: str) -> bool:
@@ -395,12 +396,25 @@ class _Trial:
         child = self._children.get(replica)
         return replica_processes.descendants(child.pid) if child else []
 
+    def _servers(self, replica: str) -> list[int]:
+        inodes = {listener.inode for listener in self._listeners(replica, self._pasted_by_replica[replica])}
+        return replica_processes.holders_of_sockets(self._processes(replica), inodes)
+
+    def _wait_for_joins(self) -> None:
+        """Wait if only some servers have a child that listens. It may receive data, before they open the clients' port."""
+        before = ports_by_replica(self.lines)
+        joining = [replica for replica in before if has_listening_child(self._servers(replica))]
+
+        def has_joined(replica: str) -> bool:
+            has_new_port = ports_by_replica(self.lines)[replica] != before[replica]
+            return has_new_port and not has_listening_child(self._servers(replica))
+
+        if 0 < len(joining) < len(before):
+            self._wait(lambda: self._settles_idly() and all(map(has_joined, joining)), 2 * _LINE_SECONDS)
+
     def _reject_whole_clusters(self) -> None:
         """Reject a line that starts several servers, unless another line starts as many, as replicas with a helper do."""
-        servers_by_replica = {}
-        for replica, pasted in self._pasted_by_replica.items():
-            inodes = {listener.inode for listener in self._listeners(replica, pasted)}
-            servers_by_replica[replica] = replica_processes.holders_of_sockets(self._processes(replica), inodes)
+        servers_by_replica = {replica: self._servers(replica) for replica in self._pasted_by_replica}
         counts = sorted([1, *map(len, servers_by_replica.values())])
         for replica, servers in servers_by_replica.items():
             if len(servers) > counts[-2]:

@@ -44,3 +44,8 @@ def line_of_server(pid: int, inherited: Mapping[str, str], base: Path | None) ->
         return command
     name = shlex.quote(str(directory.relative_to(base) if base and directory.is_relative_to(base) else directory))
     return f"mkdir -p {name} && cd {name} && {command}"
+
+
+def has_listening_child(servers: Sequence[int]) -> bool:
+    """Return whether one of these listening processes has started another of them."""
+    return any(child in servers for pid in servers[:-1] for child in replica_processes.descendants(pid))
