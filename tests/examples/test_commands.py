@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+from types import SimpleNamespace
 
 import pytest
 from inline_snapshot import snapshot
@@ -343,3 +344,15 @@ def test_no_read_with_an_open_quote_is_derived_from_a_statement():
     requests = [read.operation["request"] for read in read_candidates(examples, write_candidates(examples)[0])]
     assert requests[0] == "kv 'GET {key}'"
     assert "kv 'get {key}" not in requests
+
+
+def test_the_port_for_peers_is_not_taken_while_the_port_for_clients_is_still_closed(sender):
+    listening = [4520]
+    sender._cluster = SimpleNamespace(host=SimpleNamespace(listening_ports=lambda _: listening))
+    sender._system = SimpleNamespace(description=SimpleNamespace(start=["server"]))
+    sender._likely_ports = {"n2": [3312, 4520]}
+    sender._may_use_any_port = True
+    sender._listening, sender._port_by_replica, sender._last_listened = {}, {}, {}
+    assert not sender._find_port("n2")
+    listening.append(3312)
+    assert sender._find_port("n2") and sender._port_by_replica == {"n2": 3312}

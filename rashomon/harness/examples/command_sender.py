@@ -168,6 +168,8 @@ class CommandExampleSender(ExampleSender):
         alike = [default, *listening[ranks[0] :]] if ranks else []
         nearest = sorted(listening, key=lambda port: abs(port - likely[0]))
         candidates = [*alike, *likely, *nearest] if self._may_use_any_port else likely
+        if self._system.description.start and not alike:  # the trial has seen this port, but it may open last
+            candidates = likely[:1]
         if (port := next((port for port in candidates if port in listening), None)) is None:
             self._system.last_error = f"nothing listens at port {likely[0]}"
             return False

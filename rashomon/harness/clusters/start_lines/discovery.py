@@ -410,7 +410,9 @@ class _Trial:
             return has_new_port and not has_listening_child(self._servers(replica))
 
         if 0 < len(joining) < len(before):
+            began = time.monotonic()
             self._wait(lambda: self._settles_idly() and all(map(has_joined, joining)), 2 * _LINE_SECONDS)
+            self.longest_seconds += time.monotonic() - began
 
     def _reject_whole_clusters(self) -> None:
         """Reject a line that starts several servers, unless another line starts as many, as replicas with a helper do."""
