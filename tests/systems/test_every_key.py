@@ -187,7 +187,7 @@ COMMAND: dict[str, Any] = {
         },
         "write": {
             "request": "kv {key} {value}",
-            "create": {"request": "new {key} {value}"},
+            "create": {"request": "kv new {key} {value}"},
             "exists": [_OUTPUT],
             "acknowledged": [_OUTPUT],
         },
