@@ -15,11 +15,7 @@ from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
 from rashomon.faults.membership import rejoin
 from rashomon.faults.parallel import in_parallel
-from rashomon.faults.partial_writes import (
-    NO_PARTIAL_WRITES,
-    PartialWrites,
-    StateChoice,
-)
+from rashomon.faults.partial_writes import NO_PARTIAL_WRITES, PartialWrites, StateChoice
 from rashomon.faults.probing import Measurements, measure_replicas, other_fault
 from rashomon.faults.real_disks import EVENT_FIELDS, real_disks_of
 from rashomon.faults.targets import TargetOptions, choose_targets, target_problem

@@ -9,11 +9,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal, Protocol
 
 from rashomon.faults.cluster import HEALTHY_DISK, Cluster, DiskState
-from rashomon.faults.partial_writes import (
-    NO_PARTIAL_WRITES,
-    PartialFile,
-    PartialWrites,
-)
+from rashomon.faults.partial_writes import NO_PARTIAL_WRITES, PartialFile, PartialWrites
 
 if TYPE_CHECKING:  # containers import this module too, and have only the standard library
     from rashomon.faults.fault import RunContext

@@ -29,3 +29,8 @@ def test_whole_directories_are_hidden_first_but_never_the_project() -> None:
     assert list(paths_to_hide(modified, project)) == [
         {project / name, Path("/tmp/work/db")} for name in ("data", "data/1", "data/1/log")
     ]
+
+
+def test_an_installed_program_is_not_taken_for_the_data_of_an_earlier_start():
+    paths = ChangedPaths(modified={Path("/usr/lib/store/helper"), Path("/var/lib/store/log")})
+    assert paths.modified_data == [Path("/var/lib/store/log")]

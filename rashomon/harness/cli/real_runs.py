@@ -39,11 +39,7 @@ from rashomon.harness.explore.executor import Caller, RemoteCallFailed, RemoteEx
 from rashomon.harness.explore.exploration import ExplorationBudget
 from rashomon.harness.explore.real.execution import RunRequest, execute
 from rashomon.harness.explore.real.findings import known_damage
-from rashomon.harness.explore.real.outcomes import (
-    after_announcement,
-    crash_in_value_test,
-    discount_own_clients,
-)
+from rashomon.harness.explore.real.outcomes import after_announcement, crash_in_value_test, discount_own_clients
 from rashomon.harness.explore.real.pattern_search import with_verdict
 from rashomon.harness.explore.real.resume import save_state
 from rashomon.harness.explore.real.search import Search

@@ -34,11 +34,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from rashomon.faults.cluster import ClusterError
-from rashomon.faults.partial_writes import (
-    NO_PARTIAL_WRITES,
-    PartialFile,
-    PartialWrites,
-)
+from rashomon.faults.partial_writes import NO_PARTIAL_WRITES, PartialFile, PartialWrites
 from rashomon.harness.clusters.executables.traced_start import STRACE
 from rashomon.harness.clusters.tracing.activity import FileActivity
 from rashomon.harness.clusters.tracing.calls import read_calls

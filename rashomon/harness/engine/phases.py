@@ -24,12 +24,7 @@ from typing import ClassVar, Protocol
 
 from rashomon.faults.fault import RunContext
 from rashomon.faults.services import services_of
-from rashomon.harness.checkers.run.conditions import (
-    CAUGHT_UP,
-    DATA_SEEN_AGAIN,
-    WORKS_AGAIN,
-    condition_event,
-)
+from rashomon.harness.checkers.run.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, WORKS_AGAIN, condition_event
 from rashomon.harness.checkers.run.liveness import PROGRESS, SILENT, STALLED, observation
 from rashomon.harness.checkers.run.unusable_operations import UnusableOperation, find_unusable_operation
 from rashomon.harness.engine.addressing import recorder_of_clients

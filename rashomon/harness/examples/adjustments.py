@@ -12,9 +12,7 @@ from rashomon.faults.parallel import in_parallel
 from rashomon.harness.examples.lines import LabelledLines
 from rashomon.harness.examples.sender import ExampleSender
 from rashomon.harness.examples.variations import OMITTED, amount_of, other_fields, with_amount
-from rashomon.harness.examples.vocabulary import (
-    TIME_TO_LIVE,
-)
+from rashomon.harness.examples.vocabulary import TIME_TO_LIVE
 from rashomon.harness.examples.working_requests import WorkingRequests
 
 _EXPIRY_SECONDS = 2.5

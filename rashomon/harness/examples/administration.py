@@ -7,13 +7,7 @@ from itertools import pairwise
 from urllib.parse import unquote_plus
 
 from rashomon.harness.examples.example import Example
-from rashomon.harness.examples.vocabulary import (
-    ACTIONS,
-    CLUSTER_PARTS,
-    COMMAND_FIELDS,
-    DELETING,
-    SEVERAL_KEYS,
-)
+from rashomon.harness.examples.vocabulary import ACTIONS, CLUSTER_PARTS, COMMAND_FIELDS, DELETING, SEVERAL_KEYS
 
 _COMMAND_FIELD = re.compile(rf"""(?i)(?<![a-z])(?:{"|".join(COMMAND_FIELDS)})["']?\s*[:=]\s*["']?([\w-]+)""")
 _VERB = re.compile(r"""(?:(?:^|&)(?=\w+(?:&|$))|(?:^|[&="])(?=\w+(?: |"\s*:\s*\{)))(\w+)""")

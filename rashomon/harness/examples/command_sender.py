@@ -122,7 +122,10 @@ class CommandExampleSender(ExampleSender):
             yield "server", "the program chooses it, so the history will not say which replica has responded"
         elif port := self._learned.get("default_port"):
             yield "server", f"port {port} of localhost leads to one replica for each client"
-        yield "cost", f"{1000 * self._learned['cpu_seconds']:.0f} ms of CPU time for each start, which limits the load"
+        yield (
+            "cost",
+            f"{1000 * self._learned['cpu_seconds']:.0f} ms of CPU time for each start, to which the load is fitted",
+        )
 
     def send(self, replica: str, section: Mapping[str, Any], f: str, key: str = "", value: Any = None) -> Attempt:
         attempt = super().send(replica, section, f, key, value)

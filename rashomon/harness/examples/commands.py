@@ -12,12 +12,7 @@ from typing import NamedTuple
 
 from rashomon.harness.examples.administration import is_administration
 from rashomon.harness.examples.candidates import lacks_value, may_be_operation, mentions_cas, method_of_command
-from rashomon.harness.examples.command_servers import (
-    borrow_server,
-    has_server,
-    join_arguments,
-    with_one_server,
-)
+from rashomon.harness.examples.command_servers import borrow_server, has_server, join_arguments, with_one_server
 from rashomon.harness.examples.curl import (
     ASSIGNMENT,
     MAX_COMMANDS,
@@ -29,9 +24,7 @@ from rashomon.harness.examples.curl import (
 )
 from rashomon.harness.examples.curl_options import MAX_COMMAND_LENGTH, LeftOut
 from rashomon.harness.examples.example import ARGUMENT, CommandExample
-from rashomon.harness.examples.vocabulary import (
-    CREDENTIAL,
-)
+from rashomon.harness.examples.vocabulary import CREDENTIAL
 from rashomon.harness.systems.executables.command_operations import split_command
 from rashomon.harness.systems.redact import PASSWORD_IN_URL
 

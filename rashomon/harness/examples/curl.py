@@ -13,9 +13,7 @@ from rashomon.harness.examples.administration import is_administration, is_delet
 from rashomon.harness.examples.credentials import Credentials
 from rashomon.harness.examples.curl_options import MAX_COMMAND_LENGTH, CurlCommand, LeftOut
 from rashomon.harness.examples.example import Example
-from rashomon.harness.examples.vocabulary import (
-    CREDENTIAL,
-)
+from rashomon.harness.examples.vocabulary import CREDENTIAL
 
 MAX_COMMANDS = 500
 _START = re.compile(r"(?<![\w./-])(?:/usr/bin/)?curl(?:\.exe)?(?=[ \t])")

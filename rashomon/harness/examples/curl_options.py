@@ -10,9 +10,7 @@ from urllib.parse import quote, unquote
 
 from rashomon.harness.examples.credentials import Credentials
 from rashomon.harness.examples.example import Example
-from rashomon.harness.examples.vocabulary import (
-    CREDENTIAL,
-)
+from rashomon.harness.examples.vocabulary import CREDENTIAL
 from rashomon.harness.text import shorten
 
 MAX_COMMAND_LENGTH = 4000

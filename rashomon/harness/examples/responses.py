@@ -14,14 +14,7 @@ from typing import Any
 
 from rashomon.faults import timing
 from rashomon.harness.errors import BadInput
-from rashomon.harness.examples.forms import (
-    LearnedOperation,
-    ListedResponse,
-    StoreForms,
-    is_listed,
-    quote,
-    with_samples,
-)
+from rashomon.harness.examples.forms import LearnedOperation, ListedResponse, StoreForms, is_listed, quote, with_samples
 from rashomon.harness.examples.queues import survey_queue
 from rashomon.harness.examples.sender import ExampleSender
 from rashomon.harness.examples.survey import Survey, responses_of, take_survey

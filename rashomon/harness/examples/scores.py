@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from rashomon.harness.examples.example import Example
-from rashomon.harness.examples.request_words import (
-    RequestWord,
-)
+from rashomon.harness.examples.request_words import RequestWord
 from rashomon.harness.examples.vocabulary import (
     COMPARING,
     DATA,

@@ -9,9 +9,7 @@ from typing import Any, NamedTuple
 
 from rashomon.harness.examples.lines import Candidate
 from rashomon.harness.examples.request_words import USUAL_HEADERS
-from rashomon.harness.examples.vocabulary import (
-    REQUEST_ID,
-)
+from rashomon.harness.examples.vocabulary import REQUEST_ID
 from rashomon.harness.systems.executables.templates import placeholders_in
 
 OMITTED = object()

@@ -9,10 +9,7 @@ from functools import cached_property
 from typing import Any, Literal, TypeGuard
 
 from rashomon.faults.cluster import CLIENT
-from rashomon.faults.partial_writes import (
-    FILE_SYSTEMS_BY_STATE,
-    PartialFile,
-)
+from rashomon.faults.partial_writes import FILE_SYSTEMS_BY_STATE, PartialFile
 from rashomon.harness.crash_points import HeldCall
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.crash_files import CrashFiles, read_crash_files

@@ -60,12 +60,7 @@ from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.functions import DELETE
 from rashomon.harness.report import held_rules as rules
-from rashomon.harness.report.fault_kinds import (
-    NO_FAULT,
-    faults_behind,
-    kind_of_injection,
-    kinds_of_injections,
-)
+from rashomon.harness.report.fault_kinds import NO_FAULT, faults_behind, kind_of_injection, kinds_of_injections
 from rashomon.harness.report.held_rules import RULES, HeldRule
 from rashomon.harness.run_result import GuaranteeTest, MissedTest, RunGuarantees
 from rashomon.harness.runs.activity import ActivityReader

@@ -35,9 +35,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, ClassVar, Literal
 
-from pydantic import (
-    BaseModel,
-)
+from pydantic import BaseModel
 
 from rashomon.faults.cluster import CLIENT, ClusterError
 from rashomon.harness.checkers.isolation.settings import level_of_setting
@@ -49,10 +47,7 @@ from rashomon.harness.spec.run import RunSpec, assign_parts
 from rashomon.harness.systems.assertion import problem_of_assertions
 from rashomon.harness.systems.client_class import ClientClass
 from rashomon.harness.systems.client_interface import EXECUTABLES_DIRECTORY, ClientInterface
-from rashomon.harness.systems.description import (
-    Description,
-    files_without_here,
-)
+from rashomon.harness.systems.description import Description, files_without_here
 from rashomon.harness.systems.external_client import ExternalClient
 from rashomon.harness.systems.har.exchanges import Recording
 from rashomon.harness.systems.har.reader import read_recording

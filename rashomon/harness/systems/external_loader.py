@@ -9,11 +9,7 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Annotated, Any
 
-from pydantic import (
-    BeforeValidator,
-    ValidationError,
-    create_model,
-)
+from pydantic import BeforeValidator, ValidationError, create_model
 
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.class_client import ClassClient
@@ -21,11 +17,7 @@ from rashomon.harness.systems.client_class import ClientClass, read_class
 from rashomon.harness.systems.client_interface import ClientInterface
 from rashomon.harness.systems.command.client import CommandClient
 from rashomon.harness.systems.compose.system import ComposeSystem
-from rashomon.harness.systems.description import (
-    Description,
-    program_without_here,
-    reject_common_errors,
-)
+from rashomon.harness.systems.description import Description, program_without_here, reject_common_errors
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem
 from rashomon.harness.systems.http.client import DescribedHttpClient
 from rashomon.harness.systems.http.document import DescriptionDocument

@@ -63,20 +63,19 @@ def setup_from_start_lines(path: Path) -> ReplicaSetup:
 
 
 def _propose(original: Path, lines: Sequence[str]) -> str:
-    """Write other start lines to a new file, and return the advice that shows them."""
+    """Print other start lines, write them to a new file, and return the advice to use it."""
     path = Path(f"{original.stem}.lines")
     text = redact("".join(f"{line}\n" for line in lines))
     try:
         with path.open("x", encoding="utf-8", errors="surrogateescape") as file:
             file.write(text)
-        location = f"They are now in {path}"
+        location = f"The lines above are now in {path}"
     except OSError as error:
-        location = f"They could not be written to {path} ({error.strerror}), so save them in a file"
-    shown = "".join(f"  {visible(line)}\n" for line in text.splitlines())
-    return (
-        f"These lines start them separately:\n{shown}{location}. Add any steps that create their files or join them, and "
-        "run `init` with that file"
-    )
+        location = f"The lines above could not be written to {path} ({error.strerror}), so save them in a file"
+    click.echo("With a line for each server:")
+    for line in text.splitlines():
+        click.echo(f"  {visible(line)}")
+    return f"{location}. Add any steps that create their files or join them, and run `init` with that file"
 
 
 def _as_entry(line: StartLine) -> str | dict[str, Any]:

@@ -10,10 +10,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Protocol
 
-from rashomon.faults.partial_writes import (
-    NO_PARTIAL_WRITES,
-    PartialWrites,
-)
+from rashomon.faults.partial_writes import NO_PARTIAL_WRITES, PartialWrites
 from rashomon.faults.real_disks import DamagedFile, FileDamage
 from rashomon.harness.clusters import power
 from rashomon.harness.clusters.disks.damage import damage_file

@@ -13,11 +13,7 @@ from typing import Any
 
 from rashomon.faults import timing
 from rashomon.faults.cluster import HEALTHY_DISK, ClusterError, DiskState
-from rashomon.faults.partial_writes import (
-    NO_PARTIAL_WRITES,
-    PartialFile,
-    PartialWrites,
-)
+from rashomon.faults.partial_writes import NO_PARTIAL_WRITES, PartialFile, PartialWrites
 from rashomon.faults.real_disks import DamagedFile, DiskCalls, FileDamage
 from rashomon.harness.clusters import power
 from rashomon.harness.clusters.call_connection import CallServers

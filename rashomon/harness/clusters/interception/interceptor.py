@@ -23,10 +23,7 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.faults.cluster import ClusterError
-from rashomon.faults.partial_writes import (
-    NO_PARTIAL_WRITES,
-    PartialWrites,
-)
+from rashomon.faults.partial_writes import NO_PARTIAL_WRITES, PartialWrites
 from rashomon.faults.real_disks import FileDamage
 from rashomon.harness.clusters.call_connection import NEW_LISTENER, CallConnection
 from rashomon.harness.clusters.disks.damage import damage_one_of

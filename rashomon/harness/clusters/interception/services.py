@@ -14,11 +14,7 @@ from typing import Any
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.parallel import in_parallel
-from rashomon.faults.partial_writes import (
-    NO_PARTIAL_WRITES,
-    PartialFile,
-    PartialWrites,
-)
+from rashomon.faults.partial_writes import NO_PARTIAL_WRITES, PartialFile, PartialWrites
 from rashomon.faults.real_disks import DamagedFile, FileDamage
 from rashomon.harness.clusters import power
 from rashomon.harness.clusters.disks.local import LocalDisks

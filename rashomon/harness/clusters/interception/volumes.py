@@ -8,10 +8,7 @@ import stat
 from collections.abc import Collection, Mapping
 from pathlib import Path
 
-from rashomon.faults.partial_writes import (
-    NO_PARTIAL_WRITES,
-    PartialWrites,
-)
+from rashomon.faults.partial_writes import NO_PARTIAL_WRITES, PartialWrites
 from rashomon.harness.clusters import power
 from rashomon.harness.clusters.tracing.activity import FileActivity
 from rashomon.harness.clusters.tracing.calls import parse_path

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from rashomon.harness.clusters.start_lines.placeholders import is_untouched_placeholder
 
+_INSTALLED = ("/usr/bin", "/usr/lib", "/usr/libexec", "/usr/sbin")
 _CACHE_MARKER = "CACHEDIR.TAG"
 """The file with which build tools such as Cargo mark their directories."""
 
@@ -22,6 +23,11 @@ class ChangedPaths:
     """The new files and directories whose parents exist. A hidden path counts as new."""
     modified: set[Path] = field(default_factory=set)
     """The existing files that a replica has changed or removed. They are usually data from an earlier start."""
+
+    @property
+    def modified_data(self) -> list[Path]:
+        """The modified files without installed ones, whose owner or mode a set-up script may set."""
+        return [path for path in self.modified if not any(map(path.is_relative_to, _INSTALLED))]
 
     def add(self, changes: Path, steps: Path, hidden: Collection[Path]) -> None:
         """Add the changes of one view. Those of the steps do not count as modifications."""

@@ -100,7 +100,7 @@ def discover(file: Path, pasted: Sequence[PastedLine], project: Path) -> Discove
     def names(paths: Collection[Path]) -> list[str]:
         return sorted(name_in_project(path, project) for path in paths)
 
-    reused = names(chosen.paths.modified)
+    reused = names(chosen.paths.modified_data)
     if chosen.error and reused and not isinstance(chosen.error, SeveralServers):
         advice = f"If an earlier start has left {list_first(reused, _MAX_LISTED)}, move that data away"
         raise ClusterError(f"{chosen.error}. {advice}")

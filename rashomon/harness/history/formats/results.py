@@ -10,10 +10,7 @@ from rashomon.harness.history.events import HARNESS, NEMESIS, Event
 from rashomon.harness.history.formats.jepsen import RETURNING, ResultTracker
 from rashomon.harness.history.formats.text import BadLine
 from rashomon.harness.history.functions import RETURNS_VALUE
-from rashomon.harness.history.operations import (
-    PairedOperations,
-    fills_in,
-)
+from rashomon.harness.history.operations import PairedOperations, fills_in
 from rashomon.harness.history.values import canonical, show
 
 TAKES_NO_VALUE = RETURNS_VALUE | {"delete", "acquire", "release"}

@@ -16,10 +16,7 @@ from typing import Any
 from weakref import WeakKeyDictionary
 
 from rashomon.faults.cluster import DiskState
-from rashomon.faults.partial_writes import (
-    NO_PARTIAL_WRITES,
-    PartialWrites,
-)
+from rashomon.faults.partial_writes import NO_PARTIAL_WRITES, PartialWrites
 from rashomon.faults.real_disks import DamagedFile, DiskCalls, FileDamage
 from rashomon.harness.clusters import power
 from rashomon.harness.clusters.disks.damage import damage_file
