@@ -8,7 +8,6 @@ import pwd
 import select
 import shutil
 import socket
-import stat
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -240,26 +239,20 @@ def test_the_packets_of_the_members_are_counted_by_link_and_pings_are_not(wire: 
 
 
 @pytest.fixture
-def as_ordinary_user() -> Iterator[Callable[..., list[str]]]:
+def as_ordinary_user() -> Callable[..., list[str]]:
     """Return the command that runs a Python script as a non-root user.
 
-    Makes /dev/net/tun accessible to all users, as it is on most machines.
+    The command gets a private /dev/net/tun that all users can open, as they can on most machines.
     """
     require_networks()
     if os.geteuid() != 0:
-        yield lambda *command: ["/usr/bin/python3", *command]
-        return
+        return lambda *command: ["/usr/bin/python3", *command]
     if not Path("/usr/bin/python3").exists() or shutil.which("setpriv") is None:
         pytest.skip("needs `setpriv` and a Python that everybody may run")
     nobody = pwd.getpwnam("nobody")
     user = ["setpriv", f"--reuid={nobody.pw_uid}", f"--regid={nobody.pw_gid}", "--clear-groups"]
-    device = Path("/dev/net/tun")
-    mode = stat.S_IMODE(device.stat().st_mode)
-    device.chmod(0o666)
-    try:
-        yield lambda *command: [*user, "/usr/bin/python3", *command]
-    finally:
-        device.chmod(mode)
+    own_device = 'mount -t tmpfs none /dev/net; mknod -m 666 /dev/net/tun c 10 200; exec "$@"'
+    return lambda *command: ["unshare", "--mount", "sh", "-ec", own_device, "sh", *user, "/usr/bin/python3", *command]
 
 
 @pytest.mark.slow
