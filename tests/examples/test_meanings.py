@@ -189,6 +189,18 @@ def test_a_reply_under_a_fault_is_a_refusal_unless_it_has_the_words_of_a_success
     assert lists_with(learned.write, reply(text)) == expected
 
 
+@pytest.mark.parametrize(("text", "expected"), [("Moved on\nthe cluster is down", ["refused"]), ("OK", [])])
+def test_a_success_without_the_line_of_its_redirect_is_no_refusal(text, expected):
+    def reply(text):
+        return ("reply", {"stdout": text})
+
+    write = SurveyWrite("k5.0", 4711001, 1, attempt(reply("Moved on\nOK")))
+    survey = Survey([write], values=[response(reply("4711001"))], missing=[attempt(reply("none"))])
+    faults = FaultResponses(by_change={"write": [response(reply(text))]})
+    learned = ResponseMeanings(StoreForms(["4711001"]), {"operations": {"write": {}, "read": {}}}, survey, faults)
+    assert lists_with(learned.write, reply(text)) == expected
+
+
 @pytest.mark.parametrize(("failed_read", "is_undecided"), [("Oops: EOF", False), ("Oops: no rows", True)])
 def test_the_label_of_a_missing_key_alone_does_not_mark_errors(failed_read, is_undecided):
     faults = FaultResponses({"write": [response("Oops: locked")]}, failed_reads=[response(failed_read)])

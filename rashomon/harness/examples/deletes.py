@@ -13,6 +13,8 @@ from rashomon.harness.history.new_responses import PresumedOutcome
 from rashomon.harness.history.response_forms import ResponseForm
 from rashomon.harness.systems.http.observed import ObservedResponse
 
+_SAMPLES_WITH_ROUTING = 12
+"""The output of a program that chooses its server may depend on which replica has the key."""
 _MAX_FAILURES = 2
 """A store with a bug may restore a key before it is read. Such a delete is still learned, so that a run finds the bug."""
 
@@ -38,14 +40,15 @@ def _delete_keys(probe: KeyProbe, first_key: str) -> tuple[list[ObservedResponse
     """Write and delete keys. Return the responses to the deletes, and the reads that no longer got the values."""
     acknowledgments: list[ObservedResponse] = []
     reads: dict[str, Attempt] = {}
-    for number in range(SAMPLES + _MAX_FAILURES):
+    samples = _SAMPLES_WITH_ROUTING if probe.sender.settings.get("chooses_server") else SAMPLES
+    for number in range(samples + _MAX_FAILURES):
         sample = probe.for_sample(number)
         written = sample.write_key(None if number else first_key, overwrites=number == 1)
         response = successful_response(sample.send("delete", written.key))
         if read := probe.read_until(written, partial(_lacks_value, probe, written.value)):
             acknowledgments.append(response)
             reads[written.key] = read
-        if len(reads) == SAMPLES:
+        if len(reads) == samples:
             return acknowledgments, reads
         if number + 1 - len(reads) > _MAX_FAILURES:
             break

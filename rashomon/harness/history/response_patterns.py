@@ -124,14 +124,20 @@ def regex_of(like: str, key: str, is_output: bool) -> str:
 def contains_words_of(pattern: Mapping[str, Any], output: Any, key: str) -> bool:
     """Return whether a text or a command's output has all words of a pattern, and a value if the pattern has one.
 
-    A pattern with neither says nothing by which another output could resemble it.
+    A pattern with neither says nothing by which another output could resemble it. An output that only lacks some lines
+    of the pattern counts too, because these may report a redirect.
     """
     expected = _expected_text(pattern)
     text = _joined_streams(output).replace(key, "")
     words = _words_of(WILDCARD.sub(" ", expected))
     words = {word for word in words if not word.isdecimal()} or words  # a term may change during a fault
     has_content = may_be_value(text, key) if VALUE in expected else bool(words)
-    return has_content and words <= _words_of(text)
+    return has_content and (words <= _words_of(text) or _has_only_lines_of(expected, _joined_streams(output), key))
+
+
+def _has_only_lines_of(expected: str, text: str, key: str) -> bool:
+    regex = "|".join(regex_of(line, key, is_output=True) for line in expected.split("\n") if line != ANY)
+    return bool(text.strip()) and all(re.fullmatch(regex, line) for line in text.strip().split("\n"))
 
 
 def may_be_error_text(operations: Mapping[str, Any], status: int | str, body: Any, key: str) -> bool:
