@@ -85,6 +85,7 @@ def test_ctrl_c_ends_a_hold(tmp_path):
         )
 
     with ended(trial.begin("run", *arguments)) as process:
+        trial.wait_for_phase(process, "working")
         wait_for(has_timeout)
         process.send_signal(signal.SIGINT)
         output = process.stdout.read()

@@ -49,9 +49,11 @@ for address in targets["servers"]:
     is_port = isinstance(address, int)
     with contextlib.suppress(OSError), socket.socket(socket.AF_INET if is_port else socket.AF_UNIX) as connection:
         connection.connect(("127.0.0.1", address) if is_port else address)
-with socket.create_connection((sys.argv[1], 7400)) as connection:
-    connection.sendall(" ".join([open("token").read(), *sys.argv[2:]]).encode())
-    print(connection.recv(1000).decode())
+def send():
+    with socket.create_connection((sys.argv[1], 7400)) as connection:
+        connection.sendall(" ".join([open("token").read(), *sys.argv[2:]]).encode())
+        return connection.recv(1000).decode()
+print(send() or send())  # the first token is rejected, and replaced
 """
 OPERATIONS = {
     "write": {"request": "./kv {host} {key} {value}", "acknowledged": [{"status": "exit 0", "text": "OK"}]},
