@@ -322,6 +322,8 @@ class RunResult:
     """Which guarantees held under which faults. None for scenarios, flows, interactive runs and earlier versions."""
     headline_detail: str = ""
     """The part of `headline` that says more than the name of the anomaly, usually its cause. It can be empty."""
+    missed_stale_reads: bool = False
+    """Whether faults offered a chance to see a stale read, and no client took it."""
 
     def __post_init__(self) -> None:
         if describe_disqualification(self):

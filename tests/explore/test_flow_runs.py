@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
+from dataclasses import replace
 
 import pytest
 import yaml
 from click.testing import CliRunner
 
 from rashomon.harness.campaign.expectation import Expectation
+from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.checkers.run.conditions import OPERATIONS_WORKED, TEST_SOUND
 from rashomon.harness.cli import real_runs
 from rashomon.harness.cli.explore import explore_command
 from rashomon.harness.explore.real.races import unfinished_recording
@@ -18,6 +20,7 @@ from rashomon.harness.explore.real.subject import subjects_of
 from rashomon.harness.explore.real.trials import FlowFinding, RunOutcome, UnfinishedFlow
 from rashomon.harness.history.flow_trials import FlowEnd, RecordedFlow, UnfinishedRecording, find_flows
 from rashomon.harness.outcome import Tally, conclude
+from rashomon.harness.run_result import RunResult
 from tests.support.flow_histories import Payments
 from tests.support.wired import require_networks
 
@@ -99,7 +102,11 @@ def test_an_unfinished_recording_is_continued_and_keeps_an_unconfirmed_anomaly(c
     payments = Payments(lambda run, count: {"paid": count}).serial(2).hold(lambda run: {"paid": paid})
     (pair,) = find_flows(payments.events)
     recording = RecordedFlow(pair.plan, [], FlowEnd("a.har", "late", unfinished=rest))
-    unfinished = unfinished_recording([recording, pair], SimpleNamespace(verdict="unknown", findings=[], reason="late"))
+    doubt = CheckResult("flows", "unknown", "any wording", unmet=OPERATIONS_WORKED)
+    result = RunResult(campaign.parent, verdict="unknown", checks=[doubt], unmet=OPERATIONS_WORKED)
+    for other_doubt in ({"unmet": TEST_SOUND}, {"checks": [replace(doubt, checker="client"), doubt]}):
+        assert unfinished_recording([recording, pair], replace(result, **other_doubt)) is None
+    unfinished = unfinished_recording([recording, pair], result)
     search.record(search.next_trial(), RunOutcome("unknown", "late", "run", unfinished_flow=unfinished))
     search.record(search.next_trial(), VALID)
     assert list(search.races.minutes_left_by_key.values()) == [7]

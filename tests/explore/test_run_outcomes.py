@@ -98,9 +98,9 @@ def test_a_doubt_is_kept_with_the_reason_for_setting_the_run_aside(outcome_after
 
 
 def test_only_a_valid_run_can_have_missed_its_chance(outcome_after):
-    caveats = ["another caveat", f"{MISSED_CHANCE}: no read"]
-    assert outcome_after(caveats=caveats).missed_chance == caveats[1]
-    assert outcome_after(caveats=caveats, verdict="unknown").missed_chance == ""
+    assert outcome_after(missed_stale_reads=True).missed_chance.startswith(MISSED_CHANCE)
+    assert outcome_after(missed_stale_reads=True, verdict="unknown").missed_chance == ""
+    assert outcome_after().missed_chance == ""
 
 
 @pytest.mark.parametrize(

@@ -73,6 +73,7 @@ def test_dedicated_readers_take_the_chance_that_private_keys_miss(tmp_path, work
     result, directory = run_quietly(spec, tmp_path, threading.Event())
     assert result.verdict == "valid"
     assert any(MISSED_CHANCE in caveat for caveat in result.caveats) != has_readers
+    assert result.missed_stale_reads != has_readers
     functions = defaultdict(set)
     for event in SavedHistory(directory / "history.jsonl"):
         if event.get("value") == WORK_OVER:

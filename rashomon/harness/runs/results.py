@@ -68,6 +68,7 @@ class RunRecord:
     """A sentence about the operations and faults that the run tested. It is shown if the verdict is `valid`."""
     guarantee_evidence: GuaranteeEvidence | None = None
     caveats: list[str] = field(default_factory=list)
+    missed_stale_reads: bool = False
     headline: str = ""
     headline_detail: str = ""
     question: str = ""
@@ -137,10 +138,11 @@ class RunRecord:
         self.caveats = caveats(history)
         self.messages = message_counts(non_client_events)
         self.injections = find_injections(non_client_events)
-        if missed_stale_reads := has_missed_chance(spec, history, self.injections, leader_role):
+        self.missed_stale_reads = has_missed_chance(spec, history, self.injections, leader_role)
+        if self.missed_stale_reads:
             self.caveats.append(describe_missed_chance(spec))
         if has_guarantees(spec):
-            self.guarantee_evidence = GuaranteeEvidence(spec, history, self.injections, missed_stale_reads)
+            self.guarantee_evidence = GuaranteeEvidence(spec, history, self.injections, self.missed_stale_reads)
         if self.injections and Availability.name not in checker_names(self.spec):
             self.availability = run_checker(Availability(), history, check_options(self.spec)).statistics
         with suppress(OSError):
@@ -183,6 +185,7 @@ class RunRecord:
             reason=reason,
             rests_on=self.evidence_summary if verdict == "valid" else None,
             caveats=self.caveats if verdict != "violation" else [],
+            missed_stale_reads=self.missed_stale_reads,
             headline=self.headline,
             headline_detail=self.headline_detail,
             question=self.question,

@@ -32,7 +32,7 @@ from rashomon.harness.report.explanation.request_steps import attribute_findings
 from rashomon.harness.report.fault_kinds import in_order, kind_of_fault, planned_kinds
 from rashomon.harness.report.summary import flow_notes
 from rashomon.harness.run_result import RunResult
-from rashomon.harness.runs.stale_read_chance import MISSED_CHANCE
+from rashomon.harness.runs.stale_read_chance import describe_missed_chance
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS
 
@@ -41,7 +41,6 @@ _MAY_BE_LATE = "The run was interrupted before the replicas had time to recover,
 
 def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence[FindingKey]) -> RunOutcome:
     """Return the outcome of a run. `printed` are the findings of flows that were shown while it lasted."""
-    caveats = result.caveats if result.verdict == "valid" else []
     damage = result.guarantees.damage if result.guarantees else []
     ineffective_kinds = _ineffective_kinds(case, result)
     outcome = RunOutcome(
@@ -53,7 +52,7 @@ def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence
         has_doubts=any(check.verdict == "unknown" for check in result.checks),
         is_overloaded=any(OVERLOAD in check.statistics for check in result.checks),
         set_aside=run_set_aside(result),
-        missed_chance=next((caveat for caveat in caveats if caveat.startswith(MISSED_CHANCE)), ""),
+        missed_chance=describe_missed_chance(case) if result.missed_stale_reads and result.verdict == "valid" else "",
         order_anomalies=_order_anomalies(result),
         guarantees=result.guarantees,
         sentences={item.finding: _with_remarks(result.findings[item.finding].sentence, result) for item in damage},

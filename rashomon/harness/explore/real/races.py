@@ -10,10 +10,12 @@ from typing import Any
 import msgspec
 
 from rashomon.harness.checkers.flows.causes import find_causes
+from rashomon.harness.checkers.flows.checker import FlowsChecker
 from rashomon.harness.checkers.flows.details import details_of
 from rashomon.harness.checkers.flows.evidence import problems_of_flow
 from rashomon.harness.checkers.flows.finding_keys import FindingKey, keyed_findings
 from rashomon.harness.checkers.flows.serial import SerialModel
+from rashomon.harness.checkers.run.conditions import OPERATIONS_WORKED, causes_first
 from rashomon.harness.explore.real.state import Purpose, RealFinding, Run, SearchState, Version
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.explore.real.trials import FlowFinding, RunOutcome, Trial, UnfinishedFlow
@@ -172,10 +174,16 @@ def unfinished_recording(flows: Sequence[RecordedFlow], result: RunResult) -> Un
         return None
     if result.verdict == "violation":
         return UnfinishedFlow(frozenset(), True, end.unfinished)
-    if result.findings or end.problem not in result.reason:
+    if result.findings or not _is_undecided_by_flows(result):
         return None
     has_anomaly = any(find_causes(SerialModel(flow.plan, flow.trials)) for flow in flows)
     return UnfinishedFlow(frozenset(), has_anomaly, end.unfinished)
+
+
+def _is_undecided_by_flows(result: RunResult) -> bool:
+    """Return whether the reason for a run's verdict is a doubt that the checker of flows has raised itself."""
+    first = min((check for check in result.checks if check.verdict == "unknown"), key=causes_first, default=None)
+    return first is not None and first.checker == FlowsChecker.name and result.unmet == OPERATIONS_WORKED
 
 
 def flow_findings(result: RunResult, printed: Sequence[FindingKey] = ()) -> list[FlowFinding]:
