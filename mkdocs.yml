@@ -46,7 +46,6 @@ nav:
       - how-to/measure-failover.md
       - how-to/use-in-ci.md
       - how-to/use-with-pytest.md
-      - how-to/test-a-store-from-its-readme.md
       - how-to/learn-from-examples.md
       - how-to/test-a-service.md
       - how-to/explore-a-real-system.md
@@ -95,6 +94,8 @@ nav:
       - reference/commands.md
       - reference/campaigns.md
       - reference/system-descriptions.md
+      - reference/start-lines.md
+      - reference/search.md
       - reference/compose.md
       - reference/database-urls.md
       - reference/faults.md

@@ -43,7 +43,7 @@ from tests.support.external_systems import (
     results_of,
     skip_client_check,
 )
-from tests.support.manual import STORE_DESCRIPTION, example
+from tests.support.manual import STORE_DESCRIPTION, STORE_PROGRAM
 from tests.support.ordinary_user import as_ordinary_user
 from tests.support.ports import free_port
 from tests.support.proxy import ProxyProcess
@@ -134,8 +134,8 @@ def test_faults_take_effect(trial: Trial) -> None:
 
 
 @pytest.mark.long
-def test_the_store_of_the_manual_is_broken_by_partitions_and_kills(trial: Trial) -> None:
-    program = example("tutorial/test-your-service.md", "store.py")
+def test_a_store_in_memory_is_broken_by_partitions_and_kills(trial: Trial) -> None:
+    program = STORE_PROGRAM
     campaign = "systems: store.yaml\nreplicas: 3\nduration_seconds: 10\nfaults: {both: [partition, kill]}\n"
     (trial.folder / "store.py").write_text(program, "utf-8")
     (trial.folder / "store.yaml").write_text(STORE_DESCRIPTION, "utf-8")
@@ -150,10 +150,10 @@ def test_the_store_of_the_manual_is_broken_by_partitions_and_kills(trial: Trial)
 
 
 @pytest.mark.long
-def test_the_output_of_init_for_the_store_of_the_manual_runs_unchanged(
+def test_the_output_of_init_for_a_store_in_memory_runs_unchanged(
     trial: Trial, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    (trial.folder / "store.py").write_text(example("tutorial/test-your-service.md", "store.py"), "utf-8")
+    (trial.folder / "store.py").write_text(STORE_PROGRAM, "utf-8")
     monkeypatch.chdir(trial.folder)
     code, output = trial.run("init", "--name", "store", "--run", "python3 store.py $ME $REPLICAS")
     assert code == 0, output

@@ -35,7 +35,7 @@ from rashomon.harness.clusters.records import ClusterRecord, records
 from rashomon.harness.files import short_socket_path
 from rashomon.harness.systems.builtin_replicas import BuiltinReplicas
 from tests.support import ROOT
-from tests.support.manual import STORE_DESCRIPTION, example, without_docker
+from tests.support.manual import STORE_DESCRIPTION, STORE_PROGRAM, example, without_docker
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
@@ -143,7 +143,7 @@ def test_the_walk_on_a_local_cluster_and_further_faults(local: None, tmp_path: P
 
 @pytest.mark.skipif(why_no_namespaces() is not None, reason="needs network namespaces with /dev/net/tun")
 def test_an_external_system_and_a_fault_class_of_the_user(local: None, tmp_path: Path) -> None:
-    (tmp_path / "store.py").write_text(example("tutorial/test-your-service.md", "store.py"))
+    (tmp_path / "store.py").write_text(STORE_PROGRAM)
     (tmp_path / "store.yaml").write_text(STORE_DESCRIPTION)
     (tmp_path / "cut_by_hand.py").write_text(example("how-to/write-a-protocol.md", "cut_clients.py"))
     rashomon("up store.yaml --replicas 2")

@@ -15,7 +15,7 @@ import pytest
 
 from rashomon.harness.runs import checked_clients
 from tests.support import ROOT
-from tests.support.manual import STORE_DESCRIPTION, example
+from tests.support.manual import STORE_DESCRIPTION, STORE_PROGRAM, example
 from tests.support.wired import require_networks
 
 pytestmark = [pytest.mark.long, pytest.mark.one_setup]
@@ -124,7 +124,7 @@ def test_the_plugin_and_the_api_fail_on_a_broken_service_and_pass_on_the_fixed_o
     site: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     require_networks()
-    program = example("tutorial/test-your-service.md", "store.py")
+    program = STORE_PROGRAM
     program = program.replace("backlog.put(key)", "pass")  # without replication, n2's local reads are always stale
     (tmp_path / "store.py").write_text(program)
     (tmp_path / "store.yaml").write_text(STORE_DESCRIPTION.replace("python3", sys.executable))
@@ -134,7 +134,7 @@ def test_the_plugin_and_the_api_fail_on_a_broken_service_and_pass_on_the_fixed_o
         example("how-to/use-with-pytest.md", "run_ours.py").replace(', only="raft"', "")
     )
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
-    checked_clients.mark_passed(str(tmp_path / "store.yaml"))  # the tutorial's test performs this long check
+    checked_clients.mark_passed(str(tmp_path / "store.yaml"))  # other tests perform this long check
 
     broken = run(site, tmp_path, "-m", "pytest", "-W", "error", "--rashomon-no-skip")
     assert broken.returncode == 1 and "violation (expected: valid)" in broken.stdout, broken.stdout + broken.stderr

@@ -8,6 +8,8 @@ from docs.tools.examples import CODE_BLOCK
 from tests.support import ROOT
 
 DOCS = ROOT / "docs"
+STORE_PROGRAM = (ROOT / "tests/support/memory_store.py").read_text("utf-8")
+"""A service for the examples that test the reader's own `store.py`."""
 STORE_DESCRIPTION = """\
 run: exec python3 $HERE/store.py $ME $REPLICAS
 http:
@@ -16,7 +18,7 @@ http:
     read: {request: "GET /kv/{key}", result: ""}
     write: {request: "PUT /kv/{key}", body: "{value}"}
 """
-"""A description of the tutorial's `store.py`, like the one that `rashomon init` learns there."""
+"""A description of `STORE_PROGRAM`, saved as `store.py`."""
 
 
 def example(page: str, title: str) -> str:
