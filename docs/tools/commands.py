@@ -18,6 +18,10 @@ _USUAL_EXIT_CODES = tuple(f"Exit codes: 0 {meaning}" for meaning in ("as expecte
 
 # The commands that another page explains. Their sections link to it instead of repeating the help text.
 _GUIDES = {
+    "init": "tutorial/test-your-service.md",
+    "up": "how-to/inject-faults-by-hand.md",
+    "heal": "how-to/inject-faults-by-hand.md#heal",
+    "selftest": "how-to/write-a-protocol.md#run-the-self-test",
     "explore": "how-to/explore-a-real-system.md",
     "shrink": "how-to/shrink-and-replay.md",
     "replay": "how-to/shrink-and-replay.md#replay-a-run",
@@ -32,8 +36,8 @@ _GUIDES = {
     "availability": "course/availability.md",
 }
 
-# The commands that study Rashomon's own protocols. Their options are left to `--help`.
-_WITHOUT_OPTIONS = ("selftest", "cost", "availability")
+# The commands that study Rashomon's own protocols, or that follow Maelstrom's command line. Their options are left to `--help`.
+_WITHOUT_OPTIONS = ("selftest", "cost", "availability", "maelstrom test", "maelstrom challenge", "maelstrom serve")
 
 
 def command_overview() -> str:

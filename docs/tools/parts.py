@@ -30,6 +30,7 @@ _COMMON_CHECKERS = ("availability", "faults")
 _TUNING_OPTIONS = frozenset({
     "batch", "compact_every", "snapshot_every", "window",
     "auctions", "function", "highest_bid", "largest", "near_values", "read_all", "resting_writes", "skew", "wrong_release",
+    "keys_at_once", "mixed_keys",
 })  # fmt: skip
 
 _SHARED_LINK = "[Shared options](#shared-options)"
