@@ -150,9 +150,7 @@ def test_a_store_in_memory_is_broken_by_partitions_and_kills(trial: Trial) -> No
 
 
 @pytest.mark.long
-def test_the_output_of_init_for_a_store_in_memory_runs_unchanged(
-    trial: Trial, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_output_of_init_for_a_store_in_memory_runs_unchanged(trial: Trial, monkeypatch: pytest.MonkeyPatch) -> None:
     (trial.folder / "store.py").write_text(STORE_PROGRAM, "utf-8")
     monkeypatch.chdir(trial.folder)
     code, output = trial.run("init", "--name", "store", "--run", "python3 store.py $ME $REPLICAS")
