@@ -75,6 +75,8 @@ def find_damage(
             possible = faults_behind(injections, first_ns, math.inf)
             cause = cause if possible == faults and not item.is_on_lost_key else ""
             faults = possible
+        if cause == TOO_FEW_COPIES and _only_restart_equal_replicas(faults, spec):
+            cause = ""
         needs_wait = guarantee in (WRITES_KEPT, DELETES_KEPT) or item.finding in conditions
         damage = Damage(
             guarantee=guarantee,
@@ -133,6 +135,11 @@ def _is_lasting(item: _ClassifiedFinding) -> bool:
 def _stops_all(fault: RecordedInjection, spec: RunSpec) -> bool:
     is_down = recorded_fault_traits(fault.fault).target_state == "down"
     return is_down and set(fault.targets).issuperset(spec.replica_names)
+
+
+def _only_restart_equal_replicas(faults: Sequence[RecordedInjection], spec: RunSpec) -> bool:
+    """Return whether each fault stops all replicas, and none has a role. More copies of a write might be lost as well."""
+    return bool(faults) and all(_stops_all(fault, spec) and not fault.roles for fault in faults)
 
 
 def _cause_kind(item: _ClassifiedFinding) -> str:
