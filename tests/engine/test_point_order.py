@@ -12,9 +12,9 @@ SNAPSHOT = ["create new", "write new", "rename new", "delete old"]
 RECOVERY = ["truncate log", "write pid"]
 
 
-def crashes(count, postponed=(), minor=()):
+def crashes(count, postponed=(), minor=(), loses_power=False):
     """Return the points at which a store is crashed that takes a snapshot after each second of work."""
-    order = PointOrder(postponed, expects_new=True)
+    order = PointOrder(postponed, expects_new=True, loses_power=loses_power)
     for point in LOG:
         order.add_passes(PassedPoint(point, 100), 0, is_working=True)
     for point in minor:
@@ -35,6 +35,10 @@ def crashes(count, postponed=(), minor=()):
 
 def test_each_point_is_tried_before_any_is_repeated():
     assert sorted(crashes(8)) == sorted(LOG + SNAPSHOT + RECOVERY)
+
+
+def test_a_frequent_sync_gets_three_power_losses_in_each_round():
+    assert sorted(crashes(10, loses_power=True)) == sorted(LOG + SNAPSHOT + RECOVERY + ["sync log"] * 2)
 
 
 def test_minor_points_come_after_the_others():

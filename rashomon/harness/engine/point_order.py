@@ -15,15 +15,20 @@ _PATIENCE_SECONDS = 2.0
 _RECENT_SECONDS = 12.0
 _ROUNDS_PER_MINOR_TRY = 3
 _TRIES_UNTIL_OVERDUE = 60
+_POWER_LOSSES_PER_ROUND = 3
+"""The tries of a frequent sync. What it loses depends on the current request, and on the state in which the file is left."""
 
 
 class PointOrder:
     """Counts how often each point was passed and tried. A point that has never been seen is never skipped."""
 
-    def __init__(self, postponed: Iterable[str], expects_new: bool, preferred: Iterable[str] = ()) -> None:
+    def __init__(
+        self, postponed: Iterable[str], expects_new: bool, preferred: Iterable[str] = (), loses_power: bool = False
+    ) -> None:
         """With `expects_new`, minor points and repetitions wait as long as new points keep appearing."""
         self._tries = Counter(set(postponed))
         self._expects_new = expects_new
+        self._loses_power = loses_power
         self._preferred = set(preferred)
         self._passes: Counter[str] = Counter()
         self._passes_since_try: Counter[str] = Counter()
@@ -95,6 +100,8 @@ class PointOrder:
 
     def _turn(self, point: str) -> float:
         """Return the round in which a point is due. A frequent point is never minor, because requests wait for its call."""
+        if self._loses_power and point in self._frequent and point.startswith("sync "):
+            return self._tries[point] // _POWER_LOSSES_PER_ROUND
         is_minor = self._is_minor_by_point.get(point) and point not in self._frequent
         return _ROUNDS_PER_MINOR_TRY * self._tries[point] + 0.5 if is_minor else self._tries[point]
 

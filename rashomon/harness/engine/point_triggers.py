@@ -52,7 +52,9 @@ class PointStream(TriggeredStream):
         self._is_selected = cache(partial(is_selected, patterns=self._trigger.call))
         preferred = list(filter(self._is_selected, self._trigger.preferred))
         self._patterns = [*self._trigger.call, *preferred]
-        self._order = PointOrder(self._trigger.postponed, expects_new=ANY in self._trigger.call, preferred=preferred)
+        self._loses_power = all(choice.options.get("power") for choice in stream.choices)
+        expects_new = ANY in self._trigger.call
+        self._order = PointOrder(self._trigger.postponed, expects_new, preferred, self._loses_power)
         self._other_points: set[str] = set()
         self._used: list[HeldCall] = []
         self._known_kills: dict[str, float] = {}
@@ -74,8 +76,7 @@ class PointStream(TriggeredStream):
         try:
             disks = self._cluster.host.real_disks
             assert disks is not None
-            loses_power = all(choice.options.get("power") for choice in self._stream.choices)
-            points = disks.watch_points(watched_for_points(self._spec, services_of(self._cluster)), loses_power)
+            points = disks.watch_points(watched_for_points(self._spec, services_of(self._cluster)), self._loses_power)
             try:
                 yield from self._use_points(nemesis, points)
             finally:
