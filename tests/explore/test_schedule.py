@@ -40,3 +40,19 @@ def test_a_dry_run_has_the_real_order_and_leaves_the_search_unchanged(tmp_path, 
     assert [(trial.words, trial.choice.seed) for trial in predicted] == [
         (trial.words, case.seed) for trial, case in done
     ]
+
+
+@pytest.mark.parametrize(
+    ("fits_opening", "further"),
+    [
+        (True, ["the leader is isolated", "the only replica crashes at each point", "all lose power"]),
+        (False, ["all lose power", "the leader is paused", "the only replica crashes at each point"]),
+    ],
+)
+def test_further_clusters_begin_with_failovers_and_points_unless_the_budget_is_small(tmp_path, fits_opening, further):
+    search = SEARCHES["viewstore"](tmp_path)
+    play(search, store(), 1)
+    running = []
+    for _ in range(4):
+        running.append(search.next_trial(running, fits_opening=fits_opening))
+    assert [trial.words for trial in running] == ["all are restarted", *further]

@@ -53,6 +53,8 @@ _MAX_CONSECUTIVE_FAILURES = 3
 _MAX_CLUSTERS_PER_CORE = 4
 _MAX_THREADS = 4096  # each waits for one run, and starts on demand
 _RUNS_BEFORE_ESTIMATE = 3
+_OPENING_RUNS = 12
+_OPENING_MINUTES = 3
 _SIGNAL_SECONDS = 0.25  # the maximum delay before Ctrl-C is noticed
 _SHARE_FOR_REPETITIONS = 0.2
 """The last part of the budget, in which the repetitions of findings precede the remaining fault patterns."""
@@ -159,7 +161,14 @@ class SearchRunner:
         is_used_up = (started and self._seconds_left <= 0) or started >= (self.budget.runs or math.inf)
         if is_used_up and not self.search.confirmations.pending:
             return None
-        return self.search.next_trial(running, is_budget_ending=self._is_budget_ending(started))
+        return self.search.next_trial(
+            running, is_budget_ending=self._is_budget_ending(started), fits_opening=self._fits_opening
+        )
+
+    @property
+    def _fits_opening(self) -> bool:
+        has_enough_runs = (self.budget.runs or math.inf) >= _OPENING_RUNS
+        return has_enough_runs and (self.budget.minutes or math.inf) >= _OPENING_MINUTES
 
     def _is_budget_ending(self, started: int) -> bool:
         runs, minutes = self.budget.runs, self.budget.minutes

@@ -99,6 +99,15 @@ class PatternSearch:
     def openings(self) -> list[Trial]:
         return [trial for trial in self.first_pass() if trial.is_opening]
 
+    def repeated_failovers(self) -> list[Trial]:
+        """Return the opening runs that repeat the first pattern of a system, once its first run has been recorded."""
+        return [
+            trial
+            for trial in self.openings()
+            if trial.words == self._plans[trial.subject].pattern_names[0]
+            if trial.pattern_key in self._state.runs_by_shape
+        ]
+
     def openings_before_long_outage(self) -> Iterator[Trial]:
         return takewhile(lambda trial: not _is_long_outage(trial), self.openings())
 

@@ -7,6 +7,9 @@ Shares are counted in runs, so the order on a single cluster does not depend on 
 2. the long outage;
 3. the first pattern of each other kind of fault: membership, clock, disk and restart;
 4. repeated failovers, the outages of a single replica, and the runs of `catch_up.py`.
+
+Further clusters begin with the repeated failovers and the crash points, unless the budget is small. These runs find many bugs,
+but would keep a single cluster from the other kinds of fault for too long.
 """
 
 from __future__ import annotations
@@ -55,10 +58,11 @@ class Scheduler:
         self.triggers = TriggerSearch(plans, state, self.points)
 
     def _table(
-        self, started: Collection[Purpose], running: Collection[Trial], is_budget_ending: bool
+        self, started: Collection[Purpose], running: Collection[Trial], is_budget_ending: bool, fits_opening: bool
     ) -> list[ScheduleRow]:
         patterns, points, repeats, triggers = self.patterns, self.points, self.repeats, self.triggers
         knows_workloads = all(trial.purpose != "first try" for trial in running)
+        is_further_cluster = bool(running) and fits_opening
         return [
             # What is owed from earlier runs and invocations, and the finite searches of an application.
             ScheduleRow(lambda: self.confirmations.pending),
@@ -66,6 +70,8 @@ class Scheduler:
             ScheduleRow(lambda: repeats.regressions),
             ScheduleRow(self.targeted_trials),
             # The opening, which fills the consistency report.
+            ScheduleRow(patterns.repeated_failovers, when=is_further_cluster),
+            ScheduleRow(points.promising_trials, when=is_further_cluster and "points" not in started),
             ScheduleRow(patterns.openings_before_long_outage),
             ScheduleRow(points.promising_trials, when="points" not in started),
             ScheduleRow(patterns.openings),
@@ -90,11 +96,16 @@ class Scheduler:
             ScheduleRow(repeats.reductions, when=knows_workloads),
         ]
 
-    def next_trial(self, running: Collection[Trial] = (), *, is_budget_ending: bool = False) -> Trial | None:
-        """Return the next run, or None if no source has one. `running` are the runs that are not recorded yet."""
+    def next_trial(
+        self, running: Collection[Trial] = (), *, is_budget_ending: bool = False, fits_opening: bool = False
+    ) -> Trial | None:
+        """Return the next run, or None if no source has one.
+
+        `running` are the runs that are not recorded yet. `fits_opening` says whether the budget has room for the opening.
+        """
         started = [*(run.purpose for run in self.state.runs), *(trial.purpose for trial in running)]
         busy = {trial.series for trial in running}
-        for row in self._table(started, running, is_budget_ending):
+        for row in self._table(started, running, is_budget_ending, fits_opening):
             latest = started[::-1][: row.every - 1]
             for trial in row.trials() if row.when else ():
                 if trial.purpose in latest:
