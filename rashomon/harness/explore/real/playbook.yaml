@@ -202,15 +202,15 @@ reactions:
 # and hide damage, so most of these runs leave none running.
 point_runs:
   the only replica crashes at each point:
-    {fault: kill, options: {target: all, power: false, for_seconds: 0.05}, is_alone: true, turns: [1, 3]}
+    {fault: kill, options: {target: all, power: false, for_seconds: 0.05}, is_alone: true, turns: [1, 3, 4]}
   the only replica loses power at each point:
     {fault: kill, options: {target: all, power: true, for_seconds: 0.05}, is_alone: true, turns: [2]}
   one replica crashes at each point:
     fault: kill
     options: {power: false, for_seconds: 0.05}
     outage: {power: false, first_seconds: 1, every_seconds: 7, for_seconds: 4}
-    turns: [4, 6]
+    turns: [5, 7]
   all crash at each point:
-    {fault: kill, options: {target: all, power: false, for_seconds: 0.05}, avoids_transfers: true, turns: [5]}
+    {fault: kill, options: {target: all, power: false, for_seconds: 0.05}, avoids_transfers: true, turns: [6]}
   all lose power at each point:
-    {fault: kill, options: {target: all, power: true, for_seconds: 0.05}, turns: [7]}
+    {fault: kill, options: {target: all, power: true, for_seconds: 0.05}, turns: [8]}

@@ -15,7 +15,7 @@ from rashomon.harness.history.point_coverage import PointCoverage
 
 _FIRST_RUN_SECONDS = 15
 _TRIES = 2
-_RUNS_BEFORE_MISSED_POINTS = 4
+_RUNS_BEFORE_MISSED_POINTS = 5
 """The first runs try the risky points. Each run learns again which points are minor, so these would otherwise wait forever."""
 
 

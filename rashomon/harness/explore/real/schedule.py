@@ -71,7 +71,7 @@ class Scheduler:
             ScheduleRow(self.targeted_trials),
             # The opening, which fills the consistency report.
             ScheduleRow(patterns.repeated_failovers, when=is_further_cluster),
-            ScheduleRow(points.promising_trials, when=is_further_cluster and "points" not in started),
+            ScheduleRow(points.promising_trials, when=is_further_cluster, every=5),
             ScheduleRow(patterns.openings_before_long_outage),
             ScheduleRow(points.promising_trials, when="points" not in started),
             ScheduleRow(patterns.openings),
