@@ -107,10 +107,10 @@ def test_the_first_run_is_short_and_its_seed_follows_from_that_of_the_search():
 def test_the_kinds_of_run_take_turns():
     search, _ = search_of()
     names = []
-    for number in range(9):
+    for number in range(10):
         names.append(next(search.trials()).words)
         record(search, names[-1], tried=[A._replace(point=f"point {number}")])
-    assert names == [ALONE, ALONE_POWER, ALONE, ONE, ALL, ONE, ALL_POWER, ALONE, ALONE_POWER]
+    assert names == [ALONE, ALONE_POWER, ALONE, ALONE, ONE, ALL, ONE, ALL_POWER, ALONE, ALONE_POWER]
 
 
 def test_a_kind_of_run_that_finds_no_new_point_loses_its_turn_and_its_share():
@@ -193,9 +193,9 @@ def test_a_system_keeps_its_points_when_its_runs_have_ended():
     assert search.describe_coverage(0) == snapshot("Crashed at the only point that was seen.")
 
 
-def test_missed_points_are_preferred_after_four_runs():
+def test_missed_points_are_preferred_after_five_runs():
     search, _ = search_of()
-    for _ in range(4):
+    for _ in range(5):
         assert "preferred" not in next(search.trials()).choice.faults[0]["kill"]["trigger"]
         record(search, ALONE, tried=[A], seen=[A.point, B.point])
     assert next(search.trials()).choice.faults[0]["kill"]["trigger"]["preferred"] == [B.point]
