@@ -5,6 +5,7 @@
     python bench/known_bugs.py --seeded --seeds 1       the 15 bugs of bench/viewstore
     python bench/known_bugs.py --held-out --seeds 1     the 15 bugs of bench/synodstore
     python bench/known_bugs.py --crashes --seeds 1      the 10 bugs of bench/crashstore
+    python bench/known_bugs.py --single --seeds 1       the 8 bugs of bench/logstore, which has a single replica
     python bench/known_bugs.py etcd redis --checkout ../other
 
 The search gets only the system and its options. The time is wall time from the start of the command in an empty directory.
@@ -66,11 +67,15 @@ HELD_OUT_CASES: dict[str, Any] = {
     for proof in sorted(HELD_OUT_STORE.glob("campaigns/*.yaml"))
     if proof.stem != "correct"
 }
-CRASH_STORE = STORE.with_name("crashstore")
-CRASH_CASES: dict[str, Any] = {
-    bug: {str(CRASH_STORE / "store.yaml"): {"bug": bug}}
-    for bug in re.findall(r"^\| `(\S+)`", (CRASH_STORE / "README.md").read_text("utf-8"), re.MULTILINE)
-}
+
+
+def cases_in_readme(store: Path) -> dict[str, Any]:
+    bugs = re.findall(r"^\| `(\S+)`", (store / "README.md").read_text("utf-8"), re.MULTILINE)
+    return {bug: {str(store / "store.yaml"): {"bug": bug}} for bug in bugs}
+
+
+CRASH_CASES = cases_in_readme(STORE.with_name("crashstore"))
+SINGLE_CASES = cases_in_readme(STORE.with_name("logstore"))
 VIOLATION = re.compile(r"\s+violation\b")
 END_OF_ISOLATION = re.compile(r"run \d+  finding \d+ again, with seed")
 NAMED_POINT = re.compile(r"  \S+ was killed (during|between|before) ")
@@ -87,7 +92,8 @@ class Measurement(NamedTuple):
 def measure(system: Any, seed: int, directory: Path, options: argparse.Namespace) -> Measurement:
     """Run a search, and interrupt it at its first violation or at the time limit. Its output goes to `log.txt`."""
     (directory / "tmp").mkdir(parents=True)  # Rashomon remembers a checked client there
-    (directory / "campaign.yaml").write_text(yaml.safe_dump({"systems": system}))
+    campaign = {"systems": system, "replicas": 1} if system in SINGLE_CASES.values() else {"systems": system}
+    (directory / "campaign.yaml").write_text(yaml.safe_dump(campaign))
     command = [sys.executable, "-m", "rashomon", "explore", "campaign.yaml", "--seed", str(seed)]
     environment = {
         **os.environ,
@@ -123,13 +129,14 @@ def measure(system: Any, seed: int, directory: Path, options: argparse.Namespace
 
 
 def main() -> None:
-    cases = MAIN_CASES | OTHER_CASES | SEEDED_CASES | HELD_OUT_CASES | CRASH_CASES
+    cases = MAIN_CASES | OTHER_CASES | SEEDED_CASES | HELD_OUT_CASES | CRASH_CASES | SINGLE_CASES
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("cases", nargs="*", metavar="CASE", help=", ".join(cases))
     parser.add_argument("--others", dest="group", action="store_const", const=OTHER_CASES, default=MAIN_CASES)
     parser.add_argument("--seeded", dest="group", action="store_const", const=SEEDED_CASES)
     parser.add_argument("--held-out", dest="group", action="store_const", const=HELD_OUT_CASES)
     parser.add_argument("--crashes", dest="group", action="store_const", const=CRASH_CASES)
+    parser.add_argument("--single", dest="group", action="store_const", const=SINGLE_CASES)
     parser.add_argument("--seeds", type=int, nargs="+", default=[1, 2, 3])
     parser.add_argument("--seconds", type=float, default=600, help="the time limit of each search")
     parser.add_argument("--checkout", type=Path, default=Path(__file__).parents[1], help="the version to measure")

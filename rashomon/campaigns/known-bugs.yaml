@@ -9,7 +9,7 @@ cases:
   - systems: {etcd: {serializable: true}}
     faults: partition
     duration_seconds: 15
-    expect: &stale {violation: stale read, tolerate: [order reversed, cas on a stale value]}
+    expect: &stale {violation: stale read, tolerate: [order reversed, cas on a stale value, cas refused wrongly]}
     until_violation: true
   - systems: etcd
     faults: partition
@@ -128,7 +128,7 @@ cases:
   - systems: {mongodb: {read_concern: local}}
     faults: *once
     duration_seconds: 14
-    expect: {violation: stale read, tolerate: [order reversed, cas on a stale value, lost write]}
+    expect: {violation: stale read, tolerate: [order reversed, cas on a stale value, cas refused wrongly, lost write]}
     until_violation: true
   - systems: mongodb
     faults: *once
@@ -161,7 +161,9 @@ cases:
   - systems: nats
     faults: *followers
     duration_seconds: 17
-    expect: {violation: two CAS from one value, tolerate: [stale read, order reversed, cas on a stale value]}
+    expect:
+      violation: two CAS from one value
+      tolerate: [stale read, order reversed, cas on a stale value, cas refused wrongly]
     until_violation: true
   - systems: {nats: {direct_reads: true}}
     workloads: {register: {cas: 0}}

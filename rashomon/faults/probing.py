@@ -290,7 +290,7 @@ def measure_replicas(
     results = in_parallel(lambda item: measure(item[0]), measurable)
     for (replica, before), (measurement, as_expected) in zip(measurable, results, strict=True):
         if obstacle(replica) or context.replicas.activity(replica) != before:
-            measurements.skipped.append(f"another fault changed {replica} during the measurement")
+            measurements.skipped.append(f"a fault of {replica} began or ended during the measurement")
         else:
             measurements.add({"replica": replica, **measurement}, as_expected)
     return measurements

@@ -19,7 +19,7 @@ from rashomon.faults.fault import Evidence, Injection, RunContext
 from rashomon.faults.parallel import in_parallel
 from rashomon.faults.probing import Measurements, measure_replicas, other_fault
 from rashomon.faults.processes import ProcessFault
-from rashomon.faults.real_disks import is_left_out
+from rashomon.faults.real_disks import is_left_out, real_disks_of
 from rashomon.faults.scripts import wait_until_whole
 from rashomon.faults.services import services_of
 from rashomon.faults.targets import TARGET_DESCRIPTION, TargetOptions, candidates_of, choose_targets, is_single_target
@@ -186,12 +186,16 @@ class Restart(ProcessFault):
         if shutdown is None:
             injection.details["skipped"][replica] = f"{replica} was not running"
             return
+        is_disturbed = context.replicas.activity(replica) != activity
+        if not is_disturbed and (disks := real_disks_of(cluster)):
+            # A finding keeps the files with which the replica restarts.
+            disks.begin_crash([replica], {}, injection.number)
         injection.details["steps"][replica] = {
             "replica": replica,
             "signal": signal,
             "stop_seconds": seconds,
             **asdict(shutdown),
-            "disturbed": context.replicas.activity(replica) != activity,
+            "disturbed": is_disturbed,
         }
         context.replicas.claim(injection.number, {replica: ReplicaClaim.DOWN})
 

@@ -37,7 +37,7 @@ SET_ASIDE: Final[dict[SetAside, str]] = {
     "earlier": "an earlier invocation could not check the run",
     "not reproduced": "the violation did not occur",
     "time": "the time was up, and another run has decided the same flow",
-    "load": "the load was too high, so the run was repeated alone or with fewer clients",
+    "load": "the result could be due to the load, so the run was repeated alone or with fewer clients",
     "missing": "data was missing again, and the run did not wait for it",
 }
 """The only reasons for which a run without a verdict may be disregarded. Some randomized runs are bound to have them."""

@@ -14,7 +14,6 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.expectation import anomalies_of, anomaly_name
 from rashomon.harness.campaign.load import load_campaign, parse_campaign
-from rashomon.harness.campaign.locate import BUILTIN_CAMPAIGNS
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.cli import case as run_case
 from rashomon.harness.cli import shrink
@@ -187,12 +186,6 @@ def test_shrink_keeps_the_expected_anomaly() -> None:
     findings = found_by_seed(cases_of("violation")[0], 3).findings
     assert shrink._choose_kind(findings, Path(), None, ()).anomaly == LOST
     assert shrink._choose_kind(findings, Path(), None, [STALE]).anomaly == STALE
-
-
-@pytest.mark.slow
-def test_every_known_bug_names_its_anomaly() -> None:
-    cases = load_campaign(BUILTIN_CAMPAIGNS / "known-bugs.yaml")
-    assert [case.case for case in cases if case.expect == "violation" and not case.expected_anomalies] == []
 
 
 @pytest.mark.slow

@@ -213,6 +213,17 @@ def test_the_second_violation_of_a_chain_is_proved_without_the_first() -> None:
     assert found == [("cas on a stale value", 3), ("cas on a stale value", 4)]
 
 
+def test_a_rejected_cas_shows_the_read_that_contradicts_it() -> None:
+    finding = only_finding(
+        at(1, "write", 5, None, 1, 2),
+        at(3, "write", 7, None, 1, 2),
+        at(2, "cas", [5, 6], False, 3, 4),
+        at(4, "read", None, 5, 5, 6),
+    )
+    assert finding.anomaly == "cas refused wrongly"
+    assert "p4 read 5 (n4) between 5.000 s and 6.000 s." in finding.sentence
+
+
 def test_cas_rejected_wrongly() -> None:
     finding = only_finding(at(1, "write", 5, None, 1, 2), at(2, "cas", [5, 6], False, 3, 4))
     assert finding.anomaly == snapshot("cas refused wrongly")

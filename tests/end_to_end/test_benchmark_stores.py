@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.external_systems import results_of, skip_client_check
 from tests.support.trial import RECOVERY_SECONDS, Trial
-from tests.support.wired import require_disk_errors, require_networks
+from tests.support.wired import require_disk_errors, require_networks, require_strace
 
 pytestmark = pytest.mark.long
 
@@ -24,6 +24,20 @@ CRASH_IN_A_SEGMENT = {
     "duration_seconds": 8,
     "faults": [{"kill": {"trigger": {"call": "write data/log-* after create"}, "for_seconds": 0.05}}],
 }
+TAIL_OF_ZEROS = {
+    "replicas": 1,
+    "duration_seconds": 8,
+    "faults": [
+        {
+            "kill": {
+                "power": True,
+                "partial_writes": "zeros",
+                "trigger": {"call": "sync log-* after write"},
+                "for_seconds": 0.05,
+            }
+        }
+    ],
+}
 
 
 @pytest.mark.parametrize("has_bug", [True, False])
@@ -33,12 +47,15 @@ CRASH_IN_A_SEGMENT = {
         ("viewstore/store.yaml", "unconfirmed-reads", "none", FAILOVER),
         ("synodstore/synodstore.yaml", "leader-local-reads", "none", FAILOVER),
         ("crashstore/store.yaml", "segment-without-header", "", CRASH_IN_A_SEGMENT),
+        ("logstore/store.yaml", "zero-record", "", TAIL_OF_ZEROS),
     ],
-    ids=["viewstore", "synodstore", "crashstore"],
+    ids=["viewstore", "synodstore", "crashstore", "logstore"],
 )
 def test_a_seeded_bug_decides_the_verdict(tmp_path, description, bug, no_bug, campaign, has_bug):
     require_networks()
     require_disk_errors()
+    if campaign is TAIL_OF_ZEROS:
+        require_strace()
     trial = Trial(tmp_path)
     system = str(BENCH / description)
     skip_client_check(trial, system)

@@ -25,7 +25,7 @@ from tests.support.search_runs import (
     violation,
 )
 
-ALONE, ALONE_POWER, ONE, ALL, ALL_POWER = POINT_RUNS
+ALONE, ALONE_POWER, ONE, ALL, ALL_POWER, STOPS, TORN, HOLES, *_ = POINT_RUNS
 VALID = RunOutcome("valid", "fine", "run", faults_took_effect=True)
 FAILED = RunOutcome("failed", "n1 did not start\nits log is empty", "run")
 LOSS = damage("lost write", "crash", were_all_down=True)
@@ -110,7 +110,7 @@ def test_the_kinds_of_run_take_turns():
     for number in range(10):
         names.append(next(search.trials()).words)
         record(search, names[-1], tried=[A._replace(point=f"point {number}")])
-    assert names == [ALONE, ALONE_POWER, ALONE, ALONE, ONE, ALL, ONE, ALL_POWER, ALONE, ALONE_POWER]
+    assert names == [ALONE, ALONE_POWER, ALONE, ALONE, ONE, STOPS, ALL, ONE, ALL_POWER, ALONE]
 
 
 def test_a_kind_of_run_that_finds_no_new_point_loses_its_turn_and_its_share():
@@ -153,7 +153,7 @@ def test_a_single_replica_without_points_ends_only_the_runs_of_a_single_replica(
     search, state = search_of()
     record(search, ALL, tried=[A])
     record(search, ALONE, outcome)
-    assert ended(state) == [ALONE, ALONE_POWER]
+    assert ended(state) == [ALONE, ALONE_POWER, STOPS, TORN, HOLES]
 
 
 def test_a_cluster_without_points_ends_all_runs_unless_another_run_has_seen_some():
@@ -181,7 +181,7 @@ def test_the_summary_says_what_was_tried_or_why_nothing_was():
     record(search, ALONE, tried=[A])
     record(search, ALL, tried=[C])
     record(search, ALL, FAILED, system=1)
-    assert search.describe_coverage(0) == snapshot("Crashed in store at 2 of the 3 points that were seen.")
+    assert search.describe_coverage(0) == snapshot("Replicas in store were killed at 2 of the 3 points that were seen.")
     assert search.describe_coverage(1) == snapshot("No crash point was tried in store: n1 did not start")
 
 
@@ -190,7 +190,7 @@ def test_a_system_keeps_its_points_when_its_runs_have_ended():
     record(search, ALONE, tried=[A])
     only(state, None)
     assert search.has_points(0)
-    assert search.describe_coverage(0) == snapshot("Crashed at the only point that was seen.")
+    assert search.describe_coverage(0) == snapshot("Replicas were killed at the only point that was seen.")
 
 
 def test_missed_points_are_preferred_after_five_runs():

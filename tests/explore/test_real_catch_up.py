@@ -8,7 +8,8 @@ import pytest
 
 from rashomon.harness.explore.real import subject as subject_module
 from rashomon.harness.explore.real.consistency import table_of_search
-from rashomon.harness.report.fault_kinds import planned_kinds
+from rashomon.harness.report.fault_kinds import RESTART, planned_kinds
+from rashomon.harness.report.held_rules import MISSED_WRITES
 from rashomon.harness.run_result import GuaranteeTest, MissedTest, RunGuarantees
 from tests.explore.test_real_search import OPENING, VALID, describe, faults_of, has_strace, play, search_of  # noqa: F401
 from tests.support.staged_runs import RECOVERY
@@ -24,8 +25,9 @@ def recovering_only_from(*targets):
     """Return a system that takes writes only while one of these targets is hit."""
 
     def system(case):
-        cell = {"guarantee": RECOVERY, "faults": planned_kinds(case)[0]}
-        if targets_of(case)[-1] in targets:
+        kinds = planned_kinds(case)
+        cell = {"guarantee": RECOVERY, "faults": RESTART if RESTART in kinds else kinds[0]}
+        if targets_of(case)[-1] in targets or not MISSED_WRITES.applies_to(RECOVERY, cell["faults"]):
             guarantees = RunGuarantees(names=[RECOVERY], tests=[GuaranteeTest(**cell, outcome="held", detail="runs")])
         else:
             guarantees = RunGuarantees(names=[RECOVERY], missed=[MissedTest(**cell, reason="missed writes")])

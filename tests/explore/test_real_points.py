@@ -62,7 +62,8 @@ def test_points_replace_file_triggers_and_leave_most_of_the_time_to_the_patterns
     assert "moment" not in seconds
     assert 0.1 < seconds["points"] / seconds.total() < 0.45
     runs = [(trial, case) for trial, case in done if trial.purpose == "points"]
-    assert {trial.words: case.replicas for trial, case in runs} == dict(zip(POINT_RUNS, [1, 1, 3, 3, 3], strict=True))
+    names = [name for name, run in POINT_RUNS.items() if not (run.has_ballast or run.state)]
+    assert {trial.words: case.replicas for trial, case in runs} == dict(zip(names, [1, 1, 3, 3, 3, 1], strict=True))
     assert runs[2][1].nemesis.point_streams[0].trigger.postponed == many
     assert all(fit_choice(trial.choice, search.plans[0].subject) == trial.choice for trial, _ in runs)
 
@@ -196,6 +197,18 @@ def test_a_finding_keeps_partial_writes_only_if_it_needs_them(tmp_path, is_neede
     assert fit_choice(choice, search.plans[0].subject) == choice
     turned_off = search_of(tmp_path / "mine.yaml", explore={"partial_writes": False})
     assert (fit_choice(choice, turned_off.plans[0].subject) is None) == is_needed
+
+
+@pytest.mark.parametrize("is_needed", [True, False])
+def test_a_timer_replaces_the_points_only_if_it_needs_no_partly_written_file(tmp_path, is_needed):
+    def is_damaged(case, _):
+        return case.replicas == 1 and (has_partial_writes(case) if is_needed else case.loses_power)
+
+    search = search_of(describe(tmp_path))
+    play(search, store(is_damaged), 25)
+    (finding,) = search.state.findings
+    assert bool(finding.best.choice.points) == finding.best.choice.has_partial_writes == is_needed
+    assert finding.reduction.without_partial_writes == ("absent" if is_needed else "shown")
 
 
 @pytest.mark.parametrize(

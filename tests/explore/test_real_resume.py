@@ -131,7 +131,7 @@ def test_a_new_seed_dismisses_the_earlier_findings_for_good(explore):
 def test_the_end_of_the_budget_repeats_the_findings_even_in_the_first_pass(explore):
     Path("plan.yaml").write_text("systems: mine.yaml\nworkloads: register\n")
     stale = replace(LOST, anomalies=["stale read"])
-    trials, document, _ = explore(stale, "--runs", "12")
+    trials, document, _ = explore(stale, "--runs", "13")
     assert [trial.purpose for trial in trials if trial.purpose != "values"][-3:] == ["repetition"] * 3
     assert document["findings"][0]["best"]["tried"] == 3
 

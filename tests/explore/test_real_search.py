@@ -35,7 +35,7 @@ ARGUMENTS = {"write": ", value", "append": ", value", "add": ", value", "enqueue
 DUMP = (("file", "dump"), ("is", "replaced"))
 JOURNAL = (("file", "journal"), ("is", "written"))
 # Two runs isolate the leader. Then come one for each other kind of fault, three outages of one replica, and a long outage.
-OPENING = 9
+OPENING = 10
 NEEDS_OTHER_SYSTEM = {"replace", "message-loss", "reorder", "duplicate"}
 POSSIBLE_PATTERNS = {name for name, pattern in PATTERNS.items() if NEEDS_OTHER_SYSTEM.isdisjoint(pattern.faults)}
 VALID = RunOutcome("valid", "fine", "folder", faults_took_effect=True)
@@ -254,7 +254,7 @@ def test_a_workload_that_proves_nothing_makes_the_search_unknown_also_when_it_is
     search.state.set_aside_earlier_doubts()
     assert search.outcome().exit_code == 2
     assert search.outcome().tallies[0].reason == snapshot(
-        "the only run with the workload queue proved nothing; run 10: no enqueue succeeded"
+        "the only run with the workload queue proved nothing; run 11: no enqueue succeeded"
     )
 
 

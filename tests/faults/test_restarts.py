@@ -139,7 +139,8 @@ def test_a_kill_during_the_shutdown_is_not_taken_for_a_clean_exit(cluster, conte
 
 
 def test_a_rolling_restart_skips_a_replica_that_is_left_out(cluster, context):
-    cluster.states["n2"], cluster.real_disks = "down", SimpleNamespace(is_left_out=lambda replica: replica == "n2")
+    cluster.states["n2"] = "down"
+    cluster.real_disks = SimpleNamespace(is_left_out=lambda replica: replica == "n2", begin_crash=lambda *_: None)
     evidence = Injected(context, rolling=True).advance()
     assert evidence.effective and "1 skipped: n2 is left out" in evidence.detail
 

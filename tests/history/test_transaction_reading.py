@@ -308,7 +308,7 @@ def test_a_completion_may_add_to_its_invocation(tmp_path: Path, kind: str, invok
         assert check(history, STRICT).verdict == check(write(tmp_path, kind, history), STRICT).verdict == verdict
 
 
-@pytest.mark.parametrize("invoked", [[["w", "x", None]], [["r", "x"]]])
+@pytest.mark.parametrize("invoked", [[["w", "x", None]], [["r", "x"]], []])
 def test_an_unknown_outcome_may_hide_a_computed_write(invoked: list[Any]) -> None:
     def history(outcome: str, seen: int) -> list[dict[str, Any]]:
         first, *rest = serial([["w", "x", 1]], invoked, invoked, [["r", "x", seen]])

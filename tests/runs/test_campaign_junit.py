@@ -68,6 +68,14 @@ def test_a_bad_campaign_replaces_the_file_until_it_is_fixed(start, mistake):
     assert command("--seed", "1") == 0 and problems() == [""]
 
 
+@pytest.mark.parametrize("system", ["raft", "etcd"])
+def test_a_search_with_a_bad_campaign_replaces_the_file_too(system):
+    Path("ours.yaml").write_text(f"name: nightly\nsystems: {system}\nreplikas: 3\n")
+    assert CliRunner().invoke(main, ["explore", "ours.yaml"]).exit_code == 3
+    (problem,) = problems()
+    assert "replikas" in problem
+
+
 @pytest.mark.parametrize("start", [command, function])
 def test_a_missing_ability_makes_every_case_an_error(start, monkeypatch):
     def reject(cases):

@@ -117,6 +117,8 @@ def test_a_kill_of_some_replicas_leaves_others_up():
         (finding("lost write", 20, 21, reader="n2", cause=ELECTION), [], ["pause"], ELECTION),
         (finding("lost write", 20, 21, cause=ELECTION), [finding("stale read")], ["pause"], ELECTION),
         (finding("lost write", 20, 21, reader="n2", cause=ELECTION), [finding("stale read")], ["pause", "crash"], ""),
+        (finding("lost write", 1, 2), [finding("stale read", 3, 4, reader="n2")], [], ""),
+        (finding("lost write", 1, 2), [finding("stale read", 3, 4)], ["network", "pause", "crash"], ""),
         (finding("lost write", 20, 21, reader="n2"), [finding("stale read", caused_by="lost write")], ["pause"], ""),
         (finding("lost write", 30, 31, reader="n2", cause=ELECTION), [finding("stale read")], ["crash"], ELECTION),
         (finding("resurrected key", 1, 2, reader="n2"), [], ["network", "pause", "crash"], ""),

@@ -15,6 +15,8 @@ from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.spec.run import RunSpec
 from tests.support import ROOT
 
+pytestmark = pytest.mark.long
+
 CAMPAIGNS = (
     "causal",
     "consensus",
@@ -61,13 +63,11 @@ def check_verdict(spec: RunSpec, directory: Path) -> None:
     assert results["verdict"] == spec.expect, "\n".join([str(results["error"]), *check_summaries])
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("spec", SCENARIOS, ids=lambda spec: spec.case)
 def test_scenarios_have_their_expected_verdicts(spec: RunSpec, tmp_path: Path) -> None:
     check_verdict(spec, tmp_path)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("spec", RANDOMIZED, ids=lambda spec: f"{spec.campaign}: {spec.case}")
 def test_randomized_cases_have_their_expected_verdicts(spec: RunSpec, tmp_path: Path) -> None:
     check_verdict(spec, tmp_path)

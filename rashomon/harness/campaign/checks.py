@@ -25,6 +25,7 @@ from rashomon.harness.checkers.run.conditions import (
     STAYED_INSIDE,
     UNREADABLE_KEY,
     Conditions,
+    full_store_result,
     interference_result,
 )
 from rashomon.harness.checkers.run.fault_evidence import FaultsChecker
@@ -130,6 +131,7 @@ def check_options(spec: RunSpec, limits: Limits | None = None) -> CheckOptions:
         minimum_operations=spec.minimum_operations,
         every_function_must_succeed=workload.every_function_must_succeed,
         verifies_recovery=spec.verifies_recovery and spec.patient_final_reads,
+        has_ballast=spec.ballast_mib > 0,
     )
 
 
@@ -147,6 +149,8 @@ def run_checkers(checkers: Iterable[Checker], history: Sequence[Event], options:
     has_violation = any(result.verdict == "violation" for result in results)
     if has_violation and (interrupted := interference_result(history, CALLS_WORKED)) is not None:
         return [interrupted]
+    if options.has_ballast and (full := full_store_result(history, has_violation)) is not None:
+        return [full]
     return results
 
 

@@ -128,6 +128,29 @@ def _check_replicas(case: RunSpec, system: System, *key_path: str | int) -> None
         raise validation_error(problem, *key_path)
     if problem := problem_of_maintenance(case, system):
         raise validation_error(problem, "maintenance")
+    _check_opening(case, system)
+
+
+def _check_opening(case: RunSpec, system: System) -> None:
+    """Reject the settings that delay the workload, where they cannot work."""
+    if case.ballast_mib and (system.is_attached or case.cluster_kind.is_simulated):
+        sentence = (
+            "`ballast_mib` needs real replicas that Rashomon starts: remove it for a simulated or running cluster"
+        )
+        raise validation_error(sentence, "workloads")
+    triggers = [stream.trigger for stream in case.nemesis.streams]
+    conflicts = {
+        "`require`": case.require,
+        "`scenario`": case.scenario,
+        "`clients.idle`": case.clients.idle,
+        "the steps of a request": case.has_request_steps,
+        "triggered faults alone": case.clients.after_first_fault and triggers and all(triggers),
+        "`after_first_fault`": case.ballast_mib and case.clients.after_first_fault,
+    }
+    conflict = next((name for name, is_used in conflicts.items() if is_used), None)
+    if conflict and (case.ballast_mib or case.clients.after_first_fault):
+        key, setting = ("workloads", "ballast_mib") if case.ballast_mib else ("clients", "after_first_fault")
+        raise validation_error(f"`{setting}` cannot be combined with {conflict}: use separate cases", key)
 
 
 def _check_parts(case: RunSpec, system: System) -> None:
@@ -361,6 +384,8 @@ def _check_clients(case: RunSpec, *key_path: str | int) -> None:
 def _check_machine(case: RunSpec, system: System, *key_path: str | int) -> None:
     """Reject a system that does not support the workload's state machine, or a function that the clients call."""
     if WORKLOADS[case.workload.name].runs_flows:
+        if case.clients.after_first_fault:
+            raise validation_error("`after_first_fault` cannot be combined with flows: remove it", "clients")
         if problem := problem_of_flows(case, system):
             raise validation_error(problem, *key_path)
         return

@@ -136,7 +136,7 @@ def _print_success(out: Console, case: RunSpec, result: RunResult) -> None:
         out.print(f"The client of {name} [green]passed its check[/] ({operations}).")
         print_advice(out, result, verbose=False)
     elif result.verdict == "violation":
-        print_plain(out, f"The check of the client had no faults, but already shows a violation: {result.report}")
+        print_plain(out, f"A first run without faults already shows a violation: {result.report}")
     else:
         out.print(f"The client of {name} [green]works[/] with {counted(case.replicas, 'replica')} ({operations}).")
 

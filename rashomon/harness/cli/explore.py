@@ -22,7 +22,7 @@ from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.load import Overrides, campaign_entries, load_campaign, names_external_system
 from rashomon.harness.checkers.text.finding_lines import describe_kind, split_finding
-from rashomon.harness.cli.explore_servers import check_servers, load_server_cases, offer_virtual_time
+from rashomon.harness.cli.explore_servers import check_servers, load_server_cases
 from rashomon.harness.cli.options import (
     MINUTES_UP_TO_A_WEEK,
     campaign_or_system_argument,
@@ -30,6 +30,7 @@ from rashomon.harness.cli.options import (
     executor_option,
     interruptible,
     keep_data_option,
+    loading_campaign,
     only_option,
     results_option,
     select_cases,
@@ -119,7 +120,7 @@ _LABELS_BY_EVENT = {
 @results_option
 @keep_data_option
 @json_option
-@click.option("--dry-run", is_flag=True, help="Print the settings of each case's first run, without running anything.")
+@click.option("--dry-run", is_flag=True, help="Print the settings of the first runs, without running anything.")
 def explore_command(
     campaign: Path,
     runs: int | None,
@@ -170,7 +171,8 @@ def explore_command(
     run failed, 130 interrupted.
     """
     with json_output("explore", print_json) as fields:
-        cases = _cases_in_virtual_time(campaign, only, cluster, dry_run)
+        with loading_campaign(campaign, results, dry_run):
+            cases = _cases_in_virtual_time(campaign, only, cluster, dry_run)
         if cases is None:
             from rashomon.harness.cli.explore_real import MINUTES, explore_real  # not on Windows
 
@@ -178,8 +180,6 @@ def explore_command(
             code = explore_real(
                 campaign, only, budget, seed, results, fields, dry_run=dry_run, jobs=jobs, executor=executor
             )
-            if fields.get("verdict") == "violation":
-                offer_virtual_time(console(), campaign, only)
             sys.exit(code)
         if dry_run:
             print_planned([generate_run(case, case.seed if seed is None else seed) for case in cases], cases, fields)

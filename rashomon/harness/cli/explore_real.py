@@ -18,7 +18,8 @@ from rashomon.harness.campaign.consistency import suggest_eventual_consistency
 from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.checkers.guarantees import READS_CURRENT
 from rashomon.harness.cli.check_client import PrintedClientCheck, check_new_clients
-from rashomon.harness.cli.options import executor_and_jobs, interruptible, select_cases
+from rashomon.harness.cli.explore_servers import offer_virtual_time
+from rashomon.harness.cli.options import executor_and_jobs, interruptible, loading_campaign, select_cases
 from rashomon.harness.cli.output.ci import (
     announce_exploration,
     publish_blocked,
@@ -34,6 +35,7 @@ from rashomon.harness.cli.output.terminal import console, print_indented, print_
 from rashomon.harness.cli.real_runs import SearchRunner
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, BadInput
 from rashomon.harness.explore.exploration import ExplorationBudget
+from rashomon.harness.explore.real.ballast_runs import describe_ballast
 from rashomon.harness.explore.real.consistency import table_of_search
 from rashomon.harness.explore.real.coverage import describe_changed_values, describe_unused_faults
 from rashomon.harness.explore.real.estimate import predict_trials
@@ -71,7 +73,8 @@ def explore_real(
 ) -> int:
     """Explore external systems, and return the exit code. `campaign` is a campaign file or a system description."""
     out = console(quiet=dry_run)
-    subjects = _subjects(out, campaign, only)
+    with loading_campaign(campaign, results, dry_run):
+        subjects = _subjects(out, campaign, only)
     if executor != "processes":
         _require_movable_clusters(subjects)
     if jobs not in (None, 1):
@@ -81,7 +84,7 @@ def explore_real(
     if dry_run:
         search = Search(subjects, new_state(subjects, first.seed if seed is None else seed))
         fields["planned"] = []
-        trials = (trial for trial in predict_trials(search) if trial.purpose != "values")
+        trials = (trial for trial in predict_trials(search, budget.runs) if trial.purpose != "values")
         for number, trial in enumerate(islice(trials, budget.runs or _PLANNED_RUNS)):
             entry = search.campaign_of(trial)
             fields["planned"].append(entry)
@@ -135,7 +138,16 @@ def explore_real(
     if failures:
         fields["error"] = f"{describe_failures(failures)}: {search.state.runs[-1].reason}"
         summary.sections.append(SummarySection("The search failed", fields["error"].splitlines()))
-    return publish_exploration(summary, outcome, directory, first.campaign, fields)
+    code = publish_exploration(summary, outcome, directory, first.campaign, fields)
+    if outcome.verdict == "violation" and not _needs_real_time(search):
+        offer_virtual_time(out, campaign, only)
+    return code
+
+
+def _needs_real_time(search: Search) -> bool:
+    """Return whether all findings have partly written files or ballast, which a search in virtual time does not try."""
+    choices = [finding.best.choice for finding in search.state.distinct_findings().values()]
+    return bool(choices) and all(choice.has_partial_writes or choice.ballast_mib for choice in choices)
 
 
 def _consistency_tables(search: Search) -> list[ConsistencyTable]:
@@ -298,6 +310,7 @@ def _describe_untried(search: Search) -> Iterator[str]:
             yield f"Not tried yet on {plan.subject.name}: the steps of a request ({', '.join(steps)})."
         yield from filter(None, [search.points.describe_coverage(number)])
         yield from describe_changed_values(plan)
+        yield from describe_ballast(plan, search.state, number)
         valid = [run for run in search.state.runs if run.subject == number and run.verdict == "valid"]
         measured = [run.coverage for run in valid if run.coverage]  # earlier versions measured nothing
         if len(measured) == len(valid) and not any(finding.subject == number for finding in search.state.findings):

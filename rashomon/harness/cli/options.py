@@ -175,6 +175,19 @@ def select_cases(cases: Sequence[RunSpec], text: str | None) -> list[RunSpec]:
     return matching_cases(cases, text, "--only")
 
 
+@contextmanager
+def loading_campaign(campaign: Path, results: Path, dry_run: bool) -> Iterator[None]:
+    """Enter an error of the block in the campaign's JUnit file, so that the file shows no old success."""
+    try:
+        yield
+    except BadInput as error:
+        if not dry_run:
+            from rashomon.harness.runs.campaign_junit import record_load_error  # slow to import
+
+            record_load_error(campaign, results, error)
+        raise
+
+
 def usable_cores() -> int:
     """Return the number of processor cores that this process may use."""
     if hasattr(os, "sched_getaffinity"):  # unavailable on macOS and Windows

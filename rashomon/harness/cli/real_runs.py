@@ -42,6 +42,7 @@ from rashomon.harness.explore.real.findings import known_damage
 from rashomon.harness.explore.real.outcomes import after_announcement, crash_in_value_test, discount_own_clients
 from rashomon.harness.explore.real.pattern_search import with_verdict
 from rashomon.harness.explore.real.resume import save_state
+from rashomon.harness.explore.real.schedule import is_ending
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.subject import load_entry
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
@@ -56,8 +57,6 @@ _RUNS_BEFORE_ESTIMATE = 3
 _OPENING_RUNS = 12
 _OPENING_MINUTES = 3
 _SIGNAL_SECONDS = 0.25  # the maximum delay before Ctrl-C is noticed
-_SHARE_FOR_REPETITIONS = 0.2
-"""The last part of the budget, in which the repetitions of findings precede the remaining fault patterns."""
 _OVERTIME_SHARE = 0.3
 """The share of the later runs' time that a recording may take. The rest is kept, above all for its faults."""
 _SHARE_FOR_RECORDED_TRIALS = 0.96
@@ -171,9 +170,9 @@ class SearchRunner:
         return has_enough_runs and (self.budget.minutes or math.inf) >= _OPENING_MINUTES
 
     def _is_budget_ending(self, started: int) -> bool:
-        runs, minutes = self.budget.runs, self.budget.minutes
-        has_few_runs = runs is not None and runs - started <= _SHARE_FOR_REPETITIONS * runs
-        return has_few_runs or (minutes is not None and self._seconds_left <= _SHARE_FOR_REPETITIONS * minutes * 60)
+        minutes = self.budget.minutes
+        has_little_time = minutes is not None and is_ending(minutes - self._seconds_left / 60, minutes)
+        return has_little_time or is_ending(started, self.budget.runs)
 
     def _wants_other_clusters(self, trial: Trial) -> bool:
         """Return whether further runs could overlap with a run. The first run measures the undisturbed system."""

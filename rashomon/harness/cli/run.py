@@ -24,6 +24,7 @@ from rashomon.harness.cli.options import (
     executor_option,
     interruptible,
     keep_data_option,
+    loading_campaign,
     only_option,
     results_option,
     select_cases,
@@ -33,7 +34,6 @@ from rashomon.harness.cli.output.json_document import JsonFields, json_option, j
 from rashomon.harness.cli.output.terminal import console
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
-    BadInput,
 )
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.sources import source_of
@@ -99,16 +99,10 @@ def run_command(
     """
     overrides = Overrides(cluster=cluster, seed=seed, duration_seconds=duration, replicas=replicas)
     with json_output("run", print_json) as fields:
-        try:
+        with loading_campaign(campaign, results, dry_run):
             is_description = describes_system(campaign)
             load = load_description if is_description else load_campaign
             cases = select_cases(load(campaign, overrides), only)
-        except BadInput as error:
-            if not dry_run:
-                from rashomon.harness.runs.campaign_junit import record_load_error  # slow to import
-
-                record_load_error(campaign, results, error)
-            raise
         if dry_run:
             fields["planned"] = [case.model_dump(mode="json") for case in cases]
             for case in cases:

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 
 from rashomon.faults.lock_holders import LockHolders
 from rashomon.harness.engine.ordering import StepOrder
-from rashomon.harness.engine.runtime import TaskRuntime
+from rashomon.harness.engine.runtime import TaskRuntime, Tasks
 from rashomon.harness.engine.scenario import scenario_clients
 from rashomon.harness.history.events import Event
 from rashomon.harness.spec.run import ClientsSpec, ScenarioSpec
-from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, OperationKind, WorkloadClient
+from rashomon.harness.workloads.ballast_writer import MAX_WRITERS, BallastWriter, with_ballast_values
+from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, OperationKind, Task, WorkloadClient
 from rashomon.harness.workloads.dedicated_readers import DedicatedReader
 from rashomon.harness.workloads.final_readers import FinalReadRound, ReplicaReader, used_keys
 from rashomon.harness.workloads.lease_clients import LeaseClient, SharedLocks
@@ -46,6 +48,7 @@ class Clients:
         functions_without_request_id: Collection[str] = (),
         recognizes_refusals: bool = False,
         is_cluster_gone: Callable[[], bool] = lambda: False,
+        has_ballast: bool = False,
     ) -> None:
         """Create the clients. They send the operations of `scenario`, or the workload's operations if there is no
         scenario.
@@ -78,7 +81,9 @@ class Clients:
         )
         self.activity = self._context.activity
         self.lock_holders: LockHolders | None = None
+        self._has_ballast = has_ballast
         self._clients = self._initial_clients(scenario, order)
+        self.ballast_writers = [client for client in self._clients if isinstance(client, BallastWriter)]
 
     def _initial_clients(self, scenario: ScenarioSpec | None, order: StepOrder | None) -> list[ClientProcess]:
         """Create the clients that `start` starts."""
@@ -94,14 +99,35 @@ class Clients:
             self.lock_holders = locks.holders
             return [LeaseClient(self._context, process, pace, locks) for process in range(spec.concurrency)]
         readers = spec.readers(len(self._context.replicas))
+        classes: dict[int, type[WorkloadClient]] = {}
+        if self._has_ballast:
+            classes |= dict.fromkeys(range(MAX_WRITERS), BallastWriter)
+        classes |= dict.fromkeys(readers, DedicatedReader)
         return [
-            (DedicatedReader if process in readers else WorkloadClient)(self._context, process, pace)
-            for process in range(spec.concurrency)
+            classes.get(process, WorkloadClient)(self._context, process, pace) for process in range(spec.concurrency)
         ]
 
     def start(self) -> None:
         for client in self._clients:
-            self._tasks.start(client.name, client.run())
+            self._tasks.start(client.name, self._as_sent(client.run()))
+
+    def _as_sent(self, task: Task[None]) -> Task[None]:
+        return with_ballast_values(task) if self._has_ballast else task
+
+    def is_writing_ballast(self) -> bool:
+        return any(writer.remaining > 0 for writer in self.ballast_writers)
+
+    @contextmanager
+    def running(self, preparations: Sequence[Task[None]]) -> Iterator[Tasks]:
+        """Run tasks of the clients during the block, before `start`."""
+        tasks = self.runtime.tasks()
+        try:
+            for number, task in enumerate(preparations):
+                tasks.start(f"client-{number}", self._as_sent(task))
+            yield tasks
+        finally:
+            tasks.stop()
+            tasks.join(self._stop_seconds)
 
     def resume_workload(self, scenario: ScenarioSpec, first_number: int) -> None:
         """Start new clients after a scenario. They send the workload's operations, beginning with `first_number`."""
@@ -185,5 +211,5 @@ class Clients:
         self._clients += readers
         tasks = self.runtime.tasks()
         for reader in readers:
-            tasks.start(reader.name, reader.run())
+            tasks.start(reader.name, self._as_sent(reader.run()))
         tasks.join(timeout_seconds + self._spec.timeout_seconds * 2 * self._spec.attempts + 2.0)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from typing import NamedTuple
 
@@ -25,6 +26,8 @@ class PhaseEnvironment(NamedTuple):
     """Whether the replicas run under `strace`, and so need more time for healing and recovery."""
     have_all_exited: Callable[[], bool] = lambda: False
     """Returns whether no operation can succeed any more, unless a fault restarts a replica."""
+    free_bytes: Callable[[], float] = lambda: math.inf
+    """Returns the room that the machine has for more data."""
 
 
 class KnownDamage(NamedTuple):

@@ -1,5 +1,6 @@
 """The phases of a run, which are the same for real and simulated replicas:
 
+    opening        the clients and the nemesis start, in some runs after ballast or a first fault (`opening.py`)
     working        clients send operations while the nemesis injects and heals faults, and maintenance runs
     healing        all faults are healed while the clients keep working
     recovering     the run waits for an operation to succeed that was sent after the healing
@@ -33,6 +34,7 @@ from rashomon.harness.engine.machine_watch import watch_machine
 from rashomon.harness.engine.maintenance import Maintenance
 from rashomon.harness.engine.monitor import LinkPings, role_of
 from rashomon.harness.engine.nemesis import Nemesis
+from rashomon.harness.engine.opening import Opening
 from rashomon.harness.engine.phase_inputs import PhaseControls, PhaseEnvironment
 from rashomon.harness.engine.recovery.evidence import VerifiedFinalReads
 from rashomon.harness.engine.recovery.final_reads import PatientFinalReads
@@ -68,8 +70,8 @@ class ProgressDisplay(Protocol):
     def phase(self, name: str) -> None:
         """Show that a phase begins.
 
-        `name` is `setting up`, `working`, `healing`, `recovering`, `quiet period`, `final reads`, `repeating final reads`,
-        `assertions`, `stopping`, `checking` or `reporting`.
+        `name` is `setting up`, `writing ballast`, `working`, `healing`, `recovering`, `quiet period`, `final reads`,
+        `repeating final reads`, `assertions`, `stopping`, `checking` or `reporting`.
         """
 
     def tick(self, outcomes: Mapping[str, int], faults: Sequence[str], seconds_left: float) -> None:
@@ -148,6 +150,7 @@ class Phases:
             functions_without_request_id=cluster.functions_without_request_id if spec.clients.resend else (),
             recognizes_refusals=spec.recognizes_refusals,
             is_cluster_gone=self._have_exited_after_recovery,
+            has_ballast=spec.ballast_mib > 0,
         )
         context = RunContext(
             spec.cluster,
@@ -179,6 +182,7 @@ class Phases:
             raise BadInput("; ".join(problems))
         self._scripts = ScriptSteps(cluster, self.nemesis, history, runtime)
         self._maintenance = Maintenance(spec, environment) if spec.maintenance else nullcontext()
+        self._opening = Opening(spec, environment, controls, self.clients, self.nemesis, self._tick, self._must_end)
 
     def run(self, triggered: Sequence[Callable[[Nemesis], Task[None]]] = ()) -> None:
         """Run all phases. `triggered` is passed to `Nemesis.start`. Raises `RunFailed` if the history could not be
@@ -187,12 +191,14 @@ class Phases:
         self._monitoring_tasks.start("statuses", self._monitoring)
         if self._spec.require and not self._spec.cluster_kind.has_virtual_time:
             self._monitoring_tasks.start("machine watch", watch_machine(self._history))
+        if self._spec.ballast_mib:
+            show_phase(self._progress, "writing ballast")
+        self._opening.start(triggered)
         if self._spec.requests_may_be_wrong and not self._spec.interactive:
             self._operations_check_at = self._runtime.now() + _OPERATIONS_CHECK_SECONDS
-        self.clients.start()
-        self.nemesis.start(triggered)
         self._scripts.start()
         with self._maintenance:
+            self._opening.await_ballast()
             self._work()
             self._heal()
         recovered = self._recover()
@@ -379,9 +385,12 @@ class Phases:
         seconds, problem = self._spec.recovery_seconds, None
         if errors := self.clients.probe(seconds, resends=self._spec.probe_resends):
             kind, error = min(errors.items(), key=lambda item: (len(item[0].f), item))
+            excuse = "after a disk error: restart the replicas after such a fault, or raise `recovery_seconds`"
+            if self._spec.ballast_mib:
+                excuse += ". If the store is full, lower `ballast_mib`, or `explore.ballast_mib` in a search"
             problem = (
                 f"no {kind.f} succeeded again within {seconds:g} s after everything was healed ({error}), which can be "
-                "correct after a disk error: restart the replicas after such a fault, or raise `recovery_seconds`"
+                f"correct {excuse}"
             )
         if not self._must_end():
             self._history.append(condition_event(WORKS_AGAIN, problem))
@@ -446,7 +455,7 @@ class Phases:
         """
         if self._unusable is not None and not self._unusable.may_be_temporary:
             return True
-        if self._have_exited_after_recovery():
+        if self._opening.has_failed or self._have_exited_after_recovery():
             return True
         return bool(self._runtime.interrupted or self._history.error or self._runtime.error or self._is_enough())
 

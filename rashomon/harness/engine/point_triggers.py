@@ -18,6 +18,7 @@ from rashomon.faults.services import services_of
 from rashomon.harness.checkers.run.fault_evidence import never_triggered
 from rashomon.harness.clusters.disks.points import WatchedPoints
 from rashomon.harness.crash_points import ANY, HeldCall, is_selected
+from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.injector import Cause
 from rashomon.harness.engine.nemesis import Nemesis
 from rashomon.harness.engine.point_order import PointOrder
@@ -29,7 +30,6 @@ from rashomon.harness.spec.run import FaultStream, RunSpec
 from rashomon.harness.systems.interception import watched_for_points
 from rashomon.harness.systems.redact import redact
 from rashomon.harness.workloads.client_process import Task, Wait
-from rashomon.harness.workloads.replica_activity import ReplicaActivity
 
 _POLL_SECONDS = 0.03
 _WARM_UP_SECONDS = 1.0
@@ -45,10 +45,11 @@ class PointStream(TriggeredStream):
     """The faults of the stream whose trigger has `call`."""
 
     def __init__(
-        self, stream: FaultStream, spec: RunSpec, cluster: WatchedCluster, history: History, activity: ReplicaActivity
+        self, stream: FaultStream, spec: RunSpec, cluster: WatchedCluster, history: History, clients: Clients
     ) -> None:
         super().__init__("crash points", stream, spec, cluster, history)
-        self._activity = activity
+        self._activity = clients.activity
+        self._is_writing_ballast = clients.is_writing_ballast
         self._is_selected = cache(partial(is_selected, patterns=self._trigger.call))
         preferred = list(filter(self._is_selected, self._trigger.preferred))
         self._patterns = [*self._trigger.call, *preferred]
@@ -97,6 +98,8 @@ class PointStream(TriggeredStream):
         delay_seconds = max(self._stream.first_seconds, _WARM_UP_SECONDS)
         while not (yield Wait(delay_seconds)):
             delay_seconds = _POLL_SECONDS
+            if self._is_writing_ballast():  # the run's duration begins afterwards
+                began = self._now()
             if ANY in self._trigger.call:
                 yield from self._follow_other_kills(nemesis, points)
             self._select(points, self._catching_up or points.replicas)
@@ -175,6 +178,10 @@ class PointStream(TriggeredStream):
         self._count_passes(points)
         worked_seconds = self._worked_seconds()
         self._order.forget_bursts(self._now(), worked_seconds)
+        if ANY in self._trigger.call and self._is_writing_ballast():
+            # Crashes at frequent points, or in each recovery, would leave no time to write the ballast.
+            points.select(replicas, self._patterns if worked_seconds else (), self._order.all_but_new(), is_eager=True)
+            return
         if self._catching_up:
             skipped = self._order.all_but_new()
         elif self._crashed_at < self._outage_began + _MAX_OUTAGE_SECONDS:

@@ -132,6 +132,20 @@ class RecordedInjection:
         return self.description.endswith(_POWER_FAILS)
 
     @property
+    def is_plain_restart(self) -> bool:
+        """Whether the fault stops its targets together with a signal, and starts them again unchanged."""
+        return self.fault == "restart" and not self.description.endswith(", rolling")
+
+    @property
+    def is_forced_stop(self) -> bool:
+        """Whether a clean stop ended as a kill, because a replica did not exit in time."""
+        return any(row.get("was_killed") is True for row in self.measurements)
+
+    @property
+    def had_no_effect(self) -> bool:
+        return self.proof == "ineffective" and not self.is_forced_stop
+
+    @property
     def targets_with_roles(self) -> str:
         """The fault's targets with their roles, formatted as in `n1 (leader), n4`."""
         return ", ".join(f"{name} ({self.roles[name]})" if name in self.roles else name for name in self.targets)

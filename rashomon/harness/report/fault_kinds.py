@@ -36,7 +36,7 @@ def kind_of_fault(fault: str, loses_power: bool) -> str:
 
 
 def kind_of_injection(injection: RecordedInjection) -> str:
-    return kind_of_fault(injection.fault, injection.is_power_loss)
+    return CRASH if injection.is_forced_stop else kind_of_fault(injection.fault, injection.is_power_loss)
 
 
 def kinds_of_injections(injections: Iterable[RecordedInjection]) -> list[str]:
@@ -60,7 +60,7 @@ def faults_behind(injections: Sequence[RecordedInjection], first_ns: float, last
 
     These are the faults that were active then, or had just been healed. If there are none, they are the last faults before.
     """
-    begun = [fault for fault in injections if fault.begun_at <= last_ns and fault.proof != "ineffective"]
+    begun = [fault for fault in injections if fault.begun_at <= last_ns and not fault.had_no_effect]
     ends = [fault.ended or math.inf for fault in begun]
     since_ns = min(first_ns, max(ends, default=0)) - AFTEREFFECT_NS
     return [fault for fault, end in zip(begun, ends, strict=True) if end >= since_ns]

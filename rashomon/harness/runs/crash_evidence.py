@@ -99,4 +99,4 @@ def _save(archive: RestartArchive, kill: int, replica: str, directory: Path) -> 
         except OSError as error:
             shutil.rmtree(directory / name, ignore_errors=True)  # the results may need the space
             problem = f"they could not be written ({error.strerror})"
-    return KeptFiles(replica, kill, remarks=[f"The files of {replica} after kill #{kill} were not kept: {problem}."])
+    return KeptFiles(replica, kill, remarks=[f"The files of {replica} after fault #{kill} were not kept: {problem}."])

@@ -60,7 +60,7 @@ def find_damage(
     classified = list(_classify(spec, checks))
     proves_loss = any(item.anomaly in (*LOSSES, MISSING_WRITE) and not item.is_on_lost_key for item in classified)
     conditions = [finding for check in checks if check.checker == Conditions.name for finding in check.findings]
-    has_stale_reads = any(item.guarantee == READS_CURRENT and not item.finding.caused_by for item in classified)
+    stale_reads = [item for item in classified if item.guarantee == READS_CURRENT and not item.finding.caused_by]
     constant_kinds = [NETWORK] if spec.simulation.is_unreliable else []
     damage_by_key: dict[tuple[object, ...], Damage] = {}
     for item in classified:
@@ -71,7 +71,7 @@ def find_damage(
         first_ns, last_ns = _period_of_proof(item)
         faults = faults_behind(injections, first_ns, last_ns)
         cause = _cause_kind(item)
-        if item.is_on_lost_key or (_may_be_stale_at_first(item) and (has_stale_reads or not faults)):
+        if item.is_on_lost_key or _may_be_stale_at_first(item, stale_reads, bool(faults)):
             possible = faults_behind(injections, first_ns, math.inf)
             cause = cause if possible == faults and not item.is_on_lost_key else ""
             faults = possible
@@ -120,12 +120,22 @@ def _period_of_proof(item: _ClassifiedFinding) -> tuple[float, float]:
     return min(calls), max(*calls, *returns)
 
 
-def _may_be_stale_at_first(item: _ClassifiedFinding) -> bool:
+def _may_be_stale_at_first(
+    item: _ClassifiedFinding, stale_reads: Sequence[_ClassifiedFinding], has_faults: bool
+) -> bool:
     """Return whether the proof of a loss ends with a read that may only have been stale. A later fault can be the cause."""
     if not _is_lasting(item) or not item.finding.operations:
         return False
-    *earlier, last = sorted(item.finding.operations, key=lambda operation: operation.get("call") or 0)
-    return all(operation.get("replica") != last.get("replica") for operation in earlier)
+    if _misses_own_operation(item.finding):
+        return any(_misses_own_operation(read.finding) and not read.is_on_lost_key for read in stale_reads)
+    return bool(stale_reads) or not has_faults
+
+
+def _misses_own_operation(finding: Finding) -> bool:
+    """Return whether the replica that served the last operation of a proof had also served an earlier one."""
+    operations = sorted(finding.operations, key=lambda operation: operation.get("call") or 0)
+    replicas = [operation.get("replica") for operation in operations]
+    return bool(replicas) and replicas[-1] in replicas[:-1]
 
 
 def _is_lasting(item: _ClassifiedFinding) -> bool:
@@ -133,7 +143,7 @@ def _is_lasting(item: _ClassifiedFinding) -> bool:
 
 
 def _stops_all(fault: RecordedInjection, spec: RunSpec) -> bool:
-    is_down = recorded_fault_traits(fault.fault).target_state == "down"
+    is_down = recorded_fault_traits(fault.fault).target_state == "down" or fault.is_plain_restart
     return is_down and set(fault.targets).issuperset(spec.replica_names)
 
 

@@ -57,7 +57,7 @@ def summarize_evidence(
     kinds = ", ".join(f"{count} {fault}" for fault, count in counts.most_common())
     number = f"{len(verified)} fault{'s' * (len(verified) != 1)}"
     effective = f"{number} took effect ({kinds})" if kinds else "no fault had a measurable effect"
-    possible = [injection for injection in injections if injection.proof != "ineffective"]
+    possible = [injection for injection in injections if not injection.had_no_effect]
     untested = [category for category in _untested_categories(possible, leader_role) if category not in also_tested]
     sentence = f"{total} ({during:,} during faults); {effective}"
     return _with_untested(sentence, [*untested, *unsent])

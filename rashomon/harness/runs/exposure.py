@@ -57,7 +57,7 @@ class Exposure:
         self._system = system
         self._activity = activity
         self._missed_stale_reads = missed_stale_reads
-        self._possible = [fault for fault in injections if fault.proof != "ineffective"]
+        self._possible = [fault for fault in injections if not fault.had_no_effect]
         self._verified = [fault for fault in injections if fault.proof == "verified"]
         self._restarts = list(filter(_restarted_by, self._possible))
         self._first_fault = min((fault.begun_at for fault in injections), default=math.inf)

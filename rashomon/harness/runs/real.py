@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import math
 import secrets
+import shutil
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -22,6 +24,7 @@ from rashomon.harness.checkers.run.invariants import BROKEN_INVARIANT, INVARIANT
 from rashomon.harness.checkers.run.liveness import STALL_IN_LOGS, observation
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.disks.async_io import AsyncIoLimits
+from rashomon.harness.clusters.machine_usage import free_memory
 from rashomon.harness.clusters.networks.outside import describe_unobserved
 from rashomon.harness.clusters.process_ids import allow_open_files
 from rashomon.harness.engine.idle_time import PhasesWithoutIdleTime
@@ -202,6 +205,7 @@ class RealRun:
                 leaders if follows_leader else None,
                 self._is_traced,
                 have_all_exited,
+                partial(_free_bytes, cluster),
             ),
             PhaseControls(
                 order=order,
@@ -211,8 +215,9 @@ class RealRun:
             ),
             self.progress,
         )
-        activity = phases.clients.activity
-        point_streams = [PointStream(stream, spec, cluster, history, activity) for stream in spec.nemesis.point_streams]
+        point_streams = [
+            PointStream(stream, spec, cluster, history, phases.clients) for stream in spec.nemesis.point_streams
+        ]
         setup = self._record.elapsed()
         observers, callers_observer = runtime.tasks(), runtime.tasks()
         try:
@@ -252,7 +257,9 @@ class RealRun:
         """Record the traffic during the block, if it can explain a finding or the user keeps the run's data."""
         finish = None
         try:
-            if workload.has_unique_values or keeps_data():
+            if self.spec.ballast_mib and not keeps_data():
+                self._record.why_not_recorded = "the run has ballast"
+            elif workload.has_unique_values or keeps_data():
                 finish = cluster.start_recording()
         except (ClusterError, NetworkError) as error:
             self._record.why_not_recorded = str(error)
@@ -393,6 +400,15 @@ def _must_follow_leader(spec: RunSpec, system: System, cluster: RealCluster) -> 
     """
     wants_leader = spec.clients.mode == "leader" and spec.scenario is None
     return wants_leader and not system.redirects_to_leader and cluster.leader_role is not None
+
+
+def _free_bytes(cluster: RealCluster) -> float:
+    """Return the smaller of the free disk space and the free memory. A store, or /tmp, may keep its data in memory."""
+    memory = free_memory()
+    free = math.inf if memory is None else memory
+    with suppress(OSError, ClusterError):
+        free = min(free, shutil.disk_usage(cluster.host.paths(cluster.replicas[0])[0].parent).free)
+    return free
 
 
 def _max_open_files(replicas: int, clients: int) -> int:

@@ -27,6 +27,7 @@ from rashomon.harness.checkers.result import Finding
 from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import reject_links
+from rashomon.harness.history.ballast import is_ballast_key
 from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, WORK_OVER, BadHistory, Event, read_history
 from rashomon.harness.history.faults import fault_step_times
 from rashomon.harness.report.run_directory import read_results
@@ -401,7 +402,7 @@ def _compare_operations(comparison: Comparison, specs: Specs, histories: Histori
 def _planned_operations(spec: RunSpec, events: list[Event]) -> dict[tuple[int, int], Any]:
     """Map (process, sequence number) to the part of each operation that the seed determines.
 
-    Dedicated readers, the probe and the final reads are omitted, because they depend on which keys were used.
+    Dedicated readers, ballast, the probe and the final reads are omitted, because they depend on which keys were used.
     """
     workload = make_workload(spec)
     planned: dict[tuple[int, int], Any] = {}
@@ -412,7 +413,7 @@ def _planned_operations(spec: RunSpec, events: list[Event]) -> dict[tuple[int, i
         if event.get("type") == "invoke" and isinstance(process := event.get("process"), int):
             operation: Operation = {"f": event["f"], "key": event["key"], "value": event["value"]}
             client = client_of(process, spec.clients.concurrency)
-            if client not in spec.clients.readers(spec.replicas):
+            if client not in spec.clients.readers(spec.replicas) and not is_ballast_key(event["key"]):
                 planned[process, numbers[client]] = workload.planned_part(operation)
             numbers[client] += 1
     return planned

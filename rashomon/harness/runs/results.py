@@ -8,7 +8,6 @@ import platform
 import shlex
 import time
 from array import array
-from collections import Counter
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, fields
@@ -240,8 +239,11 @@ class RunRecord:
 
 def count_faults(injections: Iterable[RecordedInjection]) -> FaultCounts:
     """Count the injections, and how many of them were measured to have taken effect."""
-    proofs = Counter(injection.proof for injection in injections)
-    injected, verified, ineffective = proofs.total(), proofs["verified"], proofs["ineffective"]
+    injected = verified = ineffective = 0
+    for injection in injections:
+        injected += 1
+        verified += injection.proof == "verified"
+        ineffective += injection.had_no_effect
     return FaultCounts(injected, verified, ineffective, unverified=injected - verified - ineffective)
 
 

@@ -15,7 +15,7 @@ from rashomon.node.registry import unknown_name
 class ClientsSpec(ExtensibleSpec):
     """The number of clients, and how they send operations."""
 
-    added = ("bursts_at", "idle", "resend", "spread", "dedicated_readers")
+    added = ("bursts_at", "idle", "resend", "spread", "dedicated_readers", "after_first_fault")
 
     concurrency: int = Field(
         default=10,
@@ -77,6 +77,10 @@ class ClientsSpec(ExtensibleSpec):
         description="Whether one client for each replica only reads, always the key that was last changed through another "
         "replica. This finds stale reads while the writers are blocked. Each replica keeps a writer, so it takes two clients "
         "per replica. The key has no effect if the workload has no final reads, or its checkers allow stale reads.",
+    )
+    after_first_fault: bool = Field(
+        default=False,
+        description="Whether the clients start only when the first scheduled fault is healed, so that it meets an empty store.",
     )
 
     @field_validator("mode")

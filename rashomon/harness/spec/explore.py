@@ -9,11 +9,21 @@ from pydantic import Field, field_validator
 from rashomon.harness.fault_catalog import FAULTS, trigger_problem
 from rashomon.harness.spec.base import ExtensibleSpec
 
+MAX_BALLAST_MIB = 1024
+
 
 class ExploreSpec(ExtensibleSpec):
     """Restricts what `rashomon explore` randomizes in the runs of a case. Other commands ignore these settings."""
 
-    added = ("bursts", "message_types", "leader_events", "acknowledgments", "election_seconds", "partial_writes")
+    added = (
+        "bursts",
+        "message_types",
+        "leader_events",
+        "acknowledgments",
+        "election_seconds",
+        "partial_writes",
+        "ballast_mib",
+    )
 
     replicas: list[Annotated[int, Field(ge=1, le=25)]] = Field(
         default_factory=list,
@@ -48,6 +58,12 @@ class ExploreSpec(ExtensibleSpec):
         default=True,
         description="Whether power losses at crash points can leave partly written files. If false, each file returns to its "
         "last sync.",
+    )
+    ballast_mib: int = Field(
+        default=100,
+        ge=0,
+        le=MAX_BALLAST_MIB,
+        description="The most ballast that a run on real replicas writes, in MiB. 0 turns it off.",
     )
     message_types: list[Annotated[str, Field(min_length=1, max_length=80)]] = Field(
         default_factory=list,

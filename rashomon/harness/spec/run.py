@@ -378,6 +378,12 @@ class RunSpec(ExtensibleSpec):
         return frozenset(self.nemesis.allowed) | scheduled | listed
 
     @property
+    def ballast_mib(self) -> int:
+        """The option of the workload `register`. A check of the client and an interactive run have no ballast."""
+        has_ballast = not (self.probes_client or self.interactive)
+        return int(self.workload.options.get("ballast_mib", 0)) if has_ballast else 0
+
+    @property
     def needs_sync_tracing(self) -> bool:
         """Whether a fault of the run has to know which writes real replicas have synced."""
         return self.loses_power or any(fault_traits(name).needs_sync_tracing for name in self.allowed_faults)

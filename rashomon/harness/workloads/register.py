@@ -33,13 +33,17 @@ from __future__ import annotations
 
 import math
 import sys
-from collections.abc import Mapping
+from collections import Counter
+from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar, Self
 
 from pydantic import Field, SerializerFunctionWrapHandler, model_serializer, model_validator
 
 from rashomon.faults.randomness import random_share_for
+from rashomon.harness.checkers.run.lost_operations import MIN_FINAL_READS
+from rashomon.harness.history.ballast import is_ballast_key
 from rashomon.harness.history.functions import DELETE
+from rashomon.harness.spec.explore import MAX_BALLAST_MIB
 from rashomon.harness.workloads.deleted_keys import DeletionStep, deletion_step
 from rashomon.harness.workloads.keyed import NEAR_VALUES, KeyedWorkload, StoredValueOptions, choose_by_weight
 from rashomon.harness.workloads.odd_values import look_alike, near_value
@@ -48,6 +52,7 @@ from rashomon.harness.workloads.workload import (
     RETURNS_RESULT,
     SENDS_KEY,
     SENDS_VALUE,
+    FinalOperation,
     Memory,
     OperationNeeds,
     WorkloadTraits,
@@ -121,6 +126,12 @@ class RegisterOptions(StoredValueOptions):
         description="If true, each client uses both a key that its group shares for the whole run, and private keys, on which "
         "no other client's write can hide a lost write. `shared_keys` then has no effect.",
     )
+    ballast_mib: int = Field(
+        default=0,
+        ge=0,
+        le=MAX_BALLAST_MIB,
+        description="How many MiB of large values to write first, so that the store rotates and compacts its files.",
+    )
 
     @model_serializer(mode="wrap")
     def _leave_out_unused(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
@@ -138,6 +149,8 @@ class RegisterOptions(StoredValueOptions):
             del options["single_write"]
         if not self.single_overwrite:
             del options["single_overwrite"]
+        if not self.ballast_mib:
+            del options["ballast_mib"]
         return options
 
     @model_validator(mode="after")
@@ -315,6 +328,19 @@ class Register(KeyedWorkload):
             memory[key] = value[1]
         elif value[0] != NEVER_WRITTEN:  # a `cas` that must fail says nothing about the current value
             memory.pop(key, None)
+
+    def final_operations(self, keys: Sequence[str], replicas: Sequence[str]) -> list[FinalOperation]:
+        finals = super().final_operations(keys, replicas)
+        if not self.options.ballast_mib:
+            return finals
+        needed = []
+        reads_by_key: Counter[str] = Counter()
+        for final in finals:
+            key = final.operation["key"]
+            reads_by_key[key] += 1
+            if not is_ballast_key(key) or reads_by_key[key] <= max(MIN_FINAL_READS, len(replicas)):
+                needed.append(final)
+        return needed
 
     def recorded_result(self, operation: Operation, result: Any) -> Any:
         # False would mean that nothing was changed, but stores disagree on what a delete returns.

@@ -109,7 +109,7 @@ class TransactionCollector:
             raise BadHistory(describe_missing_steps(steps))
         try:
             self._add_steps(steps, operation.type == "ok")
-            if requested:
+            if requested is not None:
                 self._compare_with_invocation(requested, steps)
         except RecursionError as error:
             raise BadHistory("a value in the transaction is nested too deeply") from error

@@ -11,6 +11,7 @@ evidence. Every entry point gets its verdict through this module.
     FIX_EXERCISED        in a replay, the operations that proved the finding succeeded      `engine/required_operations.py`
     STAYED_INSIDE        no connection to an outside server was blocked; findings need it too    `runs/real.py`
     CALLS_WORKED         no log has an error that Rashomon may have caused; only findings need it    `systems/own_errors.py`
+    BALLAST_KEPT         no ballast vanished before the first fault; findings need it too   `engine/ballast.py`
     RESPONSES_UNDERSTOOD the verdict does not depend on a response of a new form            `readings.py`
     TEST_SOUND           the run was complete, a fault took effect, and the client passed its check
 
@@ -36,9 +37,11 @@ from rashomon.harness.checkers.run.operation_evidence import (
     operations_of_run,
 )
 from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.harness.history.ballast import BallastRecord, vanished_keys
 from rashomon.harness.history.events import HARNESS, Event
 from rashomon.harness.history.operations import count_operations
 from rashomon.harness.history.values import single_line
+from rashomon.harness.text import counted
 
 OPERATIONS_WORKED: Final = "the deciding operations worked"
 WORKS_AGAIN: Final = "the system works again"
@@ -48,6 +51,7 @@ WAITED_FOR_DATA: Final = "missing data was awaited"
 FIX_EXERCISED: Final = "the replay exercised the fix"
 STAYED_INSIDE: Final = "the project needed no outside server"
 CALLS_WORKED: Final = "Rashomon failed no call on a file"
+BALLAST_KEPT: Final = "the store evicted no ballast"
 RESPONSES_UNDERSTOOD: Final = "the responses were understood"
 TEST_SOUND: Final = "the test itself was sound"
 
@@ -179,6 +183,20 @@ def interference_result(history: Sequence[Event], condition: str) -> CheckResult
     """Return the only result of a run in which Rashomon itself may have caused any anomaly, or None if `condition` is met."""
     event = recorded_conditions(history).get(condition)  # it is recorded only if it is not met
     return CheckResult(Conditions.name, "unknown", str(event["value"]), unmet=condition) if event else None
+
+
+def full_store_result(history: Sequence[Event], has_violation: bool) -> CheckResult | None:
+    """Return the only result of a run whose store has evicted or refused ballast, or None."""
+    if keys := vanished_keys(history):
+        sentence = (
+            f"{counted(len(keys), 'acknowledged key')} of ballast, such as {keys[0]}, vanished before any fault. That is a "
+            "bug, unless the store evicts data by design. If it does, lower `ballast_mib`, or `explore.ballast_mib` in a search"
+        )
+        return CheckResult(Conditions.name, "unknown", sentence, unmet=BALLAST_KEPT)
+    record = BallastRecord.in_history(history)
+    if record and record.end == "refused" and not has_violation:
+        return CheckResult(Conditions.name, "unknown", single_line(str(record)), unmet=OPERATIONS_WORKED)
+    return None
 
 
 # ---- the verdict of a run

@@ -56,7 +56,7 @@ class ForwardingDoubt:
     """Decides from a run's whole history whether a replica that forwards requests could explain a reversal."""
 
     def __init__(self, history: Sequence[Event]) -> None:
-        self._faults = [fault for fault in find_injections(history) if fault.proof != "ineffective"]
+        self._faults = [fault for fault in find_injections(history) if not fault.had_no_effect]
         self._has_alternated = self._has_alternating_reads(history)
 
     def explains(self, first_write: HistoryOperation, served: HistoryOperation) -> bool:

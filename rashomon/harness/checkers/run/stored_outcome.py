@@ -10,6 +10,7 @@ from typing import Any
 
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.conditions import (
+    BALLAST_KEPT,
     CALLS_WORKED,
     RESPONSES_UNDERSTOOD,
     STAYED_INSIDE,
@@ -33,7 +34,7 @@ def stored_circumstances(directory: Path) -> Circumstances:
 def with_stored_conditions(result: CheckResult, directory: Path) -> CheckResult:
     """Return the result of checking a run's history with any model. It is not `valid` if the run missed a condition."""
     stored = _stored_results(directory)
-    doubts_findings = stored.get("unmet") in (STAYED_INSIDE, CALLS_WORKED, RESPONSES_UNDERSTOOD)
+    doubts_findings = stored.get("unmet") in (STAYED_INSIDE, CALLS_WORKED, BALLAST_KEPT, RESPONSES_UNDERSTOOD)
     if result.verdict != "valid" and not doubts_findings:
         return result
     verdict, reason, unmet = decide([result], stored_circumstances(directory))

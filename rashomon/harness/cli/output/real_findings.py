@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+from dataclasses import replace
 from pathlib import Path
 
 from rich.console import Console
@@ -121,11 +122,10 @@ class FindingPrinter:
         else:
             out.print()
             print_cause(out, _title(number).strip(), finding)
-            print_indented(
-                out,
-                f"  in {escape(describe_trial(self._search, Trial('shape', finding.subject, finding.best.choice)))}",
-                "    ",
-            )
+            best = finding.best
+            example = replace(best.choice, seed=best.showed[-1]) if best.showed else best.choice
+            description = describe_trial(self._search, Trial("shape", finding.subject, example))
+            print_indented(out, f"  in {escape(description)}", "    ")
             parts = [finding.reproduction]
             parts += [f"reduced: {', '.join(finding.changes)}"] if finding.changes else []
             parts += [] if finding.is_reduced else ["the next invocation will continue to reduce it"]
@@ -173,6 +173,8 @@ def describe_trial(search: Search, trial: Trial) -> str:
         return f"{rest}the {kind} {name}{faults} ({counted(case.replicas, 'replica')})"
     size = f"{counted(case.replicas, 'replica')}, {counted(case.clients.concurrency, 'client')}"
     seconds = f"up to {case.duration_seconds:g} s" if case.skip_idle_time else f"{case.duration_seconds:g} s"
+    if case.ballast_mib:
+        seconds += f" plus up to {case.ballast_mib:g} MiB of ballast"
     length = counted(len(case.nemesis.streams), "step") if case.has_request_steps else seconds
     size = f"({size}, {length}, with maintenance)" if case.maintenance else f"({size}, {length})"
     if trial.confirms is not None:

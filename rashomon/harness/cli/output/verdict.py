@@ -239,7 +239,8 @@ def _print_missed_faults(out: Console, result: RunResult) -> None:
         first = faults[0]
         reason = first.packets_sentence if proof == "ineffective" and first.packets == {} else first.detail
         if not (reason and reason in result.reason):
-            _print_line(out, f"{name} {numbers} {_MISS_BY_PROOF[proof]}{reason and ': '}{reason}", "yellow")
+            miss = "ended as a kill" if first.is_forced_stop else _MISS_BY_PROOF[proof]
+            _print_line(out, f"{name} {numbers} {miss}{reason and ': '}{reason}", "yellow")
 
 
 def print_advice(out: Console, result: RunResult, verbose: bool) -> None:

@@ -346,6 +346,7 @@ class _MemberPrograms:
                     self._stopping_pids = self._stopping_pids or set(self._name_by_pid)
                 case signal.SIGTSTP:
                     _signal_all(signal.SIGSTOP)
+                    _stop_each_thread()
                     os.write(lifeline, b".")
                 case signal.SIGCONT:
                     _signal_all(signal.SIGCONT)
@@ -386,6 +387,20 @@ def _signal_all(number: signal.Signals) -> None:
     """Send a signal to all other processes in this PID namespace."""
     with contextlib.suppress(ProcessLookupError):
         os.kill(-1, number)
+
+
+def _stop_each_thread() -> None:
+    """Send SIGSTOP to each thread in this PID namespace, so that none of them executes any more of its program.
+
+    A signal for a process goes to only one of its threads. The others continue until that thread is scheduled, which can take
+    long on a busy machine.
+    """
+    if not hasattr(_libc, "tgkill"):  # before glibc 2.30
+        return
+    for process in filter(str.isdigit, os.listdir("/proc")):  # noqa: PTH208
+        with contextlib.suppress(OSError):  # the process has exited
+            for thread in Path("/proc", process, "task").iterdir():
+                _libc.tgkill(int(process), int(thread.name), signal.SIGSTOP)
 
 
 def _user_switch(name: str) -> Callable[[], None]:

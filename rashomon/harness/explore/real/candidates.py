@@ -92,6 +92,8 @@ def point_candidates(finding: RealFinding, evidence: SuspectedPoints, subject: S
         service = next((name for name in likeliest if name not in subject.case(best).replica_names), "")
         needs_restarts = all(held.is_recovering for held in suspects)
         choice = with_points(best, [held.point for held in suspects], needs_restarts, service)
+        if not suspects:  # a timer leaves a partly written file only by luck
+            choice = without_partial_writes(choice)
         choice = replace(
             choice, seconds=min(seconds, subject.entry.get("duration_seconds", RUN_SECONDS)), seed=best.seed + number
         )
@@ -117,12 +119,17 @@ def smaller_versions(choice: RunChoice) -> Iterator[tuple[str, RunChoice]]:
         yield from _halves_of_steps(choice).items()
         return
     faults = choice.faults
+    if choice.ballast_mib:
+        yield "without ballast", choice.with_ballast(0)
     kinds = [_describe(item) for item in faults]
     for number, item in enumerate(faults):
         others = faults[:number] + faults[number + 1 :]
         starts = schedule_of(item).get("at_seconds") if kinds.count(kinds[number]) > 1 else None
         removed = f"{kinds[number]} at {starts[0]:g} s" if starts else kinds[number]
-        yield f"without {removed}", choice.with_faults(join_names([*dict.fromkeys(map(_describe, others))]), others)
+        fewer = choice.with_faults(join_names([*dict.fromkeys(map(_describe, others))]), others)
+        if number == 0:
+            fewer = replace(fewer, load=replace(choice.load, after_first_fault=False))
+        yield f"without {removed}", fewer
     if choice.has_maintenance:
         yield "without maintenance", replace(choice, has_maintenance=False)
     if (plain := choice.with_value_kinds({})) != choice:

@@ -10,6 +10,7 @@ from rashomon.harness.report.fault_kinds import in_order, kind_of_fault
 from rashomon.harness.workloads.value_kinds import ValueKind
 
 PARTIAL_WRITES = "partial_writes"
+BALLAST_MIB = "ballast_mib"
 
 FaultItem = dict[str, Any]
 """One item of a campaign's list of faults, such as `{"kill": {"target": "leader", "at_seconds": [2]}}`, or a `mix`."""
@@ -24,6 +25,7 @@ class Load:
     timeout_seconds: int | float = 0
     resend: bool = False
     dedicated_readers: bool = False
+    after_first_fault: bool = False
 
     def updated(self, clients: Mapping[str, Any]) -> Load:
         """Return the load with the values that the campaign key `clients` has for its fields."""
@@ -64,6 +66,14 @@ class RunChoice:
         """Return the run with these kinds of value. Without `shares`, it writes only small integers."""
         options = {name: value for name, value in self.workload_options.items() if name != "value_kinds"}
         return replace(self, workload_options={**options, "value_kinds": dict(shares)} if shares else options)
+
+    def with_ballast(self, mib: int) -> RunChoice:
+        options = {name: value for name, value in self.workload_options.items() if name != BALLAST_MIB}
+        return replace(self, workload_options={**options, BALLAST_MIB: mib} if mib else options)
+
+    @property
+    def ballast_mib(self) -> int:
+        return int(self.workload_options.get(BALLAST_MIB, 0))
 
     def lasting_at_most(self, seconds: float) -> RunChoice:
         return replace(self, seconds=min(self.seconds, seconds))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from statistics import median
 from typing import NamedTuple
 
@@ -11,6 +12,8 @@ from rashomon.harness.explore.real.choice import RunChoice, schedule_of
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
+from rashomon.harness.explore.real.values import SHARES_FOR_LEARNING
+from rashomon.harness.history.ballast import BallastRecord
 from rashomon.harness.history.point_coverage import PointCoverage
 
 _ASSUMED_OVERHEAD_SECONDS = 4.0
@@ -29,18 +32,22 @@ class FirstPassEstimate(NamedTuple):
     minutes: float
 
 
-def predict_trials(search: Search) -> Iterator[Trial]:
+def predict_trials(search: Search, runs: int | None = None) -> Iterator[Trial]:
     """Yield the next runs on a single cluster, if all are valid. A new search assumes that the system writes files."""
     outcome = RunOutcome(
         "valid",
         "",
         "",
         trigger_events={} if search.state.runs_by_shape else {_ANY_FILE: 1},
-        acceptance={"unicode": "refused"},
+        acceptance=dict.fromkeys(SHARES_FOR_LEARNING, "accepted"),
         faults_took_effect=True,
         points=PointCoverage(seen=_ANY_POINT, tried=_ANY_POINT),
     )
-    return search.play(lambda _: outcome)
+
+    def outcome_of(trial: Trial) -> RunOutcome:
+        return replace(outcome, ballast=BallastRecord(trial.choice.ballast_mib, "complete"))
+
+    return search.play(outcome_of, runs)
 
 
 def expected_seconds(choice: RunChoice) -> float:

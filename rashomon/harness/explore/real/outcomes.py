@@ -22,6 +22,7 @@ from rashomon.harness.explore.real.races import flow_findings, unfinished_flow, 
 from rashomon.harness.explore.real.state import RunCoverage
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.real.values import learn_acceptance
+from rashomon.harness.history.ballast import BallastRecord, is_ballast_key
 from rashomon.harness.history.events import SavedHistory
 from rashomon.harness.history.flow_trials import find_flows
 from rashomon.harness.history.operations import pair_events
@@ -36,6 +37,7 @@ from rashomon.harness.runs.stale_read_chance import describe_missed_chance
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS
 
+_MAY_BE_EVICTED = "Only ballast was lost. If the store evicts data by design, set `explore: {ballast_mib: 0}`."
 _MAY_BE_LATE = "The run was interrupted before the replicas had time to recover, so what seems lost may only be late."
 
 
@@ -62,6 +64,8 @@ def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence
         coverage=measure_coverage(case, result.injections, []) if result.verdict == "valid" else None,
     )
     history = SavedHistory(result.directory / "history.jsonl")
+    if case.ballast_mib:
+        outcome = replace(outcome, ballast=BallastRecord.in_history(history))
     if case.nemesis.point_streams:
         suspects = {item.finding: suspects_of(_proofs_like(item.finding, result), result.injections) for item in damage}
         outcome = replace(outcome, points=PointCoverage.in_history(history), suspects=suspects)
@@ -104,6 +108,7 @@ def _with_measurements(
         operation
         for operation in operations
         if not is_read({"f": operation.f, "key": operation.key, "value": operation.value})
+        if not is_ballast_key(operation.key)
     ]
     first_fault = min((injection.begun_at for injection in result.injections), default=0)
     return replace(
@@ -129,8 +134,12 @@ def _order_anomalies(result: RunResult) -> list[str]:
 def _with_remarks(sentence: str, result: RunResult) -> str:
     """Add what limits the meaning of a violation to its text."""
     lines = [sentence]
-    if result.verdict == "violation" and result.faults and 0 < result.faults.ineffective == result.faults.injected:
+    has_no_effect = result.faults and 0 < result.faults.ineffective == result.faults.injected
+    if result.verdict == "violation" and has_no_effect:
         lines.append("No fault of this run took effect.")
+    losses = [finding for finding in result.findings if finding.anomaly in LOSSES]
+    if losses and all(is_ballast_key(finding.key) for finding in losses):
+        lines.append(_MAY_BE_EVICTED)
     if result.interrupted and not LOSSES.isdisjoint(result.anomalies):
         lines.append(_MAY_BE_LATE)
     return "\n".join(lines)
@@ -139,6 +148,7 @@ def _with_remarks(sentence: str, result: RunResult) -> str:
 def _ineffective_kinds(case: RunSpec, result: RunResult) -> list[str]:
     """Return the kinds of fault of the streams that lack an injection with a measured effect."""
     verified = Counter(injection.fault for injection in result.injections if injection.proof == "verified")
+    verified.update(injection.fault for injection in result.injections if injection.is_forced_stop)
     streams = case.nemesis.streams
     if case.has_request_steps:  # a request need not reach every step
         return [] if verified else planned_kinds(case)

@@ -12,10 +12,11 @@ from dataclasses import replace
 from itertools import chain, takewhile, zip_longest
 
 from rashomon.harness.checkers.guarantees import READS_CURRENT
+from rashomon.harness.explore.real.ballast_runs import ballast_trials
 from rashomon.harness.explore.real.catch_up import catch_up_trials
 from rashomon.harness.explore.real.findings import damage_of
 from rashomon.harness.explore.real.plan import Plan
-from rashomon.harness.explore.real.playbook import PATTERNS
+from rashomon.harness.explore.real.playbook import BALLAST_RUN, PATTERNS
 from rashomon.harness.explore.real.state import Purpose, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 
@@ -96,6 +97,13 @@ class PatternSearch:
         tried = {*self._state.runs_by_shape, *self._state.shapes_with_findings}
         return [(number, pattern) for number, pattern in patterns if f"{number} {pattern}" not in tried]
 
+    def of_untried_patterns(self) -> list[Trial]:
+        return [trial for trial in self.first_pass() if trial.pattern_key not in self._state.runs_by_shape]
+
+    def with_ballast(self) -> Iterator[Trial]:
+        for number, plan in enumerate(self._plans):
+            yield from ballast_trials(plan, self._state, number)
+
     def openings(self) -> list[Trial]:
         return [trial for trial in self.first_pass() if trial.is_opening]
 
@@ -108,7 +116,8 @@ class PatternSearch:
             if trial.pattern_key in self._state.runs_by_shape
         ]
 
-    def openings_before_long_outage(self) -> Iterator[Trial]:
+    def openings_unless_long_outage_is_next(self) -> Iterator[Trial]:
+        """Yield the remaining opening runs up to the long outage, or all of them once it has run."""
         return takewhile(lambda trial: not _is_long_outage(trial), self.openings())
 
     def first_tries(self) -> Iterator[Trial]:
@@ -166,6 +175,8 @@ class PatternSearch:
         state.runs_by_shape[key] = state.runs_by_shape.get(key, 0) + 1
         if outcome.verdict == "unknown" and key not in state.undecided_shapes:
             state.undecided_shapes.append(key)
+        if trial.words == BALLAST_RUN:
+            self._plans[trial.subject].learned.ballast = outcome.ballast
         if outcome.missed_chance:
             state.misses_by_shape[key] = state.misses_by_shape.get(key, 0) + 1
 

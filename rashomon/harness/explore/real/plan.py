@@ -97,12 +97,14 @@ class Plan:
         do_replicas_talk = any(set(call).isdisjoint(self.used_services) for call in calls)
         self.has_independent_replicas = may_be_application and bool(self.used_services) and not do_replicas_talk
         """Whether the replicas seem to talk only to other services, so that faults between them would have no effect."""
+        self._has_followers = subject.system.leader_role is not None and subject.replicas != [1]
         for_any_replica = {*OPTIONAL_PATTERNS, *SINGLE_OUTAGES}
         self._patterns = {
             name: pattern
             for name, pattern in {**self.default_patterns, **OPTIONAL_PATTERNS}.items()
+            if name not in OPTIONAL_PATTERNS or all(map(subject.declared_options, pattern.faults))
             if not self.has_independent_replicas or FAULTS_BETWEEN_REPLICAS.isdisjoint(pattern.faults)
-            if subject.system.leader_role or pattern.is_heavy or name in for_any_replica or not pattern.needs_followers
+            if self._has_followers or pattern.is_heavy or name in for_any_replica or not pattern.needs_followers
         }
         self._patterns = service_patterns(self.used_services) | self._patterns
         self._add_survived_faults()
@@ -113,7 +115,10 @@ class Plan:
                 if choice is not None and not (reason := self.subject.why_impossible(choice)):
                     self.pattern_names.append(name)
                     break
-            if reason and (common := why_not_on_this_processor(subject.system, self._patterns[name].faults)):
+            faults = self._patterns[name].faults
+            if reason and subject.replicas == [1] and not FAULTS_BETWEEN_REPLICAS.isdisjoint(faults):
+                reason = "faults between replicas need 2 replicas or more"
+            if reason and (common := why_not_on_this_processor(subject.system, faults)):
                 self.reason_by_skipped_pattern[name] = common  # the same words for all patterns, so they appear once
             elif reason and not (may_be_application and name in CLUSTER_PATTERNS):
                 self.reason_by_skipped_pattern[name] = reason
@@ -121,9 +126,11 @@ class Plan:
         self.pattern_names = (self.pattern_names or ["none"]) if subject.workloads else []
 
     def describe(self, name: str) -> str:
-        """Return the name of a fault pattern for the user. It mentions a leader only if the system has one."""
-        is_renamed = name in self._patterns and not self.subject.system.leader_role
-        return name.replace("the leader", "a replica").replace("a follower", "a replica") if is_renamed else name
+        """Return the name of a fault pattern for the user. It mentions only the roles that the system has."""
+        if name not in self._patterns or self._has_followers:
+            return name
+        name = name.replace("a follower", "a replica")
+        return name if self.subject.system.leader_role else name.replace("the leader", "a replica")
 
     def possible_faults(self) -> list[str]:
         """Return the faults that work with this system on this machine, whether or not the search may use them."""
@@ -206,7 +213,8 @@ class Plan:
         kinds = self._patterns_for_other_kinds()
         usual_kinds = [name for name in kinds if self.kinds_of(name) <= {*USUAL_KINDS}]
         long_outage = [name for name in self.pattern_names if name in PATTERNS and PATTERNS[name].is_heavy][:1]
-        opening: list[tuple[str, Variant]] = [(name, "opening") for name in first]
+        can_fail_over = self.subject.cases[0].replicas > 1 or bool(self.used_services)
+        opening: list[tuple[str, Variant]] = [(name, "opening" if can_fail_over else "short") for name in first]
         opening += [(name, "short") for name in (*usual_kinds, *long_outage, *kinds) if name not in first]
         opening += [(name, "repeated") for name in first if self._has_time_for_failovers(name)]
         if self.subject.cases[0].replicas > 1:
@@ -246,8 +254,7 @@ class Plan:
         rng = rng_for(self._seed, self.subject.name, "second try", name)
         runs = self._possible_runs(list(self.subject.workloads)[:1], name, "short", rng)
         choice = next((run.choice for _, run in runs), replace(first, seed=first.seed + 1))
-        simpler = replace(choice, workload_options={"cas": 0, **choice.workload_options})
-        return choice if self.subject.why_impossible(simpler) else simpler
+        return self.subject.without_cas(choice)
 
     def _possible_runs(
         self, workloads: Sequence[str], name: str, variant: Variant, rng: random.Random
@@ -258,9 +265,8 @@ class Plan:
                 yield workload, run
 
     def _has_time_for_failovers(self, name: str) -> bool:
-        has_leader = self.subject.system.leader_role is not None
         may_repeat = name in PATTERNS and PATTERNS[name].once_for_seconds is None
-        return has_leader and may_repeat and "duration_seconds" not in self.subject.fixed_keys
+        return self._has_followers and may_repeat and "duration_seconds" not in self.subject.fixed_keys
 
     def generate(self, workload: str, number: int) -> GeneratedRun:
         """Return the run with this sequence number.
@@ -348,6 +354,8 @@ class Plan:
             load=self._capped(seen_in.load),
             has_limits=False,  # the limits describe only the campaign's own faults
         )
+        if len(faults) == 1:
+            choice = replace(choice, load=replace(choice.load, after_first_fault=False))
         if len(faults) == 1 and choice.skips_idle_time:
             choice = replace(choice, skips_idle_time=False).lasting_at_most(_TRIGGER_ONLY_SECONDS)
         return None if self.subject.why_impossible(choice) else choice
@@ -378,6 +386,10 @@ class Plan:
         choice = self._choice(workload, variant, rng, duration, title, items)
         if variant != "heavy" and not self.subject.cases[0].cluster_kind.is_simulated:
             choice = replace(choice, skips_idle_time=self.subject.may_skip_idle_time)
+        if pattern.begins_empty:
+            choice = replace(
+                choice, load=replace(choice.load, after_first_fault=True).updated(self.subject.stated_clients)
+            )
         if pattern.varies_values and workload in self.workloads_with_varied_values():
             accepted = [kind for kind, result in self.learned.values.get(workload, {}).items() if result == "accepted"]
             choice = choice.with_value_kinds(shares_of(accepted, pattern.is_heavy))
@@ -406,14 +418,17 @@ class Plan:
         seconds = float(pattern.once_for_seconds or fault_seconds(pattern, variant, rng))
         length = max(seconds, seconds / 2 + longest_seconds(pattern.faults))
         times = INJECTIONS_BY_VARIANT.get(variant, 1)
-        starts = [quiet + number * (length + quiet) for number in range(times)]
+        first_start = 0 if pattern.begins_empty else quiet
+        starts = [first_start + number * (length + quiet) for number in range(times)]
         duration = starts[-1] + length + quiet
         later_starts = []
         for stage in stages:
             later_starts.append(duration)
             duration += int(longest_seconds(stage)) + quiet  # a brief restart fits into the quiet time
         scale = min(1.0, self.subject.max_seconds / duration)
-        items = list(self._items(pattern.faults, [start * scale for start in starts], seconds * scale, rng))
+        items = list(
+            self._items(pattern.faults, [start * scale for start in starts], seconds * scale, rng, pattern.overlap_at)
+        )
         for stage, start in zip(stages, later_starts, strict=True):
             items += self._items(scaled(stage, scale), [start * scale], 0, rng)
         return items, duration * scale
@@ -422,11 +437,13 @@ class Plan:
         return list(self._items(faults, [], 1, random.Random(0)))
 
     def _items(
-        self, faults: Faults, starts: Sequence[float], seconds: float, rng: random.Random
+        self, faults: Faults, starts: Sequence[float], seconds: float, rng: random.Random, overlap_at: float = 0.5
     ) -> Iterator[FaultItem]:
         for fault, given in faults.items():
             options = {**given, "for_seconds": given.get("for_seconds", round(seconds, 2))}
-            if options.get("target") in ("leader", "follower") and self.subject.system.leader_role is None:
+            if options.get("target") == "leader" and self.subject.system.leader_role is None:
+                options["target"] = "one"
+            if options.get("target") == "follower" and not self._has_followers:
                 options["target"] = "one"
             if "of_failover" in options:
                 if any("latency_ms" in stated for stated in self.subject.declared_options(fault)):
@@ -436,7 +453,7 @@ class Plan:
                 options["latency_ms"] = round(options.pop("of_failover") * failover_seconds * 1000)
             if (item := self.subject.allowed(fault, options)) is None:
                 continue
-            delay = seconds / 2 if "for_seconds" in given else 0
+            delay = seconds * overlap_at if "for_seconds" in given else 0
             item[fault]["at_seconds"] = [round(start + delay, 2) for start in starts]
             if (isolation := fault_traits(fault).isolation) is not None:
                 for option, value in isolation.for_real_network(seconds > SHORT_SECONDS[1], rng).items():

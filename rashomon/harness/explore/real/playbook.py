@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 import yaml
 
+from rashomon.faults.partial_writes import FileState
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.history.request_steps import name_of
 
@@ -31,6 +32,10 @@ class FaultPattern(NamedTuple):
     """Whether the clients write every kind of value that the system accepts."""
     best_workload: str | None = None
     """The workload of the pattern's first run, if the system has it."""
+    overlap_at: float = 0.5
+    """The fraction of the other faults' duration after which a fault with `for_seconds` is injected."""
+    begins_empty: bool = False
+    """Whether the first fault precedes the clients. Needs `once_for_seconds`."""
 
     @property
     def has_crashes(self) -> bool:
@@ -66,6 +71,16 @@ class PointRun(NamedTuple):
     """Whether a system with maintenance keeps its usual thresholds. The transfer of a snapshot would replace damaged files."""
     outage: Mapping[str, Any] | None = None
     """The options with which the fault also keeps the leader down, so that it has to catch up as a follower."""
+    clean_stops: Mapping[str, Any] | None = None
+    """The options of a `restart` that follows a timer, which adds the points of a shutdown."""
+    has_ballast: bool = False
+    state: FileState | None = None
+    """The only state in which the run leaves partly written files. Nearly all its values are then long."""
+
+    @property
+    def is_specialized(self) -> bool:
+        """Whether the run is meant for points or states that the plain runs do not reach."""
+        return bool(self.has_ballast or self.clean_stops or self.state)
 
 
 class CatchUpRun(NamedTuple):
@@ -84,6 +99,8 @@ PATTERNS = {
     for name, fields in _PLAYBOOK["patterns"].items()
 }
 OPTIONAL_PATTERNS = {name: FaultPattern(**fields) for name, fields in _PLAYBOOK["optional_patterns"].items()}
+(BALLAST_RUN,) = _PLAYBOOK["ballast_run"]
+BALLAST_PATTERNS = [FaultPattern(**fields) for fields in _PLAYBOOK["ballast_run"][BALLAST_RUN]]
 SERVICE_PATTERNS: Mapping[str, Faults] = _PLAYBOOK["service_patterns"]
 FIRST_OF_THEIR_KIND: Sequence[str] = _PLAYBOOK["first_of_their_kind"]
 SINGLE_OUTAGES: Sequence[str] = _PLAYBOOK["single_outages"]

@@ -1,8 +1,9 @@
 # The faults that an exploration of real replicas tries, in order. They use the syntax of campaigns. `playbook.py` reads this file.
 # The names are stored in explore-real.json, so they must not change.
 
-# A fault with `for_seconds` is injected halfway through the other faults of its pattern. In a system without a leader,
-# `target: leader` hits a random replica. A pattern with the key `faults` has the fields of `FaultPattern`.
+# A fault with `for_seconds` is injected during the other faults of its pattern. A `leader` or `follower` that the system lacks
+# is a random replica. Most patterns for a follower are then left out, except those with `is_heavy`.
+# A pattern with the key `faults` has the fields of `FaultPattern`.
 patterns:
   the leader is isolated:
     partition: {shape: isolate, target: leader}
@@ -99,6 +100,26 @@ patterns:
   a follower is isolated silently:  # requests time out, whereas the long partitions refuse them at once
     faults: {partition: {shape: isolate, target: follower, block: drop}}
     once_for_seconds: 4
+  a replica takes over after a power loss:  # the old leader cannot repair the others
+    faults: {partition: {shape: isolate, target: leader}, kill: {target: all, power: true, for_seconds: 0.5}}
+    once_for_seconds: 6
+    overlap_at: 0.05
+  clean stops and crashes:
+    faults: {restart: {target: all, rolling: false}}
+    once_for_seconds: 0.1
+    begins_empty: true
+    afterwards:
+      - *restart-all
+      - &stop-all {restart: {target: all, rolling: false, for_seconds: 0.1}}
+      - *restart-all
+      - *stop-all  # only the last restart of a run shows that the replicas recover from its kind
+
+# The run of `ballast_runs.py`. It has the first pattern that the campaign allows.
+ballast_run:
+  restarts with ballast:
+    - {faults: {kill: {target: all, power: false}}, once_for_seconds: 0.5, afterwards: [*stop-all]}
+    - {faults: {kill: {}}, once_for_seconds: 0.5, afterwards: [*stop-all]}
+    - {faults: {restart: {}}, once_for_seconds: 0.5}
 
 # After the first pattern, a search tries one pattern for each other kind of fault. It prefers these, in this order.
 first_of_their_kind: [all are restarted, all lose power, the leader is paused]
@@ -199,7 +220,8 @@ reactions:
     - *kill-all
 
 # The runs that crash replicas at every crash point in turn. The keys are the fields of `PointRun`. Other replicas can repair
-# and hide damage, so most of these runs leave none running.
+# and hide damage, so most of these runs leave none running. `is_alone` starts a single replica even of a cluster, and the
+# lowest of all `turns` comes first.
 point_runs:
   the only replica crashes at each point:
     {fault: kill, options: {target: all, power: false, for_seconds: 0.05}, is_alone: true, turns: [1, 3, 4]}
@@ -209,8 +231,24 @@ point_runs:
     fault: kill
     options: {power: false, for_seconds: 0.05}
     outage: {power: false, first_seconds: 1, every_seconds: 7, for_seconds: 4}
-    turns: [5, 7]
+    turns: [5, 8]
   all crash at each point:
-    {fault: kill, options: {target: all, power: false, for_seconds: 0.05}, avoids_transfers: true, turns: [6]}
+    {fault: kill, options: {target: all, power: false, for_seconds: 0.05}, avoids_transfers: true, turns: [7]}
   all lose power at each point:
-    {fault: kill, options: {target: all, power: true, for_seconds: 0.05}, turns: [8]}
+    {fault: kill, options: {target: all, power: true, for_seconds: 0.05}, turns: [9]}
+  the only replica loses power between clean stops:
+    fault: kill
+    options: {target: all, power: true, for_seconds: 0.05}
+    is_alone: true
+    clean_stops: {target: all, rolling: false, first_seconds: 0.5, every_seconds: 7, for_seconds: 0.05}
+    turns: [6]
+  # Only an append that crosses a page boundary can be left in these states.
+  the only replica tears long writes:
+    {fault: kill, options: {target: all, power: true, for_seconds: 0.05}, is_alone: true, state: torn, turns: [10]}
+  the only replica leaves holes in long writes:
+    {fault: kill, options: {target: all, power: true, for_seconds: 0.05}, is_alone: true, state: hole, turns: [11]}
+  # These runs wait for the `ballast_run`, and then come first.
+  crashes while ballast is written:
+    {fault: kill, options: {target: all, power: false, for_seconds: 0.05}, has_ballast: true, turns: [-1]}
+  power losses while ballast is written:
+    {fault: kill, options: {target: all, power: true, for_seconds: 0.05}, has_ballast: true, turns: [0]}

@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
+from rashomon.faults.partial_writes import FileState
 from rashomon.harness.crash_points import ANY, MAX_POINTS
 from rashomon.harness.explore.real.choice import PARTIAL_WRITES, FaultItem, RunChoice, points_of, split_named
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import POINT_RUNS
 from rashomon.harness.explore.real.subject import SINGLE_WRITE
+from rashomon.harness.report.fault_kinds import RESTART
 from rashomon.harness.spec.trigger import MAX_CALL_PATTERNS
 from rashomon.harness.workloads.value_kinds import ValueKind
 
@@ -50,14 +52,26 @@ def point_run(
         choice = replace(choice, system_options=usual)
     if run.is_alone:
         choice = replace(choice, replicas=1)
-    elif choice.replicas == 1 and hits_only_replicas:
+    elif choice.replicas == 1 and not run.has_ballast and (hits_only_replicas or _is_only_service(plan)):
         return None  # the same as the run that is alone
     faults = [item]
+    if run.clean_stops:
+        stops = subject.allowed("restart", run.clean_stops)
+        if stops is None or not subject.can_overlap([run.fault, *stops]):
+            return None
+        faults.append(stops)
     has_followers = choice.replicas != 1 and not plan.has_independent_replicas
     if run.outage and has_followers and subject.can_overlap([run.fault, run.fault]):
         target = "leader" if subject.system.leader_role else "one"
         faults += filter(None, [subject.allowed(run.fault, {**run.outage, "target": target})])
     return choice.with_faults(name, faults)
+
+
+def _is_only_service(plan: Plan) -> bool:
+    """Return whether there is nothing to crash but a single replica, which the runs that are alone may crash."""
+    subject = plan.subject
+    has_other_services = subject.system.services(subject.cases[0].replicas).others
+    return subject.can_be_alone and not has_other_services and subject.allowed("kill", {"target": "all"}) is not None
 
 
 def _without_faults(plan: Plan, seconds: float, seed: int) -> RunChoice:
@@ -97,6 +111,18 @@ def with_partial_writes(plan: Plan, choice: RunChoice, has_long_values: bool) ->
     return changed
 
 
+def with_long_writes(plan: Plan, choice: RunChoice, state: FileState) -> RunChoice | None:
+    """Return the run with long values, whose unsynced appends are all left in one state, or None if that is ruled out."""
+    ((fault, options),) = choice.named_faults
+    kinds = with_partial_writes(plan, choice, has_long_values=True).workload_options.get("value_kinds")
+    if not kinds or PARTIAL_WRITES in options or "value_kinds" in choice.workload_options:
+        return None
+    usual_options = plan.without_faults(choice.workload).workload_options
+    choice = replace(choice, workload_options=usual_options, faults=[{fault: {**options, PARTIAL_WRITES: state}}])
+    choice = choice.with_value_kinds(dict.fromkeys(kinds, 1.0))
+    return plan.subject.without_cas(choice)  # a `cas` writes only integers
+
+
 def without_partial_writes(choice: RunChoice) -> RunChoice:
     """Return the run with power losses that return each file to its last sync."""
 
@@ -129,7 +155,8 @@ def with_points(choice: RunChoice, points: Sequence[str], needs_restarts: bool =
         timed[fault]["target"] = service
     if not points:
         return choice.with_faults(f"{fault} on a timer", others if timed in others else [timed, *others])
-    if needs_restarts and timed not in others and (service or not others):
+    only_stop_cleanly = set(replace(choice, faults=others).fault_kinds) <= {RESTART}
+    if needs_restarts and timed not in others and (service or only_stop_cleanly):
         others.append(timed)
     name = f"{fault} at one crash point" if len(points) == 1 else f"{fault} at {len(points)} crash points"
     return choice.with_faults(name, [{fault: {**options, "trigger": {**trigger, "call": list(points)}}}, *others])

@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from rashomon.faults.randomness import rng_for
 from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.harness.explore.real.ballast_runs import mib_between_crashes, works_alone
+from rashomon.harness.explore.real.choice import RunChoice
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import POINT_RUNS
-from rashomon.harness.explore.real.point_runs import RUN_SECONDS, point_run, with_partial_writes
+from rashomon.harness.explore.real.point_runs import RUN_SECONDS, point_run, with_long_writes, with_partial_writes
 from rashomon.harness.explore.real.state import PointProgress, Purpose, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.point_coverage import PointCoverage
 
 _FIRST_RUN_SECONDS = 15
+_SECONDS_AFTER_BALLAST = 5
 _TRIES = 2
 _RUNS_BEFORE_MISSED_POINTS = 5
 """The first runs try the risky points. Each run learns again which points are minor, so these would otherwise wait forever."""
@@ -45,7 +49,7 @@ class PointSearch:
         """Return a sentence for the summary, or an empty string if there has been no run at crash points."""
         system = f" in {self._plans[subject].subject.name}" if len(self._plans) > 1 else ""
         if (coverage := self.coverage(subject)).seen:
-            return f"Crashed{system} at {coverage}."
+            return f"Replicas{system} were killed at {coverage}."
         reasons = filter(None, (self._progress(subject, name).why_no_points for name in POINT_RUNS))
         return next((f"No crash point was tried{system}: {reason}" for reason in reasons), "")
 
@@ -76,19 +80,44 @@ class PointSearch:
             if progress.is_over:
                 continue
             seed = rng_for(self._state.seed, name, progress.runs).randrange(1, 1_000_000)
-            choice = point_run(plan, name, seconds, seed, self._postponed(subject, name), self._missed(subject))
+            preferred = [] if POINT_RUNS[name].is_specialized else self._missed(subject)
+            choice = point_run(plan, name, seconds, seed, self._postponed(subject, name), preferred)
+            choice = choice and self._completed(subject, name, choice)
             if choice is not None and not plan.subject.why_impossible(choice):
-                if not progress.fails_with_partial_writes:
-                    choice = with_partial_writes(plan, choice, has_long_values=progress.runs % 2 == 1)
                 yield Trial("points", subject, choice, name)
+
+    def _completed(self, subject: int, name: str, choice: RunChoice) -> RunChoice | None:
+        """Add the ballast, the values and the partly written files that earlier runs allow."""
+        plan = self._plans[subject]
+        run = POINT_RUNS[name]
+        if run.state:
+            return with_long_writes(plan, choice, run.state)
+        if not self._fails_with_partial_writes(subject, name):
+            choice = with_partial_writes(plan, choice, has_long_values=self._progress(subject, name).runs % 2 == 1)
+        return self._with_ballast(subject, choice) if run.has_ballast else choice
+
+    def _fails_with_partial_writes(self, subject: int, name: str) -> bool:
+        """Return whether a known finding would end the run early, and so hide the bugs that it is meant for."""
+        names = POINT_RUNS if POINT_RUNS[name].is_specialized else [name]
+        return any(self._progress(subject, other).fails_with_partial_writes for other in names)
+
+    def _with_ballast(self, subject: int, choice: RunChoice) -> RunChoice | None:
+        if not (mib := mib_between_crashes(self._plans[subject], self._state, subject)):
+            return None
+        replicas = 1 if works_alone(self._state, subject) else choice.replicas
+        return replace(choice.with_ballast(mib).lasting_at_most(_SECONDS_AFTER_BALLAST), replicas=replicas)
 
     def _postponed(self, subject: int, name: str) -> list[str]:
         """Return the points to try last. A recovery hardly depends on the other replicas, but it does on a power loss."""
         own = self._progress(subject, name).coverage.tried
-        if POINT_RUNS[name].options.get("power"):
+        run = POINT_RUNS[name]
+        if run.state:
+            total = self.coverage(subject)
+            return [point for point in total.seen if not point.startswith("sync ") or point in total.tried_in_recovery]
+        if run.has_ballast or (run.options.get("power") and not run.clean_stops):
             return own
         total = self.coverage(subject)
-        return total.tried if POINT_RUNS[name].outage else sorted({*own, *total.tried_in_recovery})
+        return total.tried if run.outage else sorted({*own, *total.tried_in_recovery})
 
     def _missed(self, subject: int) -> list[str]:
         """Return the points to try first, because several runs have not reached their turn."""
@@ -103,12 +132,17 @@ class PointSearch:
     def record(self, trial: Trial, outcome: RunOutcome) -> None:
         progress = self._state.point_runs.setdefault(trial.pattern_key, PointProgress())
         progress.runs += 1
+        progress.has_passed |= outcome.verdict == "valid"
+        if POINT_RUNS[trial.words].has_ballast:
+            self._record_with_ballast(trial, outcome, progress)
+            return
         if (
             outcome.verdict == "violation"
             and trial.choice.has_partial_writes
             and not progress.fails_with_partial_writes
         ):
             progress.fails_with_partial_writes = True
+            progress.is_over = POINT_RUNS[trial.words].state is not None
             progress.coverage += outcome.points
             return
         has_new_points = not set(outcome.points.tried).issubset(progress.coverage.tried)
@@ -128,6 +162,18 @@ class PointSearch:
         if not (seen or may_be_bad_luck):
             for other in self._stored_progress(trial.subject, runs_alone if is_alone else list(POINT_RUNS)):
                 other.is_over = True
+
+    def _record_with_ballast(self, trial: Trial, outcome: RunOutcome, progress: PointProgress) -> None:
+        """End these slow runs once they try no point that needs ballast for the first time."""
+        names = [name for name, run in POINT_RUNS.items() if run.has_ballast]
+        others = (self._progress(trial.subject, name) for name in POINT_RUNS if name not in names)
+        usual_points = {point for other in others for point in other.coverage.seen}
+        new_points = {*outcome.points.tried} - usual_points - {*progress.coverage.tried}
+        progress.coverage += outcome.points
+        progress.is_over = outcome.verdict != "valid" or not new_points
+        if usual_points.issuperset(self.coverage(trial.subject).seen):
+            for other in self._stored_progress(trial.subject, names):
+                other.is_promising = False
 
     def _stored_progress(self, subject: int, names: Sequence[str]) -> list[PointProgress]:
         return [self._state.point_runs.setdefault(f"{subject} {name}", PointProgress()) for name in names]

@@ -1,6 +1,7 @@
 """Reduces a finding by trying one candidate after another. `candidates.py` generates them, and `Reduction` has the progress.
 
-    control     without the steps or crash points; if the finding recurs, none of them is its cause
+    control     without the steps or crash points, and without partly written files; if the finding recurs,
+                none of them is its cause
     isolation   with fewer steps or points; a candidate is kept as soon as it shows the finding
                 then without partly written files, if the run has any
     repetition  unchanged, to measure in how many of `REPETITIONS` runs the finding occurs
@@ -60,16 +61,13 @@ def record_attempt(finding: RealFinding, subject: Subject, trial: Trial, outcome
     progress = finding.reduction
     is_isolating = candidate.purpose in ISOLATING
     sighting = count_attempt(version, finding, trial, outcome)
-    if (
-        is_isolating
-        and finding.best.choice.has_partial_writes
-        and finding.points
-        and not trial.choice.has_partial_writes
-    ):
+    if is_isolating and _next_isolation(finding, subject) is None:
         _record_partial_writes_control(finding, version, outcome, sighting)
         return
     if is_isolating:
         progress.tried += 1
+        if sighting and finding.best.choice.has_partial_writes and not trial.choice.has_partial_writes:
+            progress.without_partial_writes = "shown"
         if sighting and version is not finding.best:
             finding.keep(version)
     elif candidate.purpose == "reduction":

@@ -10,7 +10,7 @@ import json
 from dataclasses import replace
 from typing import Any
 
-from rashomon.harness.explore.real.choice import PARTIAL_WRITES, FaultItem, RunChoice, split_named
+from rashomon.harness.explore.real.choice import BALLAST_MIB, PARTIAL_WRITES, FaultItem, RunChoice, split_named
 from rashomon.harness.explore.real.plan import KEY_OPTIONS, VALUE_OPTIONS
 from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS, OPTIONAL_PATTERNS
 from rashomon.harness.explore.real.point_runs import MANY_SINGLE_WRITES
@@ -85,6 +85,10 @@ def _workload_options(name: str, options: dict[str, Any], subject: Subject) -> d
     chosen = {key: value for key, value in _CHOSEN_OPTIONS.items() if key in options and options[key] == value}
     if "value_kinds" in options and all(map(VALUE_OPTIONS.isdisjoint, stated)):
         chosen["value_kinds"] = options["value_kinds"]
+    if BALLAST_MIB in options and not any(BALLAST_MIB in choice for choice in stated):
+        if options[BALLAST_MIB] > subject.explore.ballast_mib:
+            raise ValueError("the campaign does not allow so much ballast")
+        chosen[BALLAST_MIB] = options[BALLAST_MIB]
     closest = next((choice for choice in matching if options == _plain({**chosen, **choice})), (matching or stated)[0])
     added = subject.added_options(name, closest)
     chosen = {key: value for key, value in chosen.items() if key not in _ADDED_OPTIONS or key in added}

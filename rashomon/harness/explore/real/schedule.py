@@ -1,12 +1,18 @@
 """Decides which run on real replicas comes next: the first run of the first row of `Scheduler._table` that applies.
 
-Shares are counted in runs, so the order on a single cluster does not depend on the speed of the machine until the budget ends.
-`playbook.yaml` orders the fault patterns and the runs at crash points. The opening (`Plan._opening`) takes these first:
+`playbook.yaml` orders the fault patterns and the runs at crash points. A search begins with those of these runs that are
+possible (see `Plan._opening`):
 
-1. a partition, a crash, a power loss and a pause;
-2. the long outage;
-3. the first pattern of each other kind of fault: membership, clock, disk and restart;
-4. repeated failovers, the outages of a single replica, and the runs of `catch_up.py`.
+1. a partition, a crash, a power loss and a pause (a single replica begins with the pause, and ends with reset connections);
+2. one run at crash points;
+3. the long outage: `the leader is isolated for long`, or for a single replica `a follower is down for long`;
+4. for each other kind of fault, its first pattern: `the leader is replaced` if the client can change the members,
+   `clean stops and crashes`, and then a clock jump and a slow disk if the system survives them;
+5. repeated failovers: the first pattern again, with five injections, if a follower took over within three seconds;
+6. in a cluster, the `single_outages`, and the runs of `catch_up.py`.
+
+The tests of values follow that opening. They are not counted as runs, and `--dry-run` omits them. While crash points are
+promising, they get every second run of a single replica, and every third run of a cluster. Later they get every tenth.
 
 Further clusters begin with the repeated failovers and the crash points, unless the budget is small. These runs find many bugs,
 but would keep a single cluster from the other kinds of fault for too long.
@@ -31,6 +37,14 @@ from rashomon.harness.explore.real.steps import StepSearch
 from rashomon.harness.explore.real.trials import TargetedSearch, Trial
 from rashomon.harness.explore.real.trigger_search import TriggerSearch
 
+_SHARE_FOR_REPETITIONS = 0.2
+"""The last part of the budget, in which the repetitions of findings precede the remaining fault patterns."""
+
+
+def is_ending(used: float, limit: float | None) -> bool:
+    """Return whether only the last part of a limit on the runs or the time is left."""
+    return limit is not None and limit - used <= _SHARE_FOR_REPETITIONS * limit
+
 
 class ScheduleRow(NamedTuple):
     """A source of runs in the scheduler's table."""
@@ -38,7 +52,10 @@ class ScheduleRow(NamedTuple):
     trials: Callable[[], Iterable[Trial]]
     when: bool = True
     every: int = 1
-    """The share: at most one of so many consecutive runs has this purpose. Other clusters do not stop for such a run."""
+    """The share: at most one of so many consecutive runs has this purpose.
+
+    If a run with a share needs the machine for itself, it is skipped while other clusters are running.
+    """
 
 
 class Scheduler:
@@ -63,6 +80,7 @@ class Scheduler:
         patterns, points, repeats, triggers = self.patterns, self.points, self.repeats, self.triggers
         knows_workloads = all(trial.purpose != "first try" for trial in running)
         is_further_cluster = bool(running) and fits_opening
+        is_single_replica = all(subject.replicas == [1] for subject in self.subjects)
         return [
             # What is owed from earlier runs and invocations, and the finite searches of an application.
             ScheduleRow(lambda: self.confirmations.pending),
@@ -72,25 +90,28 @@ class Scheduler:
             # The opening, which fills the consistency report.
             ScheduleRow(patterns.repeated_failovers, when=is_further_cluster),
             ScheduleRow(points.promising_trials, when=is_further_cluster, every=5),
-            ScheduleRow(patterns.openings_before_long_outage),
+            ScheduleRow(patterns.openings_unless_long_outage_is_next),
             ScheduleRow(points.promising_trials, when="points" not in started),
-            ScheduleRow(patterns.openings),
+            ScheduleRow(patterns.openings),  # the long outage, after which the row before the points continues
             # The first pass. The rate of a finding must be known, because it decides how many repeats confirm a fix.
+            ScheduleRow(points.promising_trials, when=is_single_replica, every=2),
             ScheduleRow(repeats.trials, when=is_budget_ending),
             ScheduleRow(patterns.first_tries),
             ScheduleRow(patterns.value_tests, when=knows_workloads),
             ScheduleRow(repeats.of_worst_finding, every=4),
+            ScheduleRow(patterns.of_untried_patterns, when=knows_workloads and is_budget_ending),
             ScheduleRow(points.promising_trials, every=3),
             ScheduleRow(triggers.trials, when="points" not in started and "moment" not in started),
             ScheduleRow(patterns.first_pass, when=knows_workloads),
             # The rest of the time.
             ScheduleRow(repeats.trials, when=knows_workloads),
+            ScheduleRow(patterns.with_ballast),
             ScheduleRow(repeats.of_worst_finding, when=knows_workloads),
             ScheduleRow(repeats.reductions, every=1 if is_budget_ending else 2),
             ScheduleRow(points.trials, every=10),
             ScheduleRow(triggers.trials, when=knows_workloads, every=2),
             ScheduleRow(patterns.trials, when=knows_workloads),
-            # If no pattern can run, the shares do not matter.
+            # If no pattern can run, the search ends when these sources are used up.
             ScheduleRow(points.promising_trials),
             ScheduleRow(triggers.trials, when=knows_workloads),
             ScheduleRow(repeats.reductions, when=knows_workloads),

@@ -16,6 +16,7 @@ from rashomon.harness.crash_points import HeldCall
 from rashomon.harness.explore.real.choice import RunChoice
 from rashomon.harness.explore.real.sightings import DamageSighting
 from rashomon.harness.explore.real.values import Acceptance
+from rashomon.harness.history.ballast import BallastRecord
 from rashomon.harness.history.flow_trials import PairProgress
 from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.history.request_steps import Exchange
@@ -76,6 +77,8 @@ class Learned(BaseModel):
     """For each workload, how the healthy cluster treats each kind of value."""
     value_tests: dict[str, int] = {}
     """For each workload, the number of runs that have tested its values."""
+    ballast: BallastRecord | None = None
+    """The result of the latest run that wrote ballast before its faults."""
 
 
 class Run(BaseModel):
@@ -177,6 +180,8 @@ class PointProgress(BaseModel):
     runs: int = 0
     fails_with_partial_writes: bool = False
     """Whether a run with partly written files had a finding. Later runs have none, because it could hide other bugs."""
+    has_passed: bool = False
+    """Whether any of the runs was valid."""
     failures: int = 0
     why_no_points: str = ""
     """The reason of the latest run that saw no point."""

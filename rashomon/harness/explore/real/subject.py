@@ -23,6 +23,7 @@ from rashomon.harness.explore.real.choice import FaultItem, Load, RunChoice
 from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS
 from rashomon.harness.fault_catalog import FAULTS, fault_traits, ignored_options
 from rashomon.harness.history.operations import TRANSACTION
+from rashomon.harness.report.fault_kinds import RESTART
 from rashomon.harness.sources import short_name, source_of
 from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream, RunSpec
 from rashomon.harness.systems.by_name import make_system
@@ -170,6 +171,11 @@ class Subject:
     def why_impossible(self, choice: RunChoice) -> str | None:
         return why_impossible(self.campaign(choice))
 
+    def without_cas(self, choice: RunChoice) -> RunChoice:
+        """Return the run without compare-and-set operations, if the workload and the campaign allow that."""
+        simpler = replace(choice, workload_options={"cas": 0, **choice.workload_options})
+        return choice if self.why_impossible(simpler) else simpler
+
     @property
     def may_skip_idle_time(self) -> bool:
         return bool(self.entry.get("skip_idle_time", True))
@@ -275,6 +281,13 @@ class Subject:
         """
         declared = self.declared_options(fault)
         if "faults" not in self.entry and not declared:
+            targets = {name: value for name, value in options.items() if name == "target"}
+            if (
+                fault in DEFAULT_FAULTS
+                and fault_traits(fault).category == RESTART
+                and self.allowed("kill", targets) is None
+            ):
+                return None  # the signal may simply kill a replica
             return {fault: dict(options)} if self._is_explored_by_default(fault) else None
         for stated in declared:
             max_seconds = stated.pop("for_seconds", math.inf)

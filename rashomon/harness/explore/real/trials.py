@@ -13,6 +13,7 @@ from rashomon.harness.explore.real.point_suspects import Suspects
 from rashomon.harness.explore.real.state import Purpose, RunCoverage
 from rashomon.harness.explore.real.trigger_events import TriggerKey
 from rashomon.harness.explore.real.values import Acceptance
+from rashomon.harness.history.ballast import BallastRecord
 from rashomon.harness.history.flow_trials import PairProgress, Schedule, UnfinishedRecording
 from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.history.request_steps import Exchange
@@ -142,6 +143,7 @@ class RunOutcome:
     was_announced: bool = False
     """Whether a violation was printed while the run lasted."""
     failed_after_violation: bool = False
+    ballast: BallastRecord | None = None
     points: PointCoverage = field(default_factory=PointCoverage)
     suspects: Mapping[int, list[Suspects]] = field(default_factory=dict)
     """The result of `suspects_of` for the findings in `sentences`, if the run had crash points."""

@@ -52,8 +52,7 @@ def _without_digits(text: str) -> str:
 
 
 def _only_stops(fault: RecordedInjection) -> bool:
-    traits = recorded_fault_traits(fault.fault)
-    return traits.target_state == "down" and not traits.loses_data
+    return recorded_fault_traits(fault.fault).kills_target or fault.is_plain_restart
 
 
 def _lost_files(replica: str, fault: RecordedInjection) -> list[tuple[str, int]]:

@@ -28,7 +28,7 @@ class ReplicaStates:
     def __init__(self, roles: Sequence[RoleInterval], faults: Sequence[RecordedInjection]) -> None:
         self._roles = roles
         self.has_roles = any(role.is_leader for role in roles)
-        self._faults = [fault for fault in faults if fault.applied_at is not None and fault.proof != "ineffective"]
+        self._faults = [fault for fault in faults if fault.applied_at is not None and not fault.had_no_effect]
         self.stops = self._find_stops()
 
     def may_lead(self, replica: str, time_ns: float) -> bool:

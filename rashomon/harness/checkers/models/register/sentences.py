@@ -305,10 +305,12 @@ class _Explainer:
         (expected,) = observed_values(rejected)
         writer = self.proof_writer_by_value.get(expected)
         shown = show(rejected.value[0])
+        observers = [observer for observer in self.observers if observer is not writer]
         sentence = format_finding(
             "A compare-and-set was rejected although the expected value was present.",
             f"The initial value was {shown}." if writer is None else self._fact(writer),
             f"{self._what(rejected)} was rejected {during(rejected)}.",
+            *timeline(observers, self._did),
             f"The value cannot have been anything other than {shown} during that interval.",
         )
         return Explanation("cas refused wrongly", sentence)

@@ -1,0 +1,1 @@
+"""A durable single-node key-value store with optional seeded bugs."""

@@ -1,0 +1,67 @@
+"""Proposes the run that fills a store with ballast and then restarts it, and learns how much the store keeps.
+
+Only that much is written between crashes (`point_runs.py`), where eviction could not be told from loss.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from rashomon.harness.explore.real.choice import BALLAST_MIB
+from rashomon.harness.explore.real.plan import Plan
+from rashomon.harness.explore.real.playbook import BALLAST_PATTERNS, BALLAST_RUN, POINT_RUNS
+from rashomon.harness.explore.real.state import SearchState
+from rashomon.harness.explore.real.trials import Trial
+
+_MIN_MIB = 4  # the runs with long values write that much anyway
+_MAX_RUNS = 2
+_SAFE_SHARE = 0.9  # the workload needs room too
+
+
+def ballast_trials(plan: Plan, state: SearchState, subject: int) -> Iterator[Trial]:
+    """Yield the run if it is still due. If the store has refused more data, it is repeated with half as much."""
+    runs = state.runs_by_shape.get(f"{subject} {BALLAST_RUN}", 0)
+    workload = next(iter(plan.subject.workloads), "")
+    if runs >= _MAX_RUNS or plan.learned.values.get(workload, {}).get("64-kib") != "accepted":
+        return
+    mib = plan.subject.explore.ballast_mib
+    if record := plan.learned.ballast:
+        mib = record.mib // 2 if record.end == "refused" and record.mib >= _MIN_MIB else 0
+    choices = (plan.with_pattern(BALLAST_RUN, pattern) for pattern in BALLAST_PATTERNS if mib)
+    choice = next(filter(None, choices), None)
+    if choice is None or BALLAST_MIB in choice.workload_options:  # the campaign has chosen the ballast of all runs
+        return
+    choice = choice.with_ballast(mib)
+    if works_alone(state, subject):
+        choice = replace(choice, replicas=1, load=replace(choice.load, dedicated_readers=False))
+    if not plan.subject.why_impossible(choice):
+        yield Trial("shape", subject, choice, BALLAST_RUN, is_first_pass=True)
+
+
+def works_alone(state: SearchState, subject: int) -> bool:
+    """Return whether a single replica has worked. It needs less room than a cluster, and no peer hides its damage."""
+    progress = (state.point_runs.get(f"{subject} {name}") for name, run in POINT_RUNS.items() if run.is_alone)
+    return any(known.coverage.tried and known.has_passed for known in progress if known)
+
+
+def mib_between_crashes(plan: Plan, state: SearchState, subject: int) -> int:
+    """Return how much ballast a run with crash points may write."""
+    record = plan.learned.ballast
+    if record is None or record.end in ("refused", "vanished", "stopped") or record.mib < _MIN_MIB:
+        return 0
+    return 0 if f"{subject} {BALLAST_RUN}" in state.shapes_with_findings else int(record.mib * _SAFE_SHARE)
+
+
+def describe_ballast(plan: Plan, state: SearchState, subject: int) -> Iterator[str]:
+    """Yield a sentence if the store has not been tested with all the ballast."""
+    record = plan.learned.ballast
+    if record is None and any(ballast_trials(plan, state, subject)):
+        yield f"Not tried yet on {plan.subject.name}: {plan.subject.explore.ballast_mib} MiB of ballast."
+    elif record is None and (plan.subject.entry.get("explore") or {}).get(BALLAST_MIB):
+        yield (
+            f"{plan.subject.name} has had no run with ballast. That needs `register` as the first workload, a test that has "
+            "accepted strings of 64 KiB, and `kill` or `restart`."
+        )
+    elif record and record.end != "stopped" and record.mib < plan.subject.explore.ballast_mib:
+        yield f"In {plan.subject.name}, {record}."
