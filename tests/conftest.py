@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
-from tests.support import long_sample
+from tests.support import long_sample, parts
 from tests.support.tiers import has_only_slow_tests
 
 # A busy machine may take long for one example, and that proves nothing.
@@ -27,6 +27,7 @@ SHUFFLE_SEED = os.environ.get("RASHOMON_SHUFFLE")
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--containers", choices=["only", "none"], help="run only the tests with containers, or all others")
     parser.addoption("--skip-slow-files", action="store_true", help="do not import files without unit or smoke tests")
+    parser.addoption("--part", type=int, choices=range(parts.PARTS), help="import only this part of the test files")
     parser.addoption("--sample", metavar="COMMIT", help="run only the long tests that CI runs for this commit hash")
     parser.addoption("--missing-requirements", metavar="FILE", type=Path, help="append what the skipped tests need")
 
@@ -60,6 +61,8 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     if not collection_path.match("test_*.py"):
         return None
     if config.option.containers == "only" and collection_path.parent.name != "end_to_end":
+        return True
+    if config.option.part not in (None, parts.part_of(collection_path)):
         return True
     if config.option.skip_slow_files and has_only_slow_tests(collection_path):
         return True

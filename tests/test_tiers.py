@@ -11,7 +11,7 @@ from functools import cache
 
 import pytest
 
-from tests.support import ROOT
+from tests.support import ROOT, parts
 
 pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("tiers")]  # the tests share the collections
 
@@ -56,6 +56,12 @@ def test_the_full_target_is_the_quick_one_and_the_rest():
 
 def test_each_test_runs_either_with_containers_or_without():
     assert collect("--containers", "only") + collect("--containers", "none") == collect()
+
+
+def test_the_parts_of_make_test_have_each_test_once():
+    by_part = [collect("--skip-slow-files", f"--part={part}") for part in range(parts.PARTS)]
+    assert all(by_part)
+    assert sum(by_part, Counter()) == collect("--skip-slow-files")
 
 
 def test_make_test_has_tests_of_every_package():
