@@ -70,6 +70,8 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    if config.option.part is not None:  # `pytest_ignore_collect` does not see the files that the command line names
+        items[:] = [item for item in items if parts.part_of(item.path) == config.option.part]
     if config.option.sample is not None:
         long_tests = (item for item in items if item.get_closest_marker("long"))
         chosen = long_sample.choose(long_tests, long_sample.share_of(config.option.sample))

@@ -23,6 +23,7 @@ import pytest
 
 PARTS = 3
 """Some tests wait, so there are more parts than two cores."""
+_SUMMARY = re.compile(r"^(?:=+ )?(no tests ran|\d+ \w+(?:, \d+ \w+)*) in [\d.]+s", re.MULTILINE)
 
 
 def part_of(file: Path) -> int:
@@ -41,25 +42,35 @@ def main(arguments: Sequence[str]) -> int:
             time.sleep(0.5)
             print(f". [{sum(map(_percentage, files)) // PARTS:3}%]", flush=True)
         outputs = [file.read_text("utf-8", "replace") for file in files]
-    codes = [process.wait() for process in processes]
-    for code, output in zip(codes, outputs, strict=True):
+    return report([process.wait() for process in processes], outputs)
+
+
+def report(codes: Sequence[int], outputs: Sequence[str]) -> int:
+    """Print the output of the parts that failed, and the totals of all parts. Return the worst exit code."""
+    totals: Counter[str] = Counter()
+    failures = []
+    for part, (code, output) in enumerate(zip(codes, outputs, strict=True)):
+        summaries = _SUMMARY.findall(output)
+        if code < 0 or not summaries:
+            ending = f"was killed by signal {-code}" if code < 0 else f"exited with {code} before its summary"
+            print(f"{output}\nPart {part} {ending}. To see in which test, run pytest with -v --part={part}.")
+            totals["error"] += 1
+            failures.append(pytest.ExitCode.TESTS_FAILED)
+            continue
+        for count, outcome in re.findall(r"(\d+) (passed|failed|skipped|error)", summaries[-1]):
+            totals[outcome] += int(count)
         if code not in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED):
             print(output)
-    print(_totals(outputs))
-    return combined_exit_code(codes)
-
-
-def combined_exit_code(codes: Sequence[int]) -> int:
-    """Return the worst exit code. A part without tests does not count, and one that was killed is an internal error."""
-    if min(codes) < 0:
-        return pytest.ExitCode.INTERNAL_ERROR
-    with_tests = [code for code in codes if code != pytest.ExitCode.NO_TESTS_COLLECTED]
-    return max(with_tests, default=pytest.ExitCode.NO_TESTS_COLLECTED)
+            failures.append(code)
+    if totals["error"] > 1:
+        totals["errors"] = totals.pop("error")
+    print(", ".join(f"{count} {outcome}" for outcome, count in totals.items()))
+    return max(failures, default=pytest.ExitCode.OK if totals else pytest.ExitCode.NO_TESTS_COLLECTED)
 
 
 def _start(part: int, arguments: Sequence[str], file: Path) -> subprocess.Popen[bytes]:
     own_arguments = [re.sub(r"^(--junit-xml=.*)\.xml$", rf"\1-{part}.xml", argument) for argument in arguments]
-    command = [sys.executable, "-m", "pytest", f"--part={part}", *own_arguments]
+    command = [sys.executable, "-m", "pytest", f"--part={part}", "--continue-on-collection-errors", *own_arguments]
     with file.open("wb") as output:
         return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT)
 
@@ -67,15 +78,6 @@ def _start(part: int, arguments: Sequence[str], file: Path) -> subprocess.Popen[
 def _percentage(file: Path) -> int:
     percentages = re.findall(rb"\[ *(\d+)%\]$", file.read_bytes(), re.MULTILINE)
     return max(map(int, percentages), default=0)
-
-
-def _totals(outputs: Sequence[str]) -> str:
-    totals: Counter[str] = Counter()
-    for output in outputs:
-        last_line = output.rstrip().rpartition("\n")[2]
-        for count, outcome in re.findall(r"(\d+) (passed|failed|skipped|error)", last_line):
-            totals[outcome.replace("error", "errors")] += int(count)
-    return ", ".join(f"{count} {outcome}" for outcome, count in totals.items())
 
 
 if __name__ == "__main__":
