@@ -6,6 +6,7 @@ import json
 import os
 import shutil
 import sys
+import tempfile
 from pathlib import Path
 from typing import Any
 
@@ -66,6 +67,17 @@ def run(trial: Trial, faults: Any, **keys: Any) -> dict[str, Any]:
         output, _ = process.communicate(timeout=200)
     assert process.returncode in (0, 1), output
     return trial.outcome()
+
+
+def test_a_directory_that_another_program_removes_is_no_data(project: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    if os.getuid():
+        pytest.skip("needs root")
+    if " /var/lib/" not in Path("/proc/self/mounts").read_text():
+        pytest.skip("needs a mount below /var/lib: only then does each directory there get its own overlay")
+    with tempfile.TemporaryDirectory(dir="/var/lib") as other:
+        monkeypatch.setattr(discovery._Trial, "_reject_builds", lambda _: Path(other).rmdir())  # after the last start
+        found = discover(project, f"mkdir {other}-empty", "./store 8001 one &")
+    assert found.data_paths == [f"{other}-empty", "one"]
 
 
 def test_steps_replicas_ports_and_data_are_found(project: Path) -> None:

@@ -43,6 +43,8 @@ KERNEL_DIRECTORIES = ("/proc", "/sys", "/dev")
 """The directories that have no files of programs, apart from `/dev/shm`."""
 SCRATCH = "scratch"
 """The subdirectory of `work` that is in memory, and disappears when the programs end."""
+COVERED = "covered"
+"""The file in `work` that lists the real directories with an overlay of their own, separated by null bytes."""
 _ROOT = Path("/")
 _MS_BIND, _MS_REC = 0x1000, 0x4000
 _MOUNT_SETATTR, _AT_FDCWD, _AT_RECURSIVE, _MOUNT_ATTR_RDONLY = 442, -100, 0x8000, 1
@@ -111,6 +113,7 @@ class _Overlays:
         self._caches = [cache for cache in map(Path, view["caches"]) if not self._project.is_relative_to(cache)]
         self._above_mounts = {parent for point in _mount_points() for parent in point.parents}
         self._numbers = count()
+        self._covered: list[Path] = []
         self._options = f"{'redirect_dir=on' if can_rename_directories(Path(view['work'])) else 'userxattr'},{_OPTIONS}"
         self._hides_sockets = bool(view.get("hides_sockets"))
 
@@ -128,6 +131,7 @@ class _Overlays:
             for cache, real in zip(self._caches, real_caches, strict=False):
                 with suppress(OSError):
                     self._overlay(cache, real, Path(f"{self._changes}.cache", cache.relative_to(_ROOT)))
+        (self._work / COVERED).write_bytes(b"\0".join(map(bytes, self._covered)))
 
     def _cover_entries(self, directory: Path, real: Path) -> None:
         """Cover the entries of a directory that contains mounts. `real` leads to that directory, even when it is covered."""
@@ -167,6 +171,7 @@ class _Overlays:
         return self._hides_sockets and len(list(real.iterdir())) <= _MAX_OPTIONAL_ENTRIES
 
     def _overlay(self, path: Path, lower: Path, upper: Path) -> None:
+        self._covered.append(path)
         if not upper.exists():
             upper.mkdir(parents=True)
             copy_permissions(path, upper)

@@ -187,6 +187,8 @@ class _Trial:
                 self._children.kill(name)
                 with suppress(OSError):  # no line has used this name
                     self.paths.add(self._children.directory / name, steps, self.hidden)
+            # Such a directory looks new if another program has removed the original meanwhile.
+            self.paths.created -= self._network.views.covered_directories()
 
     def _start_all(self) -> None:
         for pasted in self._pasted:

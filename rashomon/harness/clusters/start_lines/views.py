@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.disks.files import cache_directories
-from rashomon.harness.clusters.executables.private_files import can_rename_directories, copy_permissions
+from rashomon.harness.clusters.executables.private_files import COVERED, can_rename_directories, copy_permissions
 from rashomon.harness.clusters.start_lines.placeholders import empty_directories
 from rashomon.harness.systems.death import last_line
 
@@ -69,6 +69,11 @@ class PrivateViews(NamedTuple):
     def hidden_paths(self) -> list[Path]:
         """Return the real locations of the data paths, with parents before their children."""
         return sorted((self.project / os.path.expanduser(name)).resolve() for name in self.data_paths)  # noqa: PTH111
+
+    def covered_directories(self) -> set[Path]:
+        """Return the real directories that got an overlay. Each has a copy among the changes, even if nothing has changed."""
+        lists = self.cluster.glob(f"overlays/*/{COVERED}")
+        return {Path(os.fsdecode(name)) for file in lists for name in file.read_bytes().split(b"\0")}
 
     def _initialize(self, changes: Path, work: Path) -> None:
         steps = changes.with_name(STEPS)
