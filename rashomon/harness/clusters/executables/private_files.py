@@ -44,7 +44,7 @@ KERNEL_DIRECTORIES = ("/proc", "/sys", "/dev")
 SCRATCH = "scratch"
 """The subdirectory of `work` that is in memory, and disappears when the programs end."""
 COVERED = "covered"
-"""The file in `work` that lists the real directories with an overlay of their own, separated by null bytes."""
+"""The file in `work` that lists the real directories that have a separate overlay, separated by null bytes."""
 _ROOT = Path("/")
 _MS_BIND, _MS_REC = 0x1000, 0x4000
 _MOUNT_SETATTR, _AT_FDCWD, _AT_RECURSIVE, _MOUNT_ATTR_RDONLY = 442, -100, 0x8000, 1
