@@ -102,6 +102,13 @@ def test_steps_replicas_ports_and_data_are_found(project: Path) -> None:
     assert files_of(project, "Procfile") == before
 
 
+def test_output_that_goes_to_a_file_is_pointed_out(project: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    lines = ["./store 8001 a > a.log &", "L=b.log; ./store 8002 b 2>> $L &", "./store 8003 c > /dev/null &"]
+    (project / "Procfile").write_text("\n".join([*lines, "echo 4 > id; ./store 8004 d &"]))
+    setup_from_start_lines(Path("Procfile"))
+    assert snapshot("The output in a.log, b.log is missing from the logs") in wording(capsys.readouterr().out)
+
+
 def test_a_step_that_needs_the_files_of_a_replica_gets_them(project: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(discovery, "_REPEAT_SECONDS", 0.0)
     found = discover(project, "./store 8001 one", "./store 8002 two", "test -s two/pid")

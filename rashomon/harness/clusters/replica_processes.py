@@ -97,6 +97,13 @@ def open_files(pid: int) -> dict[int, str]:
         return {}
 
 
+def output_files(pid: int) -> set[Path]:
+    """Return the regular files that are a process's standard output or standard error, as the process sees them."""
+    links = (Path(f"/proc/{pid}/fd/{descriptor}") for descriptor in (1, 2))
+    targets = {_link_target(link) for link in links if os.path.isfile(link)}  # noqa: PTH113 (it never raises)
+    return {Path(target) for target in targets if target}
+
+
 def arguments_of(pid: int) -> list[str]:
     """Return the command line of a process, without the padding that follows a title. Empty if the process has exited."""
     arguments = _read_strings(pid, "cmdline")

@@ -10,6 +10,10 @@ import yaml
 
 HEADING = '# All keys: see "System description keys" in the manual.\n'
 _END = "\n..."  # PyYAML appends this end marker to a document that is a single scalar
+_COMMENT_BY_KEY = {
+    "open_input": "the replicas' standard input stays open, as in a terminal",
+    "data_paths": "every run begins without these files",
+}
 
 DELETES = "workloads: {register: {delete: 1}}  # also deletes keys\n"
 OPTIONAL_DELETES = "# workloads: {register: {delete: 1}}  # once the client has `delete`\n"
@@ -122,5 +126,6 @@ def as_yaml(keys: Mapping[str, Any]) -> str:
             lines.append(f"{key}:\n{textwrap.indent(entries, '  ')}")
             continue
         text = yaml.safe_dump(value, default_flow_style=True, sort_keys=False, width=10_000)
-        lines.append(f"{key}: {text.partition(_END)[0].strip()}\n")
+        comment = f"  # {_COMMENT_BY_KEY[key]}" if key in _COMMENT_BY_KEY else ""
+        lines.append(f"{key}: {text.partition(_END)[0].strip()}{comment}\n")
     return "".join(lines)

@@ -23,6 +23,8 @@ class ChangedPaths:
     """The new files and directories whose parents exist. A hidden path counts as new."""
     modified: set[Path] = field(default_factory=set)
     """The existing files that a replica has changed or removed. They are usually data from an earlier start."""
+    outputs: set[Path] = field(default_factory=set)
+    """The files to which servers write their output, instead of the logs that Rashomon keeps."""
 
     @property
     def modified_data(self) -> list[Path]:

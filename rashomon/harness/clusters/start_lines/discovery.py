@@ -79,6 +79,8 @@ class Discovery(NamedTuple):
     """The existing files that the replicas change, and without which they do not start."""
     ready_seconds: int | None
     """The time that a run should allow for each line, or None if the default is enough."""
+    outputs: list[str]
+    """See `ChangedPaths.outputs`."""
 
 
 def discover(file: Path, pasted: Sequence[PastedLine], project: Path) -> Discovery:
@@ -109,7 +111,8 @@ def discover(file: Path, pasted: Sequence[PastedLine], project: Path) -> Discove
     failed_starts.forget(own=True)
     needed_seconds = math.ceil(_READY_FACTOR * chosen.longest_seconds)
     ready_seconds = needed_seconds if needed_seconds > _LINE_SECONDS else None
-    return Discovery(chosen.lines, names(chosen.paths.created), names(chosen.hidden), reused, ready_seconds)
+    data_paths = names(chosen.paths.created)
+    return Discovery(chosen.lines, data_paths, names(chosen.hidden), reused, ready_seconds, names(chosen.paths.outputs))
 
 
 def _changes_directory(lines: Sequence[StartLine]) -> bool:
@@ -201,6 +204,9 @@ class _Trial:
         self._wait(self._settles_idly, _LINE_SECONDS)
         self._wait_for_joins()
         self._reject_builds()
+        for replica in self._pasted_by_replica:
+            for files in map(replica_processes.output_files, self._servers(replica)):
+                self.paths.outputs |= files - {self._children.log_path(replica).resolve()}
 
     def _needs_pause(self, command: str) -> bool:
         """Return whether a line is the first to name a port of a running replica that does not know about it in turn."""
