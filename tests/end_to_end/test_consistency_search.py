@@ -60,6 +60,7 @@ def test_a_loss_is_listed_above_a_stale_read_and_stops_counting_after_its_fix(tm
     assert document["findings"][0]["anomalies"][0] in ("stale read", "order reversed")
     assert output.rindex(f"finding {number}: lost write") < output.rindex("finding 1: ")
     assert output.count("`consistency: eventual`") == 1
+    assert output.count("The final reads of this run") == 1  # for the loss, and not for the stale read
     assert cells["writes are kept", "network"]["text"] == "held"
     assert cells["writes are kept", "pause"]["text"] == "not tested"
     loss = cells["writes are kept", "crash"]

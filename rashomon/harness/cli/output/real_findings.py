@@ -19,7 +19,6 @@ from rashomon.harness.explore.real.resume import campaign_path
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import RealFinding
 from rashomon.harness.explore.real.trials import ISOLATING, RunOutcome, Trial
-from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.sources import source_of
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.text import counted
@@ -142,7 +141,7 @@ def _headline(sentence: str) -> str:
 
 def _summarize(finding: RealFinding) -> str:
     if not finding.is_final:
-        return describe_finding(finding, read_results(Path(finding.folder), []))
+        return describe_finding(finding)
     damage = f" ({listed(finding.damage, 1)})" if finding.damage else ""
     return f"{_headline(finding.sentence)}{damage}"
 

@@ -63,9 +63,9 @@ def print_acceptance(out: Console, outcome: RunOutcome) -> None:
 
 
 def print_outcome(
-    out: Console, state: SearchState, trial: Trial, outcome: RunOutcome, anomalies_before: Sequence[Sequence[str]]
+    out: Console, state: SearchState, trial: Trial, outcome: RunOutcome, titles_before: Sequence[str]
 ) -> None:
-    """Print the verdict of the latest run and its findings. `anomalies_before` are those of each finding before the run."""
+    """Print the verdict of the latest run and its findings. `titles_before` describe the findings before that run."""
     verdict = f"[{VERDICT_STYLE.get(outcome.verdict, 'bold red')}]{outcome.verdict}[/]"
     if outcome.flow_findings or (trial.purpose in ("repetition", "reduction") and outcome.verdict == "violation"):
         out.print(f"  {verdict}: {escape(', '.join(outcome.anomalies))}")
@@ -83,7 +83,7 @@ def print_outcome(
             "`workloads` in a campaign.",
             markup=False,
         )
-    _print_findings_of_run(out, state, trial, outcome, anomalies_before)
+    _print_findings_of_run(out, state, trial, outcome, titles_before)
     if outcome.missed_chance:
         print_indented(out, f"    [yellow]{escape(outcome.missed_chance)}[/]", "      ")
     if outcome.verdict != "valid" and not (trial.examines_finding or outcome.flow_findings):
@@ -91,14 +91,16 @@ def print_outcome(
 
 
 def _print_findings_of_run(
-    out: Console, state: SearchState, trial: Trial, outcome: RunOutcome, anomalies_before: Sequence[Sequence[str]]
+    out: Console, state: SearchState, trial: Trial, outcome: RunOutcome, titles_before: Sequence[str]
 ) -> None:
     has_stopped_waiting = any(not damage.is_confirmed for damage in damage_of(trial, outcome))
     for number in state.runs[-1].findings:
         finding = state.findings[number]
-        if number >= len(anomalies_before) or finding.anomalies[0] != anomalies_before[number][0]:
-            title = describe_finding(finding, read_results(Path(finding.folder), []))
+        title = describe_finding(finding)
+        if number >= len(titles_before):
             print_indented(out, f"    [bold red]finding {number + 1}[/]: {escape(title)}", "        ")
+        elif title != titles_before[number]:
+            print_indented(out, f"    [bold red]finding {number + 1}[/] is now: {escape(title)}", "        ")
         elif trial.examines_finding:
             continue
         elif has_stopped_waiting and finding.guarantee != READS_CURRENT:
@@ -107,8 +109,9 @@ def _print_findings_of_run(
             out.print(f"    same as finding {number + 1}: {escape(', '.join(finding.anomalies))}")
 
 
-def describe_finding(finding: RealFinding, result: RunResult) -> str:
-    """Return the anomalies of a finding and their cause. `result` is that of the finding's run."""
+def describe_finding(finding: RealFinding) -> str:
+    """Return the anomalies of a finding and their cause, as the finding's run shows it."""
+    result = read_results(Path(finding.folder), [])
     explanation = _explanation_of(finding, result)
     cause = explanation.cause if explanation else ""
     if not cause and finding.proof == 0:  # the headline is about the run's first finding
@@ -130,12 +133,14 @@ def print_cause(out: Console, label: str, finding: RealFinding) -> None:
     """Print `label` (Rich markup), the anomalies and their cause, followed by the path of the value in the finding's run."""
     result = read_results(Path(finding.folder), [])
     explanation = _explanation_of(finding, result)
-    title = describe_finding(finding, result)
+    title = describe_finding(finding)
     print_indented(out, f"{label}: {escape(title)}", "    ")
     proof = [finding.sentence] if not (explanation and explanation.replaces_proof) else []
     crashes = [held.describe_kill() for held in finding.confirmed_crashes]
     repeated = {held.describe_as_last() for held in finding.confirmed_crashes}
     facts = [fact for fact in explanation.sentences if fact not in repeated] if explanation else []
+    if result.gone and finding.guarantee == WRITES_KEPT:  # the proof may show only the first read that missed a write
+        facts.append(f"The final reads of this run, after all faults, show that {result.gone}.")
     for sentence in (*crashes, *proof, *facts):
         print_indented(out, f"  {escape(sentence)}", "    ")
     for proved in result.findings[finding.proof :][:1]:
