@@ -104,7 +104,9 @@ def test_steps_replicas_ports_and_data_are_found(project: Path) -> None:
 
 def test_output_that_goes_to_a_file_is_pointed_out(project: Path, capsys: pytest.CaptureFixture[str]) -> None:
     lines = ["./store 8001 a > a.log &", "L=b.log; ./store 8002 b 2>> $L &", "./store 8003 c > /dev/null &"]
-    (project / "Procfile").write_text("\n".join([*lines, "echo 4 > id; ./store 8004 d &"]))
+    (project / "Procfile").write_text(
+        "\n".join([*lines, "echo 4 > id; ./store 8004 d &", "{ rm e.log; ./store 8005 e; } > e.log &"])
+    )
     setup_from_start_lines(Path("Procfile"))
     assert snapshot("The output in a.log, b.log is missing from the logs") in wording(capsys.readouterr().out)
 

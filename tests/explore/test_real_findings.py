@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import io
 import json
-from dataclasses import replace
+from dataclasses import asdict, replace
 
 import pytest
 from inline_snapshot import snapshot
 from rich.console import Console
 
 from rashomon.harness.checkers.guarantees import guarantee_of
-from rashomon.harness.cli.output.real_progress import describe_finding, print_outcome
+from rashomon.harness.cli.output.real_progress import diagnosis_of, print_outcome
 from rashomon.harness.engine.phase_inputs import KnownDamage
 from rashomon.harness.explore.real.consistency import table_of_search
 from rashomon.harness.explore.real.findings import known_damage
@@ -167,19 +167,24 @@ def test_a_finding_leaves_the_column_of_a_fault_that_it_does_not_need(search):
     assert cells() == ["crash"]
 
 
-def test_a_run_that_changes_a_finding_says_so(search, tmp_path):
+def test_a_run_that_changes_the_cause_of_a_finding_says_so(search, tmp_path):
     trial = trial_of(search, "the leader is isolated")
 
-    def last_line_after(run, cause):
-        (tmp_path / run).mkdir()
-        (tmp_path / run / "results.json").write_text(json.dumps({"headline_detail": cause}))
-        outcome = replace(violation(replace(LOST, cause=cause)), folder=str(tmp_path / run))
-        titles = [describe_finding(finding) for finding in search.state.findings]
+    def printed_after(run, loss, detail):
+        directory = tmp_path / run
+        directory.mkdir()
+        results = {"headline_detail": detail, "guarantees": {"damage": [asdict(loss)]}}
+        (directory / "results.json").write_text(json.dumps(results))
+        outcome = replace(violation(loss), folder=str(directory))
+        diagnoses = [diagnosis_of(finding) for finding in search.state.findings]
         search.record(trial, outcome)
+        search.state.findings[0].folder = outcome.folder  # as after a repeat
         out = Console(file=io.StringIO(), width=200)
-        print_outcome(out, search.state, trial, outcome, titles)
-        return out.file.getvalue().splitlines()[-2].strip()
+        print_outcome(out, search.state, trial, outcome, diagnoses)
+        return [line.strip() for line in out.file.getvalue().splitlines() if "finding 1" in line]
 
-    assert last_line_after("first", "") == snapshot("finding 1: lost write")
-    assert last_line_after("second", "too few copies") == snapshot("finding 1 is now: lost write: too few copies")
-    assert last_line_after("third", "too few copies") == snapshot("same as finding 1: lost write")
+    assert printed_after("first", LOST, "") == snapshot(["finding 1: lost write"])
+    assert printed_after("cause", FEW_COPIES, "only n1 had it") == snapshot(
+        ["finding 1 is now: lost write: only n1 had it"]
+    )
+    assert printed_after("same cause", FEW_COPIES, "only n2 had it") == snapshot(["same as finding 1: lost write"])

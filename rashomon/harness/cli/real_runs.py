@@ -24,8 +24,8 @@ from rashomon.harness.cli.options import usable_cores
 from rashomon.harness.cli.output.real_findings import FindingPrinter, describe_trial
 from rashomon.harness.cli.output.real_progress import (
     describe_failures,
-    describe_finding,
     describe_new_plan,
+    diagnosis_of,
     print_acceptance,
     print_early_violation,
     print_estimate,
@@ -346,11 +346,11 @@ class SearchRunner:
         self._new_runs += 1
         plan = search.plans[trial.subject]
         max_clients = plan.learned.max_clients
-        titles_before = [describe_finding(finding) for finding in search.state.findings]
+        diagnoses_before = [diagnosis_of(finding) for finding in search.state.findings]
         search.record(trial, outcome)
         search.state.seconds = round(self._seconds_before + time.monotonic() - self._began, 3)
         save_state(self.directory, search.state, self.search.subjects)
-        print_outcome(self.out, search.state, trial, outcome, titles_before)
+        print_outcome(self.out, search.state, trial, outcome, diagnoses_before)
         if (fewer := plan.learned.max_clients) != max_clients:
             self.out.print(f"    The load was too high, so later runs have at most {fewer} clients.")
         if trial.purpose == "flow":

@@ -99,9 +99,13 @@ def open_files(pid: int) -> dict[int, str]:
 
 def output_files(pid: int) -> set[Path]:
     """Return the regular files that are a process's standard output or standard error, as the process sees them."""
-    links = (Path(f"/proc/{pid}/fd/{descriptor}") for descriptor in (1, 2))
-    targets = {_link_target(link) for link in links if os.path.isfile(link)}  # noqa: PTH113 (it never raises)
-    return {Path(target) for target in targets if target}
+    files = set()
+    for descriptor in (1, 2):
+        link = Path(f"/proc/{pid}/fd/{descriptor}")
+        with suppress(OSError):  # the descriptor is closed, or the process has exited
+            if link.is_file() and link.stat().st_nlink:  # a deleted file has no name
+                files.add(link.readlink())
+    return files
 
 
 def arguments_of(pid: int) -> list[str]:

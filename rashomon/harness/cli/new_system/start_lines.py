@@ -47,7 +47,7 @@ def setup_from_start_lines(path: Path) -> ReplicaSetup:
         click.echo(visible(f"Every run changes its own copy of {reused}. If that is old data, add it to `data_paths`."))
     if found.outputs:
         outputs = list_first(found.outputs, _MAX_LISTED)
-        advice = "Remove the redirection from the start lines, so that Rashomon collects the output"
+        advice = "If possible, remove the redirection or the option that sends it there"
         click.echo(visible(f"The output in {outputs} is missing from the logs, and can be taken for data. {advice}."))
     if len(replica_by_index) == 1:
         click.echo(

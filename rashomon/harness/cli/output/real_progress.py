@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 from rich.console import Console
 from rich.markup import escape
@@ -27,6 +28,19 @@ from rashomon.harness.report.explanation.path_cause import NOT_RECEIVED
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.text import counted, join_names
+
+
+class Diagnosis(NamedTuple):
+    """The parts of a finding's title that do not vary between its repeats, as the names of replicas do."""
+
+    anomalies: frozenset[str]
+    cause_kind: str
+
+
+def diagnosis_of(finding: RealFinding) -> Diagnosis:
+    guarantees = read_results(Path(finding.folder), []).guarantees
+    causes = [damage.cause for damage in guarantees.damage if damage.finding == finding.proof] if guarantees else []
+    return Diagnosis(frozenset(finding.anomalies), causes[0] if causes else "")
 
 
 def describe_failures(count: int) -> str:
@@ -63,9 +77,9 @@ def print_acceptance(out: Console, outcome: RunOutcome) -> None:
 
 
 def print_outcome(
-    out: Console, state: SearchState, trial: Trial, outcome: RunOutcome, titles_before: Sequence[str]
+    out: Console, state: SearchState, trial: Trial, outcome: RunOutcome, diagnoses_before: Sequence[Diagnosis]
 ) -> None:
-    """Print the verdict of the latest run and its findings. `titles_before` describe the findings before that run."""
+    """Print the verdict of the latest run and its findings. `diagnoses_before` are those of the findings before the run."""
     verdict = f"[{VERDICT_STYLE.get(outcome.verdict, 'bold red')}]{outcome.verdict}[/]"
     if outcome.flow_findings or (trial.purpose in ("repetition", "reduction") and outcome.verdict == "violation"):
         out.print(f"  {verdict}: {escape(', '.join(outcome.anomalies))}")
@@ -83,7 +97,7 @@ def print_outcome(
             "`workloads` in a campaign.",
             markup=False,
         )
-    _print_findings_of_run(out, state, trial, outcome, titles_before)
+    _print_findings_of_run(out, state, trial, outcome, diagnoses_before)
     if outcome.missed_chance:
         print_indented(out, f"    [yellow]{escape(outcome.missed_chance)}[/]", "      ")
     if outcome.verdict != "valid" and not (trial.examines_finding or outcome.flow_findings):
@@ -91,21 +105,21 @@ def print_outcome(
 
 
 def _print_findings_of_run(
-    out: Console, state: SearchState, trial: Trial, outcome: RunOutcome, titles_before: Sequence[str]
+    out: Console, state: SearchState, trial: Trial, outcome: RunOutcome, diagnoses_before: Sequence[Diagnosis]
 ) -> None:
     has_stopped_waiting = any(not damage.is_confirmed for damage in damage_of(trial, outcome))
     for number in state.runs[-1].findings:
         finding = state.findings[number]
-        title = describe_finding(finding)
-        if number >= len(titles_before):
-            print_indented(out, f"    [bold red]finding {number + 1}[/]: {escape(title)}", "        ")
-        elif title != titles_before[number]:
-            print_indented(out, f"    [bold red]finding {number + 1}[/] is now: {escape(title)}", "        ")
-        elif trial.examines_finding:
+        is_new = number >= len(diagnoses_before)
+        has_changed = not is_new and diagnosis_of(finding) != diagnoses_before[number]
+        if is_new or has_changed:
+            label = f"[bold red]finding {number + 1}[/]{' is now' if has_changed else ''}"
+            print_indented(out, f"    {label}: {escape(describe_finding(finding))}", "        ")
+        if is_new or trial.examines_finding:
             continue
-        elif has_stopped_waiting and finding.guarantee != READS_CURRENT:
+        if has_stopped_waiting and finding.guarantee != READS_CURRENT:
             out.print(f"    data is missing, as in finding {number + 1}; the run did not wait for it")
-        else:
+        elif not has_changed:
             out.print(f"    same as finding {number + 1}: {escape(', '.join(finding.anomalies))}")
 
 
