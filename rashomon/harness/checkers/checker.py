@@ -160,7 +160,7 @@ class CheckOptions:
     """The names of the assertions whose outcomes the history must record, used by the `assertions` checker."""
     requests_may_be_wrong: bool = False
     """Whether an operation that never succeeds suggests a wrong description, rather than a broken system."""
-    has_ballast: bool = False
+    has_ballast: bool = field(default=False, kw_only=True)
     """Whether the run has filled the store, which may then evict or refuse data."""
 
 
