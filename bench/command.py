@@ -41,7 +41,7 @@ ROOT = Path(__file__).resolve().parent.parent
 LONG_LIST_TRANSACTIONS = 3000
 PROGRAM = """
 import sys
-from rashomon.harness.cli.main import main
+from rashomon.cli.main import main
 try:
     main(sys.argv[1:])
 finally:

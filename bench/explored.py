@@ -24,12 +24,12 @@ import time
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from rashomon.harness.explore.coverage import Coverage, count_configuration, count_events
-from rashomon.harness.explore.generate.run import generate_run
-from rashomon.harness.explore.selftest.cases import cases, focus_faults
-from rashomon.harness.explore.simulate_and_check import check_run
-from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec.run import RunSpec
+from rashomon.simulation.explore.coverage import Coverage, count_configuration, count_events
+from rashomon.simulation.explore.simulate_and_check import check_run
+from rashomon.simulation.generate.run import generate_run
+from rashomon.simulation.selftest.cases import cases, focus_faults
+from rashomon.simulation.simulator.run import simulate
 
 ROOT = Path(__file__).parent.parent
 GROUPS = {"correct protocols": ("correct",), "seeded bugs": ("bug", "harmless", "limit")}

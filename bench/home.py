@@ -70,7 +70,7 @@ def write_results(scratch: Path, count: int) -> Path:
 def serving(results: Path) -> Iterator[str]:
     """Start `rashomon serve`, and yield its URL."""
     port = free_port()
-    program = "from rashomon.harness.cli.main import main; main()"
+    program = "from rashomon.cli.main import main; main()"
     command = [sys.executable, "-u", "-c", program, "serve", str(results), "--port", str(port)]
     with subprocess.Popen(command, stdout=subprocess.PIPE) as server:
         try:

@@ -19,7 +19,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
 from rashomon import check
 from rashomon.harness.history.formats import write_history
-from rashomon.harness.workloads.maelstrom.kafka import KafkaOptions, KafkaWorkload
+from rashomon.simulation.workloads.kafka import KafkaOptions, KafkaWorkload
 from tests.support.kafka_store import KafkaMachine
 
 OPERATIONS = 20_000

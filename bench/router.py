@@ -22,7 +22,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
 from rashomon.harness.campaign.load import parse_campaign
 from rashomon.harness.history.message_counts import message_counts
-from rashomon.harness.simulator.run import simulate
+from rashomon.simulation.simulator.run import simulate
 from tests.support.programs import program
 
 GOAL_PER_SECOND = 30_000

@@ -28,7 +28,7 @@ NO_CASE = ("run", "break-shop.yaml", "--only", "no such case")
 
 
 def seconds(shop: Path, choice: str, arguments: tuple[str, ...]) -> float:
-    command, began = [sys.executable, "-m", "rashomon.harness.cli.main", *arguments], time.monotonic()
+    command, began = [sys.executable, "-m", "rashomon.cli.main", *arguments], time.monotonic()
     done = subprocess.run(
         command, cwd=shop, env={**os.environ, "RASHOMON_RUNNER": choice}, capture_output=True, text=True
     )

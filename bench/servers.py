@@ -28,13 +28,13 @@ from typing import Any
 
 import yaml
 
+from rashomon.cli.explore_servers import load_server_cases
 from rashomon.harness.campaign.requirements import check_requirements
-from rashomon.harness.cli.explore_servers import load_server_cases
 from rashomon.harness.errors import MissingAbility
 from rashomon.harness.explore.real.subject import load_entry
-from rashomon.harness.explore.simulate_and_check import explore_run
 from rashomon.harness.runs.run import run_quietly
-from rashomon.harness.simulator.run import simulate
+from rashomon.simulation.explore.simulate_and_check import explore_run
+from rashomon.simulation.simulator.run import simulate
 
 PR_SET_CHILD_SUBREAPER = 36
 REDIS_BUG = {

@@ -19,9 +19,9 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
 from rashomon.harness.campaign.load import parse_campaign
-from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.virtual_time.support import unavailable_reason
+from rashomon.simulation.simulator.run import simulate
+from rashomon.simulation.virtual_time.support import unavailable_reason
 from tests.support.programs import BROADCAST_NODES, program
 
 GOALS_BY_LANGUAGE = {"go": 10, "rust": 10}

@@ -22,10 +22,10 @@ import yaml
 from click.testing import CliRunner, Result
 
 from rashomon import check
+from rashomon.cli.main import COMMANDS, main
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.campaign.locate import BUILTIN_CAMPAIGNS
 from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.cli.main import COMMANDS, main
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats import events_of, write_history
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations
@@ -35,7 +35,7 @@ from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.report.server import make_app
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.runs.run import NoProgress, run
-from rashomon.harness.simulator.run import simulate, write_trace
+from rashomon.simulation.simulator.run import simulate, write_trace
 from tests.support.brute import linearizable
 from tests.support.histories import MAKERS, linearizable_history
 from tests.support.mutate import ODD_VALUES, mutate_bytes, mutate_value

@@ -81,7 +81,7 @@ rashomon.harness.report rashomon.harness.runs rashomon.harness.spec.run rashomon
 CHECK = (
     "from rashomon import check; assert check([{'f': 'write', 'value': 1, 'call': 0, 'return': 1}]).verdict == 'valid'"
 )
-COMMAND = "from rashomon.harness.cli.main import main; main(['check', 'one.csv'], standalone_mode=False)"
+COMMAND = "from rashomon.cli.main import main; main(['check', 'one.csv'], standalone_mode=False)"
 TRANSACTION = """{"type": "invoke", "process": 0, "f": "txn", "value": [["append", 1, 7], ["r", 1, null]]}
 {"type": "ok", "process": 0, "f": "txn", "value": [["append", 1, 7], ["r", 1, [7]]]}
 """
@@ -122,7 +122,7 @@ def test_commands_that_run_nothing_skip_slow_imports(tmp_path: Path, arguments: 
 @pytest.mark.slow
 def test_a_run_without_containers_or_transactions_imports_none_of_their_packages(tmp_path: Path) -> None:
     program = (
-        "import sys; from rashomon.harness.cli.main import main\n"
+        "import sys; from rashomon.cli.main import main\n"
         "try: main(['run', 'lost-write', '--cluster', 'simulated', '--only', 'primary-backup'])\n"
         "except SystemExit as end: assert not end.code\n"
         "print(*sys.modules, file=sys.stderr)"
@@ -133,7 +133,7 @@ def test_a_run_without_containers_or_transactions_imports_none_of_their_packages
 
 def modules_of_command(command: str, directory: Path) -> set[str]:
     """Run a command that must succeed, and return the modules that it has imported."""
-    call = f"from rashomon.harness.cli.main import main; main({command.split()}, standalone_mode=False)"
+    call = f"from rashomon.cli.main import main; main({command.split()}, standalone_mode=False)"
     program = f"import sys; {call}; print(*sys.modules, file=sys.stderr)"
     ran = subprocess.run([sys.executable, "-c", program], cwd=directory, capture_output=True, text=True)
     assert ran.returncode == 0, ran.stderr

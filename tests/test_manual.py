@@ -13,7 +13,7 @@ from click import Command
 from inline_snapshot import snapshot
 
 from docs.tools.examples import Step, activated_environment, execute, steps_of
-from rashomon.harness.cli.main import COMMANDS
+from rashomon.cli.main import COMMANDS
 from rashomon.harness.fault_catalog import FAULTS
 from tests.support import ROOT
 from tests.support.manual import DOCS, example
@@ -68,7 +68,7 @@ def test_pages_exist_that_programs_name() -> None:
 
 def options_of(command: str) -> set[str]:
     module, _, attribute = COMMANDS[command][0].partition(":")
-    found: Command = getattr(import_module(f"rashomon.harness.cli.{module}"), attribute)
+    found: Command = getattr(import_module(f"rashomon.cli.{module}"), attribute)
     parameters = [parameter for each in (found, *getattr(found, "commands", {}).values()) for parameter in each.params]
     options = {
         "--help",
@@ -119,7 +119,8 @@ def test_the_files_exist_that_the_developer_documentation_names() -> None:
         text += package.read_text("utf-8").partition("\nDesign decisions:\n")[2].partition('"""')[0]
     paths = re.findall(r"`(\w+/[\w/.]*)`", text)
     assert len(paths) > 50
-    assert [path for path in paths if not (ROOT / path).exists() and not (ROOT / "harness" / path).exists()] == []
+    bases = [ROOT, ROOT / "rashomon", ROOT / "rashomon" / "harness"]
+    assert [path for path in paths if not any((base / path).exists() for base in bases)] == []
 
 
 def test_the_diagram_of_the_architecture_has_the_packages_in_the_order_of_the_layers() -> None:

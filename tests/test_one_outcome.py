@@ -20,17 +20,17 @@ import yaml
 from click.testing import CliRunner
 
 import rashomon
+from rashomon.cli.main import main
+from rashomon.cli.replay import _client_bug
 from rashomon.faults.fault import Evidence
 from rashomon.faults.processes import Kill
 from rashomon.harness.api.campaigns import load_cases, make_overrides, split_cases
 from rashomon.harness.checkers.result import worst
-from rashomon.harness.cli.main import main
-from rashomon.harness.cli.replay import _client_bug
-from rashomon.harness.home.runs import read_run
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.runs.checked_clients import mark_failed
 from rashomon.harness.runs.client_check import CheckedClients, ClientCheck
 from rashomon.harness.runs.run import _Run
+from rashomon.home.runs import read_run
 from rashomon.pytest_plugin.watched_case import WatchedCase
 from tests.support import ROOT
 
@@ -74,7 +74,7 @@ def interrupt_before_the_check(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def fail_the_client_check(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ClientCheck, "check_new", lambda _, cases: CheckedClients({cases[0].system.name: "it caches"}))
-    monkeypatch.setattr("rashomon.harness.cli.replay._client_bug", lambda spec: "it caches")
+    monkeypatch.setattr("rashomon.cli.replay._client_bug", lambda spec: "it caches")
 
 
 def measure_no_effect(monkeypatch: pytest.MonkeyPatch) -> None:

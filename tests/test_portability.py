@@ -29,8 +29,8 @@ for module, names in (
 from pathlib import Path
 
 import rashomon
-from rashomon.harness.explore.exploration import Exploration
-from rashomon.harness.explore.simulate_and_check import explore_run
+from rashomon.simulation.explore.exploration import Exploration
+from rashomon.simulation.explore.simulate_and_check import explore_run
 from rashomon.harness.campaign.load import Overrides, load_campaign
 
 case = load_campaign(Path("campaigns/explore-bugs.yaml"), Overrides(cluster="simulated"))[0]

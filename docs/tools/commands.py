@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import click
 
 from docs.tools.markdown import code_block, escape, sentence
-from rashomon.harness.cli.main import COMMAND_GROUPS, main
+from rashomon.cli.main import COMMAND_GROUPS, main
 from rashomon.harness.report.markdown import markdown_table
 
 _MIN_SHARING_COMMANDS = 3

@@ -17,11 +17,11 @@ from docs.tools.markdown import (
     sentence,
 )
 from rashomon.harness.report.markdown import markdown_table
-from rashomon.harness.studies.cost import FUNCTIONS, Cost, Variant, measure_cost, variants_of
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import Registry
+from rashomon.studies.cost import FUNCTIONS, Cost, Variant, measure_cost, variants_of
 
 _MIN_SHARING_PARTS = 3
 _COMMON_CHECKERS = ("availability", "faults")

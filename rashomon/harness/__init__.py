@@ -1,1 +1,1 @@
-"""The Jepsen-like test harness: clusters, clients, histories, checkers, reports and the command line."""
+"""The Jepsen-like test harness: clusters, clients, histories, checkers, reports, and the search in real systems."""

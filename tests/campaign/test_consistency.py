@@ -9,7 +9,7 @@ from rashomon.harness.campaign.consistency import suggest_eventual_consistency
 from rashomon.harness.campaign.defaults import options_for_search
 from rashomon.harness.campaign.load import parse_campaign
 from rashomon.harness.errors import BadInput
-from rashomon.harness.explore.generate.run import generate_run
+from rashomon.simulation.generate.run import generate_run
 
 OPERATIONS = {
     "read": {"request": "GET /{key}", "result": ""},

@@ -12,26 +12,26 @@ import pytest
 import yaml
 from inline_snapshot import snapshot
 
+from rashomon.cli import case as run_case
+from rashomon.cli import shrink
+from rashomon.cli.campaign import run_campaign
 from rashomon.harness.campaign.expectation import anomalies_of, anomaly_name
 from rashomon.harness.campaign.load import load_campaign, parse_campaign
 from rashomon.harness.checkers.result import CheckResult, Finding
-from rashomon.harness.cli import case as run_case
-from rashomon.harness.cli import shrink
-from rashomon.harness.cli.campaign import run_campaign
 from rashomon.harness.errors import BadInput
-from rashomon.harness.explore.exploration import Exploration, ExplorationBudget
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.subject import subjects_of
 from rashomon.harness.explore.real.trials import RunOutcome
-from rashomon.harness.explore.simulate_and_check import ExploredRun, FindingKind, RunFinding, explore_run
-from rashomon.harness.home.explorations import read_exploration
 from rashomon.harness.outcome import conclude_runs
 from rashomon.harness.report import make_report, write_index
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.runs.results import RunRecord, write_results
 from rashomon.harness.spec.run import RunSpec
+from rashomon.home.explorations import read_exploration
+from rashomon.simulation.explore.exploration import Exploration, ExplorationBudget
+from rashomon.simulation.explore.simulate_and_check import ExploredRun, FindingKind, RunFinding, explore_run
 from tests.support.snapshots import wording
 
 LOST, STALE, INVARIANT = "lost write", "stale read", "a slot holds one decree"

@@ -20,8 +20,8 @@ from rashomon.harness.explore.real.subject import subjects_of
 from rashomon.harness.history.events import HistoryWriter
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.runs.replay import read_spec
-from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec.run import RunSpec
+from rashomon.simulation.simulator.run import simulate
 from tests.support.fake_cluster import FakeCluster
 
 SIMULATED = {"systems": "raft", "cluster": "simulated", "replicas": 3, "duration_seconds": 1}

@@ -21,15 +21,15 @@ from inline_snapshot import snapshot
 from rich.console import Console
 
 from rashomon import check
+from rashomon.cli.check import show_progress
+from rashomon.cli.main import main
+from rashomon.cli.output.json_document import json_text
 from rashomon.harness.checkers import check as checking
 from rashomon.harness.checkers.checker import CheckProgress, Limits
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.register import Register
 from rashomon.harness.checkers.models.user_model import ModelError, guard_model, model_by_name
 from rashomon.harness.checkers.text.finding_text import render_bars
-from rashomon.harness.cli.check import show_progress
-from rashomon.harness.cli.main import main
-from rashomon.harness.cli.output.json_document import json_text
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.operations import HistoryOperation
 from tests.support import models

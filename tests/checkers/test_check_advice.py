@@ -11,8 +11,8 @@ from inline_snapshot import snapshot
 from rich.console import Console
 
 from rashomon import BadInput, check
+from rashomon.cli.check import _print_result
 from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.cli.check import _print_result
 from tests.support.snapshots import message_contains, wording
 from tests.support.typed_transactions import SKEW, events, rashomon, write
 

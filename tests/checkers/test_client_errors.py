@@ -19,6 +19,10 @@ import pytest
 from inline_snapshot import snapshot
 from rich.console import Console
 
+from rashomon.cli import campaign as campaign_command
+from rashomon.cli import check_client
+from rashomon.cli.output.terminal import console
+from rashomon.cli.output.verdict import print_verdict
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.campaign.checks import run_checkers
 from rashomon.harness.campaign.load import load_campaign
@@ -30,10 +34,6 @@ from rashomon.harness.checkers.run.client_errors import ClientErrors
 from rashomon.harness.checkers.run.client_observations import contacted_replicas, requests_sent
 from rashomon.harness.checkers.run.error_counts import count_errors
 from rashomon.harness.checkers.text.client_advice import _QUESTIONS, _REMOVED, HTTP_ADVICE, question_of_client
-from rashomon.harness.cli import campaign as campaign_command
-from rashomon.harness.cli import check_client
-from rashomon.harness.cli.output.terminal import console
-from rashomon.harness.cli.output.verdict import print_verdict
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operation_errors import ENDED, OVERRUN, TOO_EARLY

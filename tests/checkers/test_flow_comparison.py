@@ -9,7 +9,7 @@ import time
 
 import pytest
 
-from rashomon.harness.checkers.flows.harm import is_queue_bookkeeping
+from rashomon.flows.checkers.harm import is_queue_bookkeeping
 from rashomon.harness.history.flow_trials import FlowTrial, ObservedValue, Schedule, StepFault
 from rashomon.harness.systems.hashed_secrets import redact_json
 from tests.support.flow_histories import PAY, UPDATE, Payments, fields_of, notes_of, response

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from rashomon.harness.checkers.flows.jobs import job_states
+from rashomon.flows.checkers.jobs import job_states
 from rashomon.harness.history.flow_trials import ActionResponse, Lookup, ObservedValue, find_flows
 from tests.support.flow_histories import Payments
 

@@ -9,8 +9,8 @@ import uuid
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.flows.checkers.checker import FlowsChecker
 from rashomon.harness.checkers.checker import CheckOptions
-from rashomon.harness.checkers.flows.checker import FlowsChecker
 from rashomon.harness.history.flow_trials import (
     ActionResponse,
     FlowEnd,

@@ -30,7 +30,7 @@ from tests.support import ROOT, models
 from tests.support.long_histories import RegisterMachine, long_history, with_wrong_end
 from tests.support.snapshots import wording
 
-CHECK = [sys.executable, "-m", "rashomon.harness.cli.main", "check"]
+CHECK = [sys.executable, "-m", "rashomon.cli.main", "check"]
 
 
 def bids(*values: int, key: str = "") -> list[dict[str, Any]]:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from rashomon.harness.checkers.flows.harm import Harm
-from rashomon.harness.checkers.flows.merging import merge_causes
-from rashomon.harness.checkers.flows.serial import SerialModel
+from rashomon.flows.checkers.harm import Harm
+from rashomon.flows.checkers.merging import merge_causes
+from rashomon.flows.checkers.serial import SerialModel
 from rashomon.harness.history.flow_trials import HoldPoint, find_flows
 from tests.support.flow_histories import Payments, fields_of, response
 

@@ -13,6 +13,7 @@ from click.testing import CliRunner
 from inline_snapshot import snapshot
 
 from rashomon import check
+from rashomon.cli.main import main
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable import Linearizable
@@ -21,7 +22,6 @@ from rashomon.harness.checkers.linearizable.linearization import verify_lineariz
 from rashomon.harness.checkers.linearizable.search import SearchProgress
 from rashomon.harness.checkers.models.revisions import Revisions
 from rashomon.harness.checkers.models.revisions import fast as revisions
-from rashomon.harness.cli.main import main
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, set_positions_by_time
 from rashomon.node.machines.kv import json_equal
 from tests.support import ROOT

@@ -16,13 +16,13 @@ from click.testing import CliRunner
 from inline_snapshot import snapshot
 
 from rashomon import BadInput, check
+from rashomon.cli.main import main
 from rashomon.harness.checkers import sequential
 from rashomon.harness.checkers.checker import CheckOptions, Limits
 from rashomon.harness.checkers.models.register import Register
 from rashomon.harness.checkers.models.user_model import model_by_name
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.sequential import MAX_OPERATIONS, Sequential
-from rashomon.harness.cli.main import main
 from rashomon.harness.history.events import FINAL_READS, HARNESS
 from rashomon.harness.history.formats.python import record_from
 from tests.support.every_order import ANY, JsonOperation, Service, hashable, service

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from rashomon.cli.check import check_command
+from rashomon.cli.run import run_command
 from rashomon.harness.checkers.check import check
-from rashomon.harness.cli.check import check_command
-from rashomon.harness.cli.run import run_command
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats import open_history
 from rashomon.harness.report.checked_history import checked_file

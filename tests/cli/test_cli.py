@@ -11,9 +11,9 @@ import pytest
 from click.testing import CliRunner, Result
 from inline_snapshot import snapshot
 
+from rashomon.cli.main import COMMANDS, main
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.cli.main import COMMANDS, main
 from rashomon.harness.clusters import cleanup
 from rashomon.harness.fault_catalog import FAULTS
 from rashomon.harness.spec.run import Named, RunSpec, SystemSpec

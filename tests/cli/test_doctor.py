@@ -12,8 +12,8 @@ import yaml
 from click.testing import CliRunner, Result
 from inline_snapshot import snapshot
 
+from rashomon.cli import doctor
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.cli import doctor
 from rashomon.harness.clusters.networks import wire_process
 from tests.support import ROOT
 from tests.support.snapshots import wording
@@ -36,7 +36,7 @@ def everything_works(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("rashomon.harness.clusters.shifted_clocks.why_no_clock_shifts", lambda: None)
     monkeypatch.setattr("rashomon.harness.clusters.disks.support.why_no_disk_errors", lambda: None)
     monkeypatch.setattr("rashomon.harness.clusters.call_connection.why_no_call_server", lambda: None)
-    monkeypatch.setattr("rashomon.harness.simulator.programs.clock_choice.why_no_virtual_time", lambda: None)
+    monkeypatch.setattr("rashomon.simulation.simulator.programs.clock_choice.why_no_virtual_time", lambda: None)
     monkeypatch.setattr("rashomon.harness.clusters.power.why_no_tracing", lambda: None)
     monkeypatch.setattr("rashomon.harness.systems.database.url_drivers", list)
 
@@ -75,7 +75,7 @@ def test_what_is_missing_counts_only_if_it_is_needed(monkeypatch: pytest.MonkeyP
 def test_each_missing_prerequisite_comes_with_advice(
     monkeypatch: pytest.MonkeyPatch, name: str, value: Any, advice: str
 ) -> None:
-    monkeypatch.setattr(f"rashomon.harness.cli.doctor.{name}", value)
+    monkeypatch.setattr(f"rashomon.cli.doctor.{name}", value)
     done = run("--results", "far/away")
     assert done.exit_code == 4 and advice in wording(done.output)
 

@@ -7,9 +7,9 @@ from typing import Any, Literal
 import pytest
 from click.testing import CliRunner
 
+from rashomon.cli.main import main
 from rashomon.faults.fault import FaultOptions
 from rashomon.faults.processes import Kill
-from rashomon.harness.cli.main import main
 from rashomon.harness.clusters.detached import faults as detached_faults
 from rashomon.harness.errors import BadInput
 from rashomon.harness.fault_catalog import FAULTS

@@ -11,7 +11,7 @@ import pytest
 from click.testing import CliRunner
 from inline_snapshot import external_file
 
-from rashomon.harness.cli.main import COMMANDS, main
+from rashomon.cli.main import COMMANDS, main
 
 SUBCOMMANDS = ["maelstrom test", "maelstrom challenge", "maelstrom serve"]
 

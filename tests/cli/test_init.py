@@ -16,10 +16,10 @@ import yaml
 from click.testing import CliRunner, Result
 from inline_snapshot import snapshot
 
+from rashomon.cli.main import main
+from rashomon.cli.new_system import clients
+from rashomon.cli.new_system.clients import BUILTIN_CLIENTS
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.cli.main import main
-from rashomon.harness.cli.new_system import clients
-from rashomon.harness.cli.new_system.clients import BUILTIN_CLIENTS
 from rashomon.harness.errors import EXIT_BAD_INPUT, EXIT_INTERRUPTED
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
@@ -153,7 +153,7 @@ def test_init_rejects_input_that_it_cannot_describe(arguments: list[str], senten
 def in_terminal(answers: str) -> tuple[int, str]:
     """Run `rashomon init` in a terminal, and type the answers to its prompts."""
     ours, theirs = pty.openpty()
-    command = [sys.executable, "-m", "rashomon.harness.cli.main", "init"]
+    command = [sys.executable, "-m", "rashomon.cli.main", "init"]
     with subprocess.Popen(command, stdin=theirs, stdout=theirs, stderr=theirs, start_new_session=True) as process:
         os.close(theirs)
         os.write(ours, answers.encode())

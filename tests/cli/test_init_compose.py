@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.cli.compose.choice import Guess
+from rashomon.cli.compose.choice import Guess
 from rashomon.harness.errors import EXIT_BAD_INPUT
 from rashomon.harness.systems.compose.file import preview_compose_file
 from rashomon.harness.systems.compose.format import ComposeService, Project

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.cli.new_system.clients import BUILTIN_CLIENTS
+from rashomon.cli.new_system.clients import BUILTIN_CLIENTS
 from rashomon.harness.systems.compose.roles import Role
 from tests.cli.test_init import init, written
 from tests.cli.test_init_compose import constant, guessed, replicas_of, said, write

@@ -10,10 +10,10 @@ from click.testing import CliRunner
 from inline_snapshot import snapshot
 from rich.console import Console
 
-from rashomon.harness.cli.isolation import _conclude, _print
-from rashomon.harness.cli.main import main
+from rashomon.cli.isolation import _conclude, _print
+from rashomon.cli.main import main
 from rashomon.harness.errors import EXIT_BAD_INPUT
-from rashomon.harness.studies.interleavings import ANOMALIES, LevelResult
+from rashomon.studies.interleavings import ANOMALIES, LevelResult
 from tests.support.snapshots import wording
 
 HTTP = 'http: {port: 80, operations: {read: {request: "GET /{key}", result: ""}}}'

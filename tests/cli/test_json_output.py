@@ -13,9 +13,9 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from rashomon.harness.cli import case
-from rashomon.harness.cli.main import main
-from rashomon.harness.cli.output.json_document import json_output
+from rashomon.cli import case
+from rashomon.cli.main import main
+from rashomon.cli.output.json_document import json_output
 from rashomon.harness.errors import RunFailed
 
 LOSES_WRITES = """
@@ -109,7 +109,7 @@ def test_numbers_that_json_lacks_become_strings(capsys):
 
 def test_the_output_of_child_processes_goes_to_standard_error():
     program = (
-        "import os\nfrom rashomon.harness.cli.output.json_document import json_output\n"
+        "import os\nfrom rashomon.cli.output.json_document import json_output\n"
         "with json_output('run', True):\n print('parent'); os.system('echo child')"
     )
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)

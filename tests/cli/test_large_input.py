@@ -15,7 +15,7 @@ import pytest
 from click.testing import CliRunner
 from inline_snapshot import snapshot
 
-from rashomon.harness.cli.main import main
+from rashomon.cli.main import main
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import atomic_file
 from rashomon.harness.yaml_document import read_document
@@ -41,7 +41,7 @@ def test_a_huge_yaml_file_is_rejected_by_its_size(tmp_path: Path) -> None:
 
 @pytest.mark.long
 def test_a_dry_run_prints_each_run_as_it_is_planned(tmp_path: Path) -> None:
-    program = "from rashomon.harness.cli.main import main; main()"
+    program = "from rashomon.cli.main import main; main()"
     command = [sys.executable, "-c", program, "explore", "etcd", "--dry-run", "--runs", "100000000"]
     with subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
@@ -70,7 +70,7 @@ def test_availability_keeps_its_result_if_the_disk_fills_up(tmp_path: Path, monk
     def fail(path: Path, text: str) -> None:
         raise OSError(errno.ENOSPC, "No space left on device")
 
-    monkeypatch.setattr("rashomon.harness.cli.availability.write_atomically", fail)
+    monkeypatch.setattr("rashomon.cli.availability.write_atomically", fail)
     ran = CliRunner().invoke(main, [*AVAILABILITY, "--json", "--picture", str(tmp_path / "nines.svg")])
     assert ran.exit_code == 4
     assert '"protocols"' in ran.stdout

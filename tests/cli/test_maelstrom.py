@@ -17,11 +17,11 @@ from click.testing import CliRunner, Result
 from inline_snapshot import snapshot
 
 import rashomon
+from rashomon.cli.maelstrom.challenges import CHALLENGES
+from rashomon.cli.maelstrom.nemesis import VARIANTS_BY_FAULT
+from rashomon.cli.main import main
 from rashomon.faults.schedule import plan_injections
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.cli.maelstrom.challenges import CHALLENGES
-from rashomon.harness.cli.maelstrom.nemesis import VARIANTS_BY_FAULT
-from rashomon.harness.cli.main import main
 from rashomon.harness.spec.run import RunSpec
 from tests.simulator.programs.support import needs_tracer, write_program
 from tests.support.manual import example

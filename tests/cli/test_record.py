@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from rashomon.cli import record
+from rashomon.cli.main import main
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.cli import record
-from rashomon.harness.cli.main import main
 from rashomon.harness.clusters.detached import commands
 from rashomon.harness.clusters.records import ClusterRecord, current_directory
 from rashomon.harness.errors import EXIT_BAD_INPUT

@@ -6,7 +6,7 @@ import signal
 
 import pytest
 
-from rashomon.harness.cli.options import interruptible
+from rashomon.cli.options import interruptible
 
 
 def test_a_signal_during_the_handler_does_not_set_the_event_again(monkeypatch):

@@ -8,7 +8,7 @@ import pytest
 from rich.console import Console
 from rich.text import Text
 
-from rashomon.harness.cli.output.terminal import plain_table, verdict_cell
+from rashomon.cli.output.terminal import plain_table, verdict_cell
 
 HEADINGS = ["case", "repeatable read", "faults verified"]
 ROWS = [

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.harness.cli.output.terminal import console, plain_table, print_indented
+from rashomon.cli.output.terminal import console, plain_table, print_indented
 
 RUN = "{cluster: simulated, systems: primary-backup, replicas: 3, duration_seconds: 2, clients: {rate_per_second: 100}}"
 

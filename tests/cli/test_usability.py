@@ -15,10 +15,10 @@ import click
 import pytest
 from click.testing import CliRunner, Result
 
-from rashomon.harness.cli.case import RunProgress
-from rashomon.harness.cli.catalog import ENTRIES_BY_TOPIC
-from rashomon.harness.cli.main import COMMAND_GROUPS, COMMANDS, main
-from rashomon.harness.cli.output.terminal import console
+from rashomon.cli.case import RunProgress
+from rashomon.cli.catalog import ENTRIES_BY_TOPIC
+from rashomon.cli.main import COMMAND_GROUPS, COMMANDS, main
+from rashomon.cli.output.terminal import console
 
 
 @pytest.fixture(autouse=True)
@@ -53,11 +53,11 @@ def test_the_help_lists_every_command_in_exactly_one_group() -> None:
 @pytest.mark.slow
 def test_the_main_help_imports_no_command() -> None:
     program = (
-        "import sys; from rashomon.harness.cli.main import main; main(['--help'], standalone_mode=False); "
-        "print(sorted(name for name in sys.modules if name.startswith('rashomon.harness.cli.')))"
+        "import sys; from rashomon.cli.main import main; main(['--help'], standalone_mode=False); "
+        "print(sorted(name for name in sys.modules if name.startswith('rashomon.cli.')))"
     )
     output = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout
-    assert output.splitlines()[-1] == "['rashomon.harness.cli.main', 'rashomon.harness.cli.options']"
+    assert output.splitlines()[-1] == "['rashomon.cli.main', 'rashomon.cli.options']"
 
 
 @pytest.mark.parametrize("name", COMMANDS)

@@ -16,8 +16,8 @@ import pytest
 from rashomon.harness.call_server import disks, files
 from rashomon.harness.call_server.files import FileCall, FileLocation, as_ordinary_call
 from rashomon.harness.call_server.notifications import SuspendedCall
-from rashomon.harness.virtual_time.seccomp import ArgumentTest
-from rashomon.harness.virtual_time.x86_64 import Syscall
+from rashomon.harness.linux.seccomp import ArgumentTest
+from rashomon.harness.linux.x86_64 import Syscall
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
 

@@ -11,8 +11,8 @@ import pytest
 from click.testing import CliRunner, Result
 from inline_snapshot import snapshot
 
+from rashomon.cli.main import main
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.cli.main import main
 from rashomon.harness.clusters import failed_starts
 from rashomon.harness.clusters.cleanup import clean_up
 from rashomon.harness.clusters.detached import kinds as detached_kinds

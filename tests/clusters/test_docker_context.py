@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.cli import doctor
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.cli import doctor
 from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.hosts.docker.context import engine_address
 from tests.support.snapshots import message_contains

@@ -14,9 +14,9 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
+from rashomon.cli.explore_servers import load_server_cases
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.cli.explore_servers import load_server_cases
-from rashomon.harness.explore.generate.run import GENERATOR_VERSION, generate_run
+from rashomon.simulation.generate.run import GENERATOR_VERSION, generate_run
 from tests.compatibility.subjects import write_campaign
 
 STORED = Path(__file__).with_suffix(".json")
@@ -57,7 +57,7 @@ def main() -> None:
     current = {"generator_version": GENERATOR_VERSION, "digests": digests()}
     stored = json.loads(STORED.read_text()) if STORED.exists() else current
     if stored != current and stored["generator_version"] == GENERATOR_VERSION:
-        sys.exit("seeds generate other runs: first raise GENERATOR_VERSION in rashomon/harness/explore/generate/run.py")
+        sys.exit("seeds generate other runs: first raise GENERATOR_VERSION in rashomon/simulation/generate/run.py")
     STORED.write_text(json.dumps(current, indent=2) + "\n")
 
 

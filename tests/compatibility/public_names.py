@@ -13,11 +13,11 @@ from pydantic import BaseModel
 
 import rashomon
 from rashomon import pytest_plugin
+from rashomon.cli.main import main
 from rashomon.harness.campaign.cases import CampaignEntry
 from rashomon.harness.campaign.load import _File
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.cli.main import main
 from rashomon.harness.fault_catalog import FAULTS
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.description import Description

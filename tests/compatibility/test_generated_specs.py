@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from rashomon.harness.explore.generate.run import GENERATOR_VERSION
+from rashomon.simulation.generate.run import GENERATOR_VERSION
 from tests.compatibility.generated_specs import STORED, digest_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.smoke]

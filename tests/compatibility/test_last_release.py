@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.harness.virtual_time.support import unavailable_reason
+from rashomon.simulation.virtual_time.support import unavailable_reason
 from tests.compatibility.last_release import REPOSITORY, extract_last_release
 from tests.compatibility.subjects import KEYS_BY_SUBJECT, write_campaign
 

@@ -14,7 +14,7 @@ import pytest
 import yaml
 from click.testing import CliRunner
 
-from rashomon.harness.cli.main import main
+from rashomon.cli.main import main
 from tests.compatibility.stored_runs import ARCHIVES, read_archive, unpack
 from tests.support.wired import require_networks
 

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from click.testing import CliRunner
 
-from rashomon.harness.cli.main import main
+from rashomon.cli.main import main
 from tests.end_to_end.test_scripts import execute
 from tests.support.waiting import wait_for
 

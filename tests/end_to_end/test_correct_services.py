@@ -12,14 +12,14 @@ import threading
 import pytest
 from click.testing import CliRunner
 
+from rashomon.cli.main import main
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.cli.main import main
 from rashomon.harness.clusters import waiting
 from rashomon.harness.engine import phases
 from rashomon.harness.errors import RunFailed
-from rashomon.harness.explore.simulate_and_check import check_run
 from rashomon.harness.runs.client_check import ClientCheck
-from rashomon.harness.simulator.run import simulate
+from rashomon.simulation.explore.simulate_and_check import check_run
+from rashomon.simulation.simulator.run import simulate
 from tests.support.correct_services import HABITS, Service, generate_service, run_service, write_campaign
 from tests.support.wired import require_networks
 

@@ -20,12 +20,12 @@ from click.testing import CliRunner
 from inline_snapshot import snapshot
 
 import rashomon
-from rashomon.harness.cli.main import main
+from rashomon.cli.main import main
 from rashomon.harness.clusters.process_ids import identify, is_alive
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.dask_executor import DaskExecutor
 from rashomon.harness.explore.executor import describe_error
-from rashomon.harness.explore.exploration import Exploration, ExplorationBudget
+from rashomon.simulation.explore.exploration import Exploration, ExplorationBudget
 from tests.explore.test_programs import write_campaign
 from tests.simulator.programs.support import needs_tracer
 from tests.support import fake_runs, tasks

@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.harness.flows.database.client import SqlClient, SqlError, find_server
-from rashomon.harness.flows.database.journal import MIN_DISTINCT_ID, IdRanges
-from rashomon.harness.flows.database.mysql import MysqlJournal
-from rashomon.harness.flows.database.net_change import net_change
-from rashomon.harness.flows.database.postgresql import PostgresJournal
-from rashomon.harness.flows.database.value_changes import TrialPeriod
+from rashomon.flows.database.client import SqlClient, SqlError, find_server
+from rashomon.flows.database.journal import MIN_DISTINCT_ID, IdRanges
+from rashomon.flows.database.mysql import MysqlJournal
+from rashomon.flows.database.net_change import net_change
+from rashomon.flows.database.postgresql import PostgresJournal
+from rashomon.flows.database.value_changes import TrialPeriod
 from tests.end_to_end.test_compose_applications import docker
 from tests.support.database_services import database_service
 from tests.support.waiting import wait_for

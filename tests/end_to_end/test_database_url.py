@@ -16,7 +16,7 @@ import pytest
 from click.testing import CliRunner
 from inline_snapshot import snapshot
 
-from rashomon.harness.cli.main import main
+from rashomon.cli.main import main
 from rashomon.harness.systems.by_name import make_system
 from tests.end_to_end.test_isolation import assert_published_rows
 from tests.support.external_systems import require_program

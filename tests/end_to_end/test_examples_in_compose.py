@@ -9,7 +9,7 @@ from contextlib import chdir
 import pytest
 from click.testing import CliRunner
 
-from rashomon.harness.cli.main import main
+from rashomon.cli.main import main
 from tests.support import styled_store
 from tests.support.database_services import shop_image
 from tests.support.wired import require_networks

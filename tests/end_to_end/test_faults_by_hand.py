@@ -19,8 +19,8 @@ from click.testing import CliRunner, Result
 from inline_snapshot import snapshot
 
 from docs.tools.examples import Step, activated_environment, execute, steps_of
+from rashomon.cli.main import main
 from rashomon.faults.cluster import Link
-from rashomon.harness.cli.main import main
 from rashomon.harness.clusters.detached import controller_client
 from rashomon.harness.clusters.detached import faults as detached_faults
 from rashomon.harness.clusters.detached import kinds as detached_kinds

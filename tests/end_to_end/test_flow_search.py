@@ -12,9 +12,9 @@ import pytest
 import yaml
 from msgspec.structs import replace
 
+from rashomon.flows.phases import FlowPhases
+from rashomon.flows.search_runs import unfinished_flow
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.explore.real.races import unfinished_flow
-from rashomon.harness.flows.phases import FlowPhases
 from rashomon.harness.history.events import SavedHistory
 from rashomon.harness.history.flow_trials import find_flows
 from rashomon.harness.runs.run import NoProgress, run

@@ -10,7 +10,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from rashomon.harness.cli.main import COMMANDS
+from rashomon.cli.main import COMMANDS
 from tests.simulator.programs.support import needs_tracer
 from tests.support.generated_commands import CHEAP, ENTRY_POINTS, Scene, entry_point_of
 from tests.support.wired import require_networks

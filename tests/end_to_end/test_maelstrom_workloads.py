@@ -13,8 +13,8 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 
-from rashomon.harness.cli.main import main
-from rashomon.harness.systems.maelstrom.clients import CLIENTS
+from rashomon.cli.main import main
+from rashomon.simulation.maelstrom.clients import CLIENTS
 from tests.support.programs import program
 
 pytestmark = pytest.mark.long

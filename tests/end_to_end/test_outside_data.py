@@ -10,10 +10,10 @@ from contextlib import closing, contextmanager
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.flows.checkpoints.project import ProjectCheckpoints, RestoreError
+from rashomon.flows.database.client import SqlError
+from rashomon.flows.database.observers import DatabaseObservers
 from rashomon.harness.clusters.kinds import make_cluster
-from rashomon.harness.flows.checkpoints.project import ProjectCheckpoints, RestoreError
-from rashomon.harness.flows.database.client import SqlError
-from rashomon.harness.flows.database.observers import DatabaseObservers
 from rashomon.harness.systems.by_name import make_system
 from tests.end_to_end.test_compose_applications import docker
 from tests.end_to_end.test_database_journals import needs_mariadb

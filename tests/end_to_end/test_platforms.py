@@ -17,8 +17,8 @@ import pytest
 from click.testing import CliRunner
 from inline_snapshot import snapshot
 
+from rashomon.cli.init import init_command
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.cli.init import init_command
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.subject import subjects_of

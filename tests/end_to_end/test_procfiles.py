@@ -14,8 +14,8 @@ import pytest
 import yaml
 from inline_snapshot import snapshot
 
+from rashomon.cli.new_system.start_lines import setup_from_start_lines
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.cli.new_system.start_lines import setup_from_start_lines
 from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.clusters.start_lines import discovery
 from rashomon.harness.systems.external_loader import load_external_system

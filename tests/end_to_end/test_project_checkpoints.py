@@ -10,9 +10,9 @@ from contextlib import closing, contextmanager
 
 import pytest
 
+from rashomon.flows.checkpoints.project import NoTablesYet, ProjectCheckpoints, RestoreError
+from rashomon.flows.database.observers import DatabaseObservers
 from rashomon.harness.clusters.kinds import make_cluster
-from rashomon.harness.flows.checkpoints.project import NoTablesYet, ProjectCheckpoints, RestoreError
-from rashomon.harness.flows.database.observers import DatabaseObservers
 from rashomon.harness.systems.by_name import make_system
 from tests.end_to_end.test_compose_applications import DESCRIPTION, docker, parts_of
 from tests.support import ROOT

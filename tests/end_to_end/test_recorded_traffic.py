@@ -12,7 +12,7 @@ from rashomon.harness.history.events import SavedHistory
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.report.log_lines import read_virtual_logs, virtual_lines
 from rashomon.harness.report.run_directory import read_results
-from rashomon.harness.virtual_time.support import unavailable_reason
+from rashomon.simulation.virtual_time.support import unavailable_reason
 from tests.simulator.servers.support import PYTHON
 from tests.support import gossip_store
 from tests.support.wired import require_networks

@@ -9,11 +9,11 @@ from contextlib import suppress
 
 import pytest
 
-from rashomon.harness.flows.checkpoints import rows
-from rashomon.harness.flows.checkpoints.rows import RowStore
-from rashomon.harness.flows.checkpoints.store import INITIAL, RestoreError
-from rashomon.harness.flows.database.client import SqlError
-from rashomon.harness.flows.database.journal import MIN_DISTINCT_ID, IdRanges
+from rashomon.flows.checkpoints import rows
+from rashomon.flows.checkpoints.rows import RowStore
+from rashomon.flows.checkpoints.store import INITIAL, RestoreError
+from rashomon.flows.database.client import SqlError
+from rashomon.flows.database.journal import MIN_DISTINCT_ID, IdRanges
 from tests.end_to_end import test_database_journals as journals
 from tests.end_to_end.test_compose_applications import docker
 from tests.support.database_services import database_service

@@ -92,7 +92,7 @@ class Machine:
         self.environment |= {**variables, "PYTHONPATH": str(self.site), "TMPDIR": str(directory / "private")}
         self.environment["STORE_PASSWORD"] = SECRET
 
-    def start(self, project, *arguments, module="rashomon.harness.cli.main", variables=None, **streams):
+    def start(self, project, *arguments, module="rashomon.cli.main", variables=None, **streams):
         command = [*as_ordinary_user(project), *without_user_namespaces(), sys.executable, "-m", module, *arguments]
         streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE, **streams}
         return subprocess.Popen(command, env=self.environment | (variables or {}), text=True, **streams)

@@ -14,12 +14,12 @@ from rashomon.harness.checkers.isolation.durability import find_missing_writes
 from rashomon.harness.checkers.run.final_reads import LAST_ROUND, REPEATING, final_reads_begin, harness_events
 from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
 from rashomon.harness.checkers.run.liveness import SILENT, observation
-from rashomon.harness.explore.shrink.shrink import shrink
-from rashomon.harness.explore.simulate_and_check import FindingKind
 from rashomon.harness.history.events import FINAL_READS, HARNESS
 from rashomon.harness.runs.results import notes_in
-from rashomon.harness.simulator.run import simulate, write_result
 from rashomon.node.protocol import Outcome, ProtocolOptions
+from rashomon.simulation.explore.simulate_and_check import FindingKind
+from rashomon.simulation.shrink.shrink import shrink
+from rashomon.simulation.simulator.run import simulate, write_result
 from tests.support.broken_stores import Correct, ForgetsOnRestart
 from tests.support.snapshots import wording
 from tests.support.tiers import first_is_fast

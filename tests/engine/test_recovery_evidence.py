@@ -12,12 +12,12 @@ from inline_snapshot import snapshot
 from rashomon import check
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.run.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, WORKS_AGAIN
-from rashomon.harness.explore.shrink.shrink import shrink
-from rashomon.harness.explore.simulate_and_check import FindingKind
 from rashomon.harness.runs.run import run_quietly
-from rashomon.harness.simulator.run import simulate
 from rashomon.harness.systems.by_name import make_system
 from rashomon.node.protocol import Outcome
+from rashomon.simulation.explore.simulate_and_check import FindingKind
+from rashomon.simulation.shrink.shrink import shrink
+from rashomon.simulation.simulator.run import simulate
 from tests.support.broken_stores import STAND_INS, Correct
 
 pytestmark = pytest.mark.slow

@@ -8,21 +8,21 @@ from types import SimpleNamespace
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.cli.init import init_command
-from rashomon.harness.errors import BadInput
-from rashomon.harness.examples.candidates import (
+from rashomon.cli.init import init_command
+from rashomon.examples.candidates import (
     cas_candidates,
     delete_candidates,
     read_candidates,
     status_candidates,
     write_candidates,
 )
-from rashomon.harness.examples.command_sender import CommandExampleSender
-from rashomon.harness.examples.commands import find_commands
-from rashomon.harness.examples.forms import LearnedOperation, StoreForms
-from rashomon.harness.examples.ignored_lines import IgnoredLines, UsualResponses
-from rashomon.harness.examples.sender import Attempt
-from rashomon.harness.examples.variations import OMITTED, Variation, other_fields
+from rashomon.examples.command_sender import CommandExampleSender
+from rashomon.examples.commands import find_commands
+from rashomon.examples.forms import LearnedOperation, StoreForms
+from rashomon.examples.ignored_lines import IgnoredLines, UsualResponses
+from rashomon.examples.sender import Attempt
+from rashomon.examples.variations import OMITTED, Variation, other_fields
+from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.http.observed import ObservedResponse
 from rashomon.harness.systems.http.refusals import FormDifference
 from rashomon.node.protocol import Outcome

@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.harness.examples.commands import find_commands
-from rashomon.harness.examples.curl import find_examples
-from rashomon.harness.examples.guesses import GuessedLines
-from rashomon.harness.examples.labelled_file import best_guesses, format_file
-from rashomon.harness.examples.labels import has_labels, read_labelled
-from rashomon.harness.examples.lines import LabelledLines
+from rashomon.examples.commands import find_commands
+from rashomon.examples.curl import find_examples
+from rashomon.examples.guesses import GuessedLines
+from rashomon.examples.labelled_file import best_guesses, format_file
+from rashomon.examples.labels import has_labels, read_labelled
+from rashomon.examples.lines import LabelledLines
 from rashomon.harness.history.response_patterns import as_text
 
 ENTRIES = Path(__file__).with_name("corpus.txt").read_text().strip().split("\n\n")[1:]

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.examples.candidates import (
+from rashomon.examples.candidates import (
     admit_ordinary_keys,
     cas_candidates,
     delete_candidates,
@@ -15,7 +15,7 @@ from rashomon.harness.examples.candidates import (
     status_candidates,
     write_candidates,
 )
-from rashomon.harness.examples.curl import find_examples
+from rashomon.examples.curl import find_examples
 
 
 def found_in(text, directory=Path("/nowhere")):

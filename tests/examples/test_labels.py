@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.cli.init import init_command
+from rashomon.cli.init import init_command
+from rashomon.examples.forms import StoreForms
+from rashomon.examples.labels import has_labels, read_labelled, remarks_on_ignored_labels
+from rashomon.examples.lines import LabelledLines
 from rashomon.harness.errors import BadInput
-from rashomon.harness.examples.forms import StoreForms
-from rashomon.harness.examples.labels import has_labels, read_labelled, remarks_on_ignored_labels
-from rashomon.harness.examples.lines import LabelledLines
 from rashomon.harness.systems.http.observed import ObservedResponse
 
 

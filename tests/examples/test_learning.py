@@ -10,9 +10,9 @@ import yaml
 from click.testing import CliRunner
 from inline_snapshot import snapshot
 
+from rashomon.cli.main import main
+from rashomon.examples import key_probe, requests_search, responses
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.cli.main import main
-from rashomon.harness.examples import key_probe, requests_search, responses
 from tests.support.snapshots import wording
 from tests.support.styled_store import CHANGES, EXAMPLES, Store, server_of
 

@@ -7,10 +7,10 @@ import yaml
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from rashomon.harness.examples.forms import StoreForms, is_listed, without_zeros
-from rashomon.harness.examples.responses import FaultResponses, ResponseMeanings
-from rashomon.harness.examples.sender import Attempt
-from rashomon.harness.examples.survey import Survey, SurveyWrite
+from rashomon.examples.forms import StoreForms, is_listed, without_zeros
+from rashomon.examples.responses import FaultResponses, ResponseMeanings
+from rashomon.examples.sender import Attempt
+from rashomon.examples.survey import Survey, SurveyWrite
 from rashomon.harness.history.response_forms import as_flow_yaml
 from rashomon.harness.systems.http.observed import ObservedResponse
 from rashomon.node.protocol import Outcome

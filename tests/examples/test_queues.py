@@ -11,8 +11,8 @@ import pytest
 import yaml
 from click.testing import CliRunner
 
-from rashomon.harness.cli.main import main
-from rashomon.harness.examples import requests_search
+from rashomon.cli.main import main
+from rashomon.examples import requests_search
 from tests.support import small_broker
 from tests.support.trial import Trial
 from tests.support.wired import require_networks

@@ -14,7 +14,7 @@ import yaml
 from click.testing import CliRunner
 from inline_snapshot import snapshot
 
-from rashomon.harness.cli.main import main
+from rashomon.cli.main import main
 from rashomon.harness.systems.by_name import make_system
 from tests.support.http_service import call, service, session_of
 

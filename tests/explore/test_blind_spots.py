@@ -9,12 +9,6 @@ import pytest
 from inline_snapshot import snapshot
 from pydantic import Field, model_validator
 
-from rashomon.harness.explore.exploration import Exploration, ExplorationBudget
-from rashomon.harness.explore.generate.option_values import describe_unrandomized_options, free_options
-from rashomon.harness.explore.generate.protocol_runs import describe_contradictions
-from rashomon.harness.explore.generate.run import generate_run
-from rashomon.harness.explore.selftest.cases import cases
-from rashomon.harness.explore.simulate_and_check import explore_run
 from rashomon.harness.spec.run import RunSpec
 from rashomon.node.machine import Executed, Machine, Operation
 from rashomon.node.machines.kv import KeyValue
@@ -23,6 +17,12 @@ from rashomon.node.machines.write_once import WriteOnce
 from rashomon.node.protocol import Message, Outcome, ProtocolOptions, Request
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.protocols.raft import Raft, RaftOptions
+from rashomon.simulation.explore.exploration import Exploration, ExplorationBudget
+from rashomon.simulation.explore.simulate_and_check import explore_run
+from rashomon.simulation.generate.option_values import describe_unrandomized_options, free_options
+from rashomon.simulation.generate.protocol_runs import describe_contradictions
+from rashomon.simulation.generate.run import generate_run
+from rashomon.simulation.selftest.cases import cases
 from tests.explore.test_false_alarms import with_workload
 from tests.support.own_protocols import (
     AcceptsAnyResponse,
@@ -277,7 +277,7 @@ def test_only_sizes_that_the_option_allows_are_generated() -> None:
 def test_a_size_that_makes_a_run_endless_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     case = promise_of(Endless)
     seed = next(seed for seed in range(1, 100) if generate_run(case, seed).system.options["most"] == 1000)
-    monkeypatch.setattr("rashomon.harness.explore.exploration.RUN_TIMEOUT_SECONDS", 2.0)
+    monkeypatch.setattr("rashomon.simulation.explore.exploration.RUN_TIMEOUT_SECONDS", 2.0)
     exploration = Exploration([case], ExplorationBudget(runs=1), jobs=1, first_seed=seed)
     exploration.run(threading.Event(), lambda case, seed, new: None, lambda: None)
     (result,) = exploration.cases

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from rashomon.harness.explore.exploration import CaseResult
-from rashomon.harness.explore.selftest.cases import cases
-from rashomon.harness.explore.simulate_and_check import explore_run
 from rashomon.harness.report.fault_kinds import planned_kinds
 from rashomon.node.protocols import PROTOCOLS
+from rashomon.simulation.explore.exploration import CaseResult
+from rashomon.simulation.explore.simulate_and_check import explore_run
+from rashomon.simulation.selftest.cases import cases
 
 MAX_RUNS = 60
 FOCUSES = [None, None, ("kill", "all"), None, ("pause", "one"), None, ("kill", "one")]

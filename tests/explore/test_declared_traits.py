@@ -14,19 +14,19 @@ from rashomon.faults.links import Reset
 from rashomon.faults.processes import Kill
 from rashomon.harness.campaign.load import parse_campaign
 from rashomon.harness.errors import BadInput
-from rashomon.harness.explore.generate.run import generate_run
-from rashomon.harness.explore.generate.targeted_faults import is_long_isolation
-from rashomon.harness.explore.generate.triggered_faults import possible_triggers
-from rashomon.harness.explore.shrink.scenario_edits import simpler_faults, single_replica_partitions
 from rashomon.harness.fault_catalog import fault_traits, recorded_fault_traits
 from rashomon.harness.runs.evidence_summary import CRASH, NETWORK, summarize_evidence
-from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec.run import FaultStream, RunSpec, ScenarioFault
-from rashomon.harness.studies import cost
-from rashomon.harness.studies.availability import estimate
 from rashomon.harness.workloads.register import Register
 from rashomon.node.protocols import protocol_traits
 from rashomon.node.protocols.raft import Raft
+from rashomon.simulation.generate.run import generate_run
+from rashomon.simulation.generate.targeted_faults import is_long_isolation
+from rashomon.simulation.generate.triggered_faults import possible_triggers
+from rashomon.simulation.shrink.scenario_edits import simpler_faults, single_replica_partitions
+from rashomon.simulation.simulator.run import simulate
+from rashomon.studies import cost
+from rashomon.studies.availability import estimate
 from tests.runs.test_evidence_summary import fault as fault_events
 
 SEEDS = range(80)

@@ -11,7 +11,7 @@ from rashomon.harness.checkers.guarantees import READS_CURRENT
 from rashomon.harness.explore.real.earlier_formats import read_state
 from rashomon.harness.explore.real.resume import STATE, find_resumption, new_state
 from rashomon.harness.explore.real.subject import WITHOUT_MODEL
-from rashomon.harness.home.explorations import read_exploration
+from rashomon.home.explorations import read_exploration
 from tests.support.search_runs import KILL_ALL, STORE, capable_machine, subject_of  # noqa: F401
 
 ENTRY = {

@@ -12,16 +12,16 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.errors import BadInput
-from rashomon.harness.explore.exploration import (
+from rashomon.harness.spec.run import RunSpec
+from rashomon.simulation.explore.exploration import (
     CaseResult,
     DistinctFinding,
     Exploration,
     ExplorationBudget,
     RunFunction,
 )
-from rashomon.harness.explore.simulate_and_check import FindingKind
-from rashomon.harness.explore.summary import as_json
-from rashomon.harness.spec.run import RunSpec
+from rashomon.simulation.explore.simulate_and_check import FindingKind
+from rashomon.simulation.explore.summary import as_json
 from tests.support import fake_runs
 from tests.support.fake_runs import LOST, NEVER, STALE, ShuffledExecutor
 from tests.support.snapshots import wording

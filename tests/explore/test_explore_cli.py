@@ -17,12 +17,12 @@ import pytest
 from click.testing import CliRunner, Result
 from inline_snapshot import snapshot
 
-from rashomon.harness.cli.explore import load_simulated_cases
-from rashomon.harness.cli.main import main
-from rashomon.harness.explore.exploration import CaseResult, DistinctFinding, Exploration
-from rashomon.harness.explore.save import NOT_REPRODUCED, save_run
-from rashomon.harness.explore.simulate_and_check import FindingKind
+from rashomon.cli.explore import load_simulated_cases
+from rashomon.cli.main import main
 from rashomon.node.protocols.primary_backup import PrimaryBackup
+from rashomon.simulation.explore.exploration import CaseResult, DistinctFinding, Exploration
+from rashomon.simulation.explore.save import NOT_REPRODUCED, save_run
+from rashomon.simulation.explore.simulate_and_check import FindingKind
 from tests.support.snapshots import wording
 from tests.support.specs import spec_of
 from tests.support.tiers import first_is_fast
@@ -196,7 +196,7 @@ def test_ctrl_c_leaves_a_summary(tmp_path: Path) -> None:
     command = [
         sys.executable,
         "-m",
-        "rashomon.harness.cli.main",
+        "rashomon.cli.main",
         "explore",
         str(campaign),
         "--minutes",

@@ -9,9 +9,9 @@ import os
 
 import pytest
 
-from rashomon.harness.cli.explore import load_simulated_cases
-from rashomon.harness.explore.simulate_and_check import ExploredRun, explore_run
+from rashomon.cli.explore import load_simulated_cases
 from rashomon.harness.spec.run import RunSpec
+from rashomon.simulation.explore.simulate_and_check import ExploredRun, explore_run
 from tests.support import ROOT
 
 CAMPAIGNS = ROOT / "campaigns"

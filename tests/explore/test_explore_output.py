@@ -8,10 +8,10 @@ from pathlib import Path
 from inline_snapshot import snapshot
 from rich.console import Console
 
-from rashomon.harness.cli.explore import describe_coverage, format_progress, live_view, print_summary
-from rashomon.harness.cli.output.terminal import LiveDisplay
-from rashomon.harness.explore.coverage import Coverage
-from rashomon.harness.explore.exploration import Exploration, ExplorationBudget
+from rashomon.cli.explore import describe_coverage, format_progress, live_view, print_summary
+from rashomon.cli.output.terminal import LiveDisplay
+from rashomon.simulation.explore.coverage import Coverage
+from rashomon.simulation.explore.exploration import Exploration, ExplorationBudget
 from tests.support import fake_runs
 from tests.support.fake_runs import NEVER, ShuffledExecutor
 from tests.support.snapshots import wording

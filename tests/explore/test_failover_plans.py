@@ -7,16 +7,16 @@ from typing import Any
 
 import pytest
 
-from rashomon.harness.explore.generate.programs import learn_from_trial
-from rashomon.harness.explore.generate.run import generate_run
-from rashomon.harness.explore.shrink.shrink import shrink
-from rashomon.harness.explore.shrink.to_scenario import as_scenario
-from rashomon.harness.explore.simulate_and_check import check_run, findings_of
 from rashomon.harness.runs.replay import read_spec
-from rashomon.harness.simulator.programs.elections import ElectionObserver
-from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec.failover import FailoverPlan, FaultStep, HoldStep, OperationStep, RepairStep, WaitStep
 from rashomon.harness.spec.run import RunSpec
+from rashomon.simulation.explore.simulate_and_check import check_run, findings_of
+from rashomon.simulation.generate.programs import learn_from_trial
+from rashomon.simulation.generate.run import generate_run
+from rashomon.simulation.shrink.shrink import shrink
+from rashomon.simulation.shrink.to_scenario import as_scenario
+from rashomon.simulation.simulator.programs.elections import ElectionObserver
+from rashomon.simulation.simulator.run import simulate
 from tests.explore.test_programs import NO_TIME_LIMIT, case_of
 from tests.simulator.programs.support import needs_tracer
 from tests.support.programs import program

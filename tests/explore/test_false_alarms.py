@@ -15,13 +15,13 @@ import pytest
 
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
-from rashomon.harness.explore.selftest.cases import Case, cases, promised_cases
-from rashomon.harness.explore.simulate_and_check import explore_run
 from rashomon.harness.runs.run import run_quietly
 from rashomon.harness.spec.run import Named, RunSpec
 from rashomon.harness.spec.simulation import SimulationSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocols import PROTOCOLS
+from rashomon.simulation.explore.simulate_and_check import explore_run
+from rashomon.simulation.selftest.cases import Case, cases, promised_cases
 from tests.node.test_every_machine import carried, options_of
 from tests.planted_mistakes.foreign.test_foreign_protocols import CORRECT, DIRECTORY
 

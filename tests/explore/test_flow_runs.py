@@ -8,12 +8,12 @@ import pytest
 import yaml
 from click.testing import CliRunner
 
+from rashomon.cli import real_runs
+from rashomon.cli.explore import explore_command
+from rashomon.flows.search_runs import unfinished_recording
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.conditions import OPERATIONS_WORKED, TEST_SOUND
-from rashomon.harness.cli import real_runs
-from rashomon.harness.cli.explore import explore_command
-from rashomon.harness.explore.real.races import unfinished_recording
 from rashomon.harness.explore.real.resume import new_state
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.subject import subjects_of

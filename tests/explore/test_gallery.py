@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 
 from docs.tools.parts import formula
-from rashomon.harness.explore.selftest.cases import cases
-from rashomon.harness.explore.selftest.selftest import selftest_run
-from rashomon.harness.explore.selftest.table import SelftestRow, read
-from rashomon.harness.studies.cost import Cost, measure_cost, variants_of
 from rashomon.node.protocols import PROTOCOLS
+from rashomon.simulation.selftest.cases import cases
+from rashomon.simulation.selftest.selftest import selftest_run
+from rashomon.simulation.selftest.table import SelftestRow, read
+from rashomon.studies.cost import Cost, measure_cost, variants_of
 from tests.support import selftest_results
 
 COSTS: list[tuple[str, dict[str, Any], str, str, int]] = [

@@ -13,12 +13,12 @@ from rashomon.faults.fault import RunContext
 from rashomon.faults.schedule import max_concurrent, plan_injections
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.engine.nemesis import MAX_ACTIVE_FAULTS
-from rashomon.harness.explore.generate.run import generate_run
-from rashomon.harness.explore.generate.targeted_faults import is_aimed
 from rashomon.harness.fault_catalog import FAULTS, fault_problem, fault_traits
 from rashomon.harness.spec.run import ExploreSpec, RunSpec, SimulationSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocols import PROTOCOLS
+from rashomon.simulation.generate.run import generate_run
+from rashomon.simulation.generate.targeted_faults import is_aimed
 from tests.support.fault_names import (
     CLIENT_FAULTS,
     FILE_FAULTS,

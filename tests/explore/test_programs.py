@@ -10,17 +10,17 @@ import pytest
 import yaml
 from click.testing import CliRunner, Result
 
-from rashomon.harness.cli.explore import load_simulated_cases
-from rashomon.harness.cli.maelstrom.nemesis import campaign_faults
-from rashomon.harness.cli.main import main
-from rashomon.harness.explore.generate.programs import learn_from_trial
-from rashomon.harness.explore.generate.run import generate_run
-from rashomon.harness.explore.shrink.shrink import ShrinkResult, shrink
-from rashomon.harness.explore.shrink.to_scenario import as_scenario
-from rashomon.harness.explore.simulate_and_check import check_run
-from rashomon.harness.simulator.programs.clock_choice import NeedsRealTime
-from rashomon.harness.simulator.run import simulate
+from rashomon.cli.explore import load_simulated_cases
+from rashomon.cli.maelstrom.nemesis import campaign_faults
+from rashomon.cli.main import main
 from rashomon.harness.spec.run import RunSpec
+from rashomon.simulation.explore.simulate_and_check import check_run
+from rashomon.simulation.generate.programs import learn_from_trial
+from rashomon.simulation.generate.run import generate_run
+from rashomon.simulation.shrink.shrink import ShrinkResult, shrink
+from rashomon.simulation.shrink.to_scenario import as_scenario
+from rashomon.simulation.simulator.programs.clock_choice import NeedsRealTime
+from rashomon.simulation.simulator.run import simulate
 from tests.simulator.programs.support import PYTHON, needs_tracer, write_program
 from tests.support.programs import program
 

@@ -10,8 +10,8 @@ import pytest
 from inline_snapshot import snapshot
 from rich.console import Console
 
+from rashomon.cli.output.real_progress import diagnosis_of, print_outcome
 from rashomon.harness.checkers.guarantees import guarantee_of
-from rashomon.harness.cli.output.real_progress import diagnosis_of, print_outcome
 from rashomon.harness.engine.phase_inputs import KnownDamage
 from rashomon.harness.explore.real.consistency import table_of_search
 from rashomon.harness.explore.real.findings import known_damage

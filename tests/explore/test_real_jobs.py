@@ -10,9 +10,9 @@ from types import SimpleNamespace
 import pytest
 from click.testing import CliRunner
 
+from rashomon.cli import explore_real, real_runs
+from rashomon.cli.main import main
 from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.cli import explore_real, real_runs
-from rashomon.harness.cli.main import main
 from rashomon.harness.clusters.tracing.used_files import UsedFiles
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.capacity import Capacity

@@ -11,8 +11,8 @@ import pytest
 from click.testing import CliRunner
 from inline_snapshot import snapshot
 
-from rashomon.harness.cli import explore_real, real_runs
-from rashomon.harness.cli.main import main
+from rashomon.cli import explore_real, real_runs
+from rashomon.cli.main import main
 from rashomon.harness.explore.real.candidates import smaller_versions
 from rashomon.harness.explore.real.saved_choices import fit_choice
 from rashomon.harness.explore.real.state import Version

@@ -11,8 +11,8 @@ import pytest
 from click.testing import CliRunner
 from inline_snapshot import snapshot
 
+from rashomon.cli.explore import explore_command
 from rashomon.harness.campaign.load import load_campaign, names_external_system
-from rashomon.harness.cli.explore import explore_command
 from rashomon.harness.engine.watched_triggers import contains
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real import point_search

@@ -11,15 +11,15 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from rashomon.harness.cli import explore as command
-from rashomon.harness.cli.main import main
-from rashomon.harness.explore.exploration import Exploration
-from rashomon.harness.explore.generate.run import GENERATOR_VERSION
-from rashomon.harness.explore.resume import MAX_REGRESSION_SEEDS
+from rashomon.cli import explore as command
+from rashomon.cli.main import main
 from rashomon.harness.explore.saved_searches import read_searches
-from rashomon.harness.home.entry import ResultEntry
-from rashomon.harness.home.explorations import read_exploration
-from rashomon.harness.home.findings import FindingTracker
+from rashomon.home.entry import ResultEntry
+from rashomon.home.explorations import read_exploration
+from rashomon.home.findings import FindingTracker
+from rashomon.simulation.explore.exploration import Exploration
+from rashomon.simulation.explore.resume import MAX_REGRESSION_SEEDS
+from rashomon.simulation.generate.run import GENERATOR_VERSION
 from tests.support import fake_runs
 
 PROTOCOL = "from rashomon.node.protocols.raft import Raft\n\nclass Ours(Raft):\n    pass\n"

@@ -13,23 +13,27 @@ import pytest
 from click.testing import CliRunner, Result
 from inline_snapshot import snapshot
 
-from rashomon.harness.cli.catalog import describe_protocol
-from rashomon.harness.cli.main import main
-from rashomon.harness.cli.selftest import make_rows, selftest_simulated
+from rashomon.cli.catalog import describe_protocol
+from rashomon.cli.main import main
+from rashomon.cli.selftest import make_rows, selftest_simulated
 from rashomon.harness.errors import BadInput, RunFailed
-from rashomon.harness.explore.exploration import DistinctFinding, ExplorationBudget, RunFunction
-from rashomon.harness.explore.generate.run import generate_run
-from rashomon.harness.explore.selftest import attribution as attribution_module
-from rashomon.harness.explore.selftest.attribution import Attribution, _faults_of_scenario, attribute_finding
-from rashomon.harness.explore.selftest.cases import (
+from rashomon.harness.spec.run import ScenarioSpec
+from rashomon.node.bugs import all_bugs, bugs_of
+from rashomon.node.protocols import PROTOCOLS
+from rashomon.simulation.explore.exploration import DistinctFinding, ExplorationBudget, RunFunction
+from rashomon.simulation.explore.simulate_and_check import FindingKind
+from rashomon.simulation.generate.run import generate_run
+from rashomon.simulation.selftest import attribution as attribution_module
+from rashomon.simulation.selftest.attribution import Attribution, _faults_of_scenario, attribute_finding
+from rashomon.simulation.selftest.cases import (
     Case,
     cases,
     focus_faults,
     promised_cases,
     tolerated_faults,
 )
-from rashomon.harness.explore.selftest.selftest import Selftest, selftest_run
-from rashomon.harness.explore.selftest.table import (
+from rashomon.simulation.selftest.selftest import Selftest, selftest_run
+from rashomon.simulation.selftest.table import (
     FALSE_ALARM,
     FOUND,
     NO_FALSE_ALARM,
@@ -44,10 +48,6 @@ from rashomon.harness.explore.selftest.table import (
     summarize,
     write,
 )
-from rashomon.harness.explore.simulate_and_check import FindingKind
-from rashomon.harness.spec.run import ScenarioSpec
-from rashomon.node.bugs import all_bugs, bugs_of
-from rashomon.node.protocols import PROTOCOLS
 from tests.support import fake_runs
 from tests.support.fake_runs import NEVER, STALE, ShuffledExecutor
 from tests.support.snapshots import message_contains, wording

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import pytest
 
-from rashomon.harness.explore.selftest.cases import cases
-from rashomon.harness.explore.selftest.selftest import selftest_run
+from rashomon.simulation.selftest.cases import cases
+from rashomon.simulation.selftest.selftest import selftest_run
 
 LIMITS = {
     ("leased-primary", "forgets-grants"): 150,

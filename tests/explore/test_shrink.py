@@ -20,24 +20,16 @@ from click.testing import CliRunner
 from inline_snapshot import snapshot
 from rich.console import Console
 
-from rashomon.harness.cli.main import main
-from rashomon.harness.cli.output import terminal
-from rashomon.harness.cli.output.verdict import print_verdict
-from rashomon.harness.cli.shrink import narrate_shrunk_run
+from rashomon.cli.main import main
+from rashomon.cli.output import terminal
+from rashomon.cli.output.verdict import print_verdict
+from rashomon.cli.shrink import narrate_shrunk_run
 from rashomon.harness.errors import RunFailed
-from rashomon.harness.explore.shrink import shrink as shrink_module
-from rashomon.harness.explore.shrink.budget import ShrinkBudget
-from rashomon.harness.explore.shrink.ddmin import minimize
-from rashomon.harness.explore.shrink.protocols import ProtocolShrinker
-from rashomon.harness.explore.shrink.shrink import NotReproduced, RunSize, ShrinkResult, shrink
-from rashomon.harness.explore.shrink.to_scenario import as_scenario
-from rashomon.harness.explore.simulate_and_check import FindingKind, check_run
 from rashomon.harness.history.events import read_history
+from rashomon.harness.history.trace import Trace
 from rashomon.harness.report.narration.details import narrate_details
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.runs.replay import read_spec
-from rashomon.harness.simulator.run import simulate
-from rashomon.harness.simulator.trace import Trace
 from rashomon.harness.spec.run import (
     ClientsSpec,
     FaultChoice,
@@ -54,6 +46,14 @@ from rashomon.node.describe import describe_message
 from rashomon.node.protocol import Protocol
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.protocols.multi_paxos import MultiPaxos
+from rashomon.simulation.explore.simulate_and_check import FindingKind, check_run
+from rashomon.simulation.shrink import shrink as shrink_module
+from rashomon.simulation.shrink.budget import ShrinkBudget
+from rashomon.simulation.shrink.ddmin import minimize
+from rashomon.simulation.shrink.protocols import ProtocolShrinker
+from rashomon.simulation.shrink.shrink import NotReproduced, RunSize, ShrinkResult, shrink
+from rashomon.simulation.shrink.to_scenario import as_scenario
+from rashomon.simulation.simulator.run import simulate
 from tests.simulator.test_simulation import Sulks, spec_of_alone
 from tests.support.snapshots import matches, message_contains, message_matches, wording
 from tests.support.tiers import first_is_fast
@@ -172,7 +172,7 @@ def test_a_scenario_has_the_effects_of_faults_on_messages_to_the_nanosecond() ->
 def test_a_truncated_trace_gives_the_same_scenario(monkeypatch: pytest.MonkeyPatch) -> None:
     original = spec(3)
     complete = as_scenario(original, simulate(original, trace=True))
-    monkeypatch.setattr("rashomon.harness.simulator.run.Trace", functools.partial(Trace, 100))
+    monkeypatch.setattr("rashomon.simulation.simulator.run.Trace", functools.partial(Trace, 100))
     assert as_scenario(original, simulate(original, trace=True)).scenario == complete.scenario
 
 
@@ -396,7 +396,7 @@ def test_a_seeded_bug_shrinks_to_a_few_faults_and_operations(bug: str) -> None:
 @pytest.fixture(autouse=True)
 def budgets_count_cpu_time(monkeypatch: pytest.MonkeyPatch) -> None:
     """Make the work that fits into a time limit independent of the machine's load."""
-    monkeypatch.setattr("rashomon.harness.explore.shrink.budget.time", SimpleNamespace(monotonic=time.process_time))
+    monkeypatch.setattr("rashomon.simulation.shrink.budget.time", SimpleNamespace(monotonic=time.process_time))
 
 
 @pytest.mark.slow

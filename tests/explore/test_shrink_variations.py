@@ -10,20 +10,9 @@ import random
 import pytest
 from rich.console import Console
 
+from rashomon.cli.shrink import print_sizes
 from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
-from rashomon.harness.cli.shrink import print_sizes
-from rashomon.harness.explore.shrink import shrink as shrink_module
-from rashomon.harness.explore.shrink import size
-from rashomon.harness.explore.shrink.budget import ShrinkBudget
-from rashomon.harness.explore.shrink.protocols import ProtocolShrinker
-from rashomon.harness.explore.shrink.scenario_edits import keep_replicas, start_at, swap_replicas
-from rashomon.harness.explore.shrink.shrink import NotReproduced, RunSize, ShrinkResult, shrink
-from rashomon.harness.explore.shrink.size import MAX_SMALL_FAULTS, MAX_SMALL_OPERATIONS
-from rashomon.harness.explore.shrink.to_scenario import as_scenario
-from rashomon.harness.explore.shrink.variations import generate_similar_run, perturb
-from rashomon.harness.explore.simulate_and_check import FindingKind, RunFinding, check_run, has_finding
 from rashomon.harness.history.events import FINAL_READS
-from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec.run import (
     ClientsSpec,
     FaultChoice,
@@ -37,6 +26,17 @@ from rashomon.harness.spec.run import (
     SystemSpec,
 )
 from rashomon.node.protocols import PROTOCOLS
+from rashomon.simulation.explore.simulate_and_check import FindingKind, RunFinding, check_run, has_finding
+from rashomon.simulation.shrink import shrink as shrink_module
+from rashomon.simulation.shrink import size
+from rashomon.simulation.shrink.budget import ShrinkBudget
+from rashomon.simulation.shrink.protocols import ProtocolShrinker
+from rashomon.simulation.shrink.scenario_edits import keep_replicas, start_at, swap_replicas
+from rashomon.simulation.shrink.shrink import NotReproduced, RunSize, ShrinkResult, shrink
+from rashomon.simulation.shrink.size import MAX_SMALL_FAULTS, MAX_SMALL_OPERATIONS
+from rashomon.simulation.shrink.to_scenario import as_scenario
+from rashomon.simulation.shrink.variations import generate_similar_run, perturb
+from rashomon.simulation.simulator.run import simulate
 from tests.explore.test_shrink import spec
 
 CALM = spec(1, nemesis=NemesisSpec(), simulation=SimulationSpec(liveness_seconds=0), duration_seconds=0.5)

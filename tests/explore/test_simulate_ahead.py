@@ -6,7 +6,7 @@ import threading
 from concurrent.futures import Future
 from typing import Any
 
-from rashomon.harness.explore.simulate_ahead import SimulateAhead
+from rashomon.simulation.explore.simulate_ahead import SimulateAhead
 from tests.support.specs import spec_of
 
 

@@ -8,14 +8,14 @@ import pytest
 from pydantic import ValidationError
 
 from rashomon.faults.schedule import PlannedInjection, plan_injections
-from rashomon.harness.explore.generate.run import generate_run
-from rashomon.harness.explore.generate.settings import MIN_SECONDS
-from rashomon.harness.explore.generate.triggered_faults import possible_triggers
-from rashomon.harness.explore.selftest.cases import promised_cases
-from rashomon.harness.explore.shrink.to_scenario import as_scenario
-from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec.run import ExploreSpec, FaultStream, RunSpec
 from rashomon.node.protocols import PROTOCOLS, protocol_traits
+from rashomon.simulation.generate.run import generate_run
+from rashomon.simulation.generate.settings import MIN_SECONDS
+from rashomon.simulation.generate.triggered_faults import possible_triggers
+from rashomon.simulation.selftest.cases import promised_cases
+from rashomon.simulation.shrink.to_scenario import as_scenario
+from rashomon.simulation.simulator.run import simulate
 from tests.explore.test_generate_run import DEFAULT_FAULTS, case_with
 
 SEEDS = range(150)

@@ -22,10 +22,10 @@ from rashomon.harness.clusters.capabilities import assuming_namespaces
 from rashomon.harness.errors import BadInput
 from rashomon.harness.fault_catalog import FAULTS, fault_traits, ignored_options, make_fault, with_implied_options
 from rashomon.harness.history.events import NEMESIS
-from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.node.registry import UnknownName
+from rashomon.simulation.simulator.run import simulate
 from tests.support.recording_cluster import RecordingCluster
 
 pytestmark = pytest.mark.slow

@@ -20,7 +20,7 @@ from rashomon.faults.fault import Fault, Injection
 from rashomon.faults.toxiproxy import ProxyAddress, ToxiproxyNetwork
 from rashomon.harness.clusters.networks.wire_process import WireNetwork
 from rashomon.harness.fault_catalog import make_fault
-from rashomon.harness.simulator.event_loop import SECOND
+from rashomon.simulation.simulator.event_loop import SECOND
 from tests.clusters.test_wire import ADDRESSES, BACK, THERE, WIRE, network
 from tests.faults.test_directions import cluster_on
 from tests.simulator.test_network import Lab

@@ -6,12 +6,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from rashomon.harness.checkers.flows.causes import find_causes
-from rashomon.harness.checkers.flows.harm import Harm
-from rashomon.harness.checkers.flows.serial import SerialModel
-from rashomon.harness.flows.examiner import FlowExaminer
-from rashomon.harness.flows.fault_selection import RequestProfile
-from rashomon.harness.flows.recordings.finders import CommitFinder, PairFinder
+from rashomon.flows.checkers.causes import find_causes
+from rashomon.flows.checkers.harm import Harm
+from rashomon.flows.checkers.serial import SerialModel
+from rashomon.flows.examiner import FlowExaminer
+from rashomon.flows.fault_selection import RequestProfile
+from rashomon.flows.recordings.finders import CommitFinder, PairFinder
+from rashomon.flows.workload import FlowsOptions
 from rashomon.harness.history.flow_trials import (
     FlowPlan,
     FlowTrial,
@@ -20,7 +21,6 @@ from rashomon.harness.history.flow_trials import (
     TrialMessage,
     TrialResult,
 )
-from rashomon.harness.workloads.flows import FlowsOptions
 from tests.support.flow_histories import PREFIX, response
 
 STATEMENTS = ["SELECT labels", "BEGIN", "INSERT links", "UPDATE labels", "COMMIT"]

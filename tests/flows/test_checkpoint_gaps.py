@@ -7,14 +7,14 @@ from unittest.mock import MagicMock, Mock
 import pytest
 
 from rashomon.faults.cluster import ClusterError, Link
+from rashomon.flows.checkpoints import containers
+from rashomon.flows.checkpoints.rows import RowStore
+from rashomon.flows.database.journal import ObservedTable, RowChange
+from rashomon.flows.database.postgresql import PostgresJournal
+from rashomon.flows.recordings.coverage import CoverageLedger
+from rashomon.flows.recordings.replay import RecordingReplay
+from rashomon.flows.recordings.stages import StageFinder
 from rashomon.harness.clusters.executables.statements import Statement
-from rashomon.harness.flows.checkpoints import containers
-from rashomon.harness.flows.checkpoints.rows import RowStore
-from rashomon.harness.flows.database.journal import ObservedTable, RowChange
-from rashomon.harness.flows.database.postgresql import PostgresJournal
-from rashomon.harness.flows.recordings.coverage import CoverageLedger
-from rashomon.harness.flows.recordings.replay import RecordingReplay
-from rashomon.harness.flows.recordings.stages import StageFinder
 from rashomon.harness.systems.http.recording import RecordingSettings
 from tests.support.har_entries import entry, recording_of, reply
 

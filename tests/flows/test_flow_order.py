@@ -7,11 +7,12 @@ from types import SimpleNamespace
 import pytest
 
 from rashomon.faults.cluster import Link
-from rashomon.harness.checkers.flows.causes import MAX_CHANCE, find_causes
-from rashomon.harness.checkers.flows.serial import SerialModel
-from rashomon.harness.flows import finder
-from rashomon.harness.flows.fault_selection import RequestProfile, first_pass
-from rashomon.harness.flows.quiet_period import QuietPeriod
+from rashomon.flows import finder
+from rashomon.flows.checkers.causes import MAX_CHANCE, find_causes
+from rashomon.flows.checkers.serial import SerialModel
+from rashomon.flows.fault_selection import RequestProfile, first_pass
+from rashomon.flows.quiet_period import QuietPeriod
+from rashomon.flows.workload import STEP_FAULTS
 from rashomon.harness.history.flow_trials import (
     ActionResponse,
     FlowEnd,
@@ -25,7 +26,6 @@ from rashomon.harness.history.flow_trials import (
     TrialMessage,
     TrialResult,
 )
-from rashomon.harness.workloads.flows import STEP_FAULTS
 from tests.support.tiers import first_is_fast
 
 ONCE = (PlannedRequest("pay", "n1"),)

@@ -6,7 +6,7 @@ import math
 import threading
 from unittest.mock import MagicMock
 
-from rashomon.harness.flows.phases import FlowPhases
+from rashomon.flows.phases import FlowPhases
 
 
 def test_a_trial_can_send_its_requests_after_the_time_limit():

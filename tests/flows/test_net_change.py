@@ -6,9 +6,9 @@ import random
 
 import pytest
 
-from rashomon.harness.flows.database.journal import ObservedTable, RowChange
-from rashomon.harness.flows.database.net_change import net_change
-from rashomon.harness.flows.database.value_changes import TrialPeriod
+from rashomon.flows.database.journal import ObservedTable, RowChange
+from rashomon.flows.database.net_change import net_change
+from rashomon.flows.database.value_changes import TrialPeriod
 
 NOW = 1_800_000_000  # 2027-01-15T08:00:00Z
 

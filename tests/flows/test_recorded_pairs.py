@@ -6,19 +6,19 @@ from dataclasses import replace
 
 import pytest
 
-from rashomon.harness.flows.checkpoints.project import Checkpoint
-from rashomon.harness.flows.database.journal import ObservedTable, RowChange
-from rashomon.harness.flows.database.value_changes import TrialPeriod
-from rashomon.harness.flows.recordings.activity import leading_stamps, renewals_in, stamps_in
-from rashomon.harness.flows.recordings.effects import (
+from rashomon.flows.checkpoints.project import Checkpoint
+from rashomon.flows.database.journal import ObservedTable, RowChange
+from rashomon.flows.database.value_changes import TrialPeriod
+from rashomon.flows.har.exchanges import LiteralRequest, LiteralResponse, RecordedRequest
+from rashomon.flows.recordings.activity import leading_stamps, renewals_in, stamps_in
+from rashomon.flows.recordings.effects import (
     EffectFilter,
     counters_of_requests,
     kinds_of,
     possible_request_logs,
 )
-from rashomon.harness.flows.recordings.pairs import MAX_PARTNERS, count_distant_pairs, rank_pairs, rank_single_requests
-from rashomon.harness.flows.recordings.replay import ReplayedRequest
-from rashomon.harness.systems.har.exchanges import LiteralRequest, LiteralResponse, RecordedRequest
+from rashomon.flows.recordings.pairs import MAX_PARTNERS, count_distant_pairs, rank_pairs, rank_single_requests
+from rashomon.flows.recordings.replay import ReplayedRequest
 
 
 def change(table, old, new):

@@ -7,10 +7,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from rashomon.harness.checkers.flows.harm import Harm
-from rashomon.harness.flows.recordings import rounds
-from rashomon.harness.flows.recordings.pairs import rank_pairs
-from rashomon.harness.flows.trials import OutOfTime
+from rashomon.flows.checkers.harm import Harm
+from rashomon.flows.recordings import rounds
+from rashomon.flows.recordings.pairs import rank_pairs
+from rashomon.flows.trials import OutOfTime
 from rashomon.harness.history.flow_trials import FlowEnd
 from tests.flows.test_recorded_pairs import Replay, insert
 

@@ -6,11 +6,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from rashomon.harness.flows.checkpoints.project import NoTablesYet, ProjectCheckpoints
-from rashomon.harness.flows.database.client import SqlClient, SqlError
-from rashomon.harness.flows.database.mysql import MysqlJournal
-from rashomon.harness.flows.database.observers import DatabaseObservers
-from rashomon.harness.flows.database.postgresql import PostgresJournal
+from rashomon.flows.checkpoints.project import NoTablesYet, ProjectCheckpoints
+from rashomon.flows.database.client import SqlClient, SqlError
+from rashomon.flows.database.mysql import MysqlJournal
+from rashomon.flows.database.observers import DatabaseObservers
+from rashomon.flows.database.postgresql import PostgresJournal
 
 
 @pytest.mark.parametrize(("kind", "true", "false"), [(PostgresJournal, "t", "f"), (MysqlJournal, "1", "0")])

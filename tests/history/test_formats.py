@@ -15,7 +15,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from inline_snapshot import snapshot
 
-from rashomon.harness.cli.main import main
+from rashomon.cli.main import main
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.formats import FORMATS, edn, open_history, write_history

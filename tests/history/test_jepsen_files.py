@@ -11,8 +11,8 @@ import pytest
 from click.testing import CliRunner
 from inline_snapshot import snapshot
 
+from rashomon.cli.main import main
 from rashomon.harness.checkers.check import check
-from rashomon.harness.cli.main import main
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats import edn, events_of, open_history, write_history
 from rashomon.harness.history.formats.python import record_from

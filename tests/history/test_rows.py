@@ -16,7 +16,7 @@ from click.testing import CliRunner
 from inline_snapshot import snapshot
 
 from rashomon import check
-from rashomon.harness.cli.main import main
+from rashomon.cli.main import main
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats import open_history, write_history
 from rashomon.harness.history.operations import PairedOperations

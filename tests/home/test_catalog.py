@@ -11,12 +11,12 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from rashomon.cli.main import main
 from rashomon.harness.campaign.expectation import Expectation
-from rashomon.harness.cli.main import main
 from rashomon.harness.explore.real.resume import save_state
 from rashomon.harness.explore.real.state import RealFinding, Run, SearchState, Version
-from rashomon.harness.home import catalog
-from rashomon.harness.home.catalog import CACHE_FILE, Catalog
+from rashomon.home import catalog
+from rashomon.home.catalog import CACHE_FILE, Catalog
 from tests.support.search_runs import choice_of, subject_of
 from tests.support.stored_results import backdate
 

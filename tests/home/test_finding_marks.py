@@ -2,8 +2,8 @@
 
 import pytest
 
-from rashomon.harness.home.catalog import Catalog
 from rashomon.harness.report import write_index
+from rashomon.home.catalog import Catalog
 from tests.support.stored_results import backdate
 
 

@@ -9,10 +9,10 @@ from datetime import datetime, time, timedelta
 import pytest
 from click.testing import CliRunner
 
-from rashomon.harness.cli.main import main
-from rashomon.harness.home.app import make_home_app
-from rashomon.harness.home.times import LocalClock
+from rashomon.cli.main import main
 from rashomon.harness.report import server, write_index
+from rashomon.home.app import make_home_app
+from rashomon.home.times import LocalClock
 
 MARKUP = '<img src=x onerror="alert(1)">'
 

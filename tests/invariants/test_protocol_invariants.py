@@ -12,7 +12,6 @@ from inline_snapshot import snapshot
 from rashomon.harness.invariants.monitor import InvariantMonitor
 from rashomon.harness.invariants.observations import InvariantChecker
 from rashomon.harness.invariants.replicated_log import CORRECT_REPLIES
-from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec.run import RunSpec
 from rashomon.node.machines.kv import KeyValue
 from rashomon.node.machines.write_once import WriteOnce
@@ -22,6 +21,7 @@ from rashomon.node.protocols.causal import Causal
 from rashomon.node.protocols.leased_primary import LeasedPrimary
 from rashomon.node.protocols.multi_paxos import MultiPaxos
 from rashomon.node.protocols.raft import Raft
+from rashomon.simulation.simulator.run import simulate
 from tests.support.snapshots import wording
 
 

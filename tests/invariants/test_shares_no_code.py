@@ -16,14 +16,14 @@ from inline_snapshot import snapshot
 
 from rashomon.harness import invariants
 from rashomon.harness.checkers import models
-from rashomon.harness.explore.selftest.cases import cases
-from rashomon.harness.explore.simulate_and_check import FindingKind, explore_run
-from rashomon.harness.simulator.run import simulate
 from rashomon.harness.workloads.register import Register
 from rashomon.node.machine import Executed
 from rashomon.node.machines.counter import Counter
 from rashomon.node.machines.kv import KeyValue
 from rashomon.node.protocols.client_table import ClientTable
+from rashomon.simulation.explore.simulate_and_check import FindingKind, explore_run
+from rashomon.simulation.selftest.cases import cases
+from rashomon.simulation.simulator.run import simulate
 from tests.support.simulations import simulated_spec
 from tests.support.snapshots import wording
 

@@ -12,15 +12,15 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon import Invariants, Protocol
-from rashomon.harness.explore.simulate_and_check import findings_of
 from rashomon.harness.invariants.declaration import InvariantsBug, invariants_of
 from rashomon.harness.invariants.raft import RaftInvariants
 from rashomon.harness.invariants.recorded_actions import check_recorded_actions
-from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.node.action_log import ActionLog
 from rashomon.node.protocol import Message, Outcome, Record, Request
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.protocols.raft import Raft
+from rashomon.simulation.explore.simulate_and_check import findings_of
+from rashomon.simulation.simulator.run import SimulationResult, simulate
 from tests.support import manual
 from tests.support.simulations import digest, simulated_spec
 from tests.support.snapshots import message_matches

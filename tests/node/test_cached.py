@@ -15,7 +15,6 @@ from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.campaign.locate import builtin_campaigns
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.invariants import cached as cached_invariants
-from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec.run import RunSpec
 from rashomon.node.machines.transactions import Transactions
 from rashomon.node.protocol import Outcome
@@ -23,6 +22,7 @@ from rashomon.node.protocols.cached.items import TRANSITIONS
 from rashomon.node.protocols.cached.options import CachedOptions
 from rashomon.node.protocols.cached.protocol import Cached
 from rashomon.node.protocols.cached.server import CacheServer
+from rashomon.simulation.simulator.run import SimulationResult, simulate
 from tests.support.fake_network import FakeNetwork
 from tests.support.snapshots import message_matches
 from tests.support.stress import RandomFaults

@@ -9,12 +9,12 @@ import pytest
 from rashomon.harness.campaign.checks import check_options
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Limits
-from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec.run import RunSpec
 from rashomon.node.bugs import bugs_of, with_bugs
 from rashomon.node.protocol import Protocol
 from rashomon.node.protocols import PROTOCOLS, causal
 from rashomon.node.protocols.causal import Causal
+from rashomon.simulation.simulator.run import SimulationResult, simulate
 from tests.support.fake_network import FakeNetwork, PacketFaults
 from tests.support.simulations import STORM, simulated_spec
 

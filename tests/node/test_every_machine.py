@@ -10,14 +10,14 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
-from rashomon.harness.explore.simulate_and_check import check_run
 from rashomon.harness.history.operations import count_operations
-from rashomon.harness.simulator.run import simulate
 from rashomon.harness.workloads import WORKLOADS, default_candidates
 from rashomon.node.machine import Machine
 from rashomon.node.machines import MACHINES
 from rashomon.node.protocol import Protocol
 from rashomon.node.protocols import PROTOCOLS
+from rashomon.simulation.explore.simulate_and_check import check_run
+from rashomon.simulation.simulator.run import simulate
 from tests.support import ROOT
 from tests.support.simulations import simulated_spec
 

@@ -13,11 +13,11 @@ import yaml
 from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.explore.shrink.shrink import shrink
-from rashomon.harness.explore.simulate_and_check import check_run
-from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec.run import RunSpec
 from rashomon.node.protocols.primary_backup import PrimaryBackup
+from rashomon.simulation.explore.simulate_and_check import check_run
+from rashomon.simulation.shrink.shrink import shrink
+from rashomon.simulation.simulator.run import simulate
 from tests.support.snapshots import wording
 
 SCENARIOS = """

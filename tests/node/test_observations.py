@@ -8,14 +8,14 @@ from collections.abc import Iterable
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.explore.selftest.cases import promised_cases
 from rashomon.harness.invariants.observations import InvariantChecker
-from rashomon.harness.simulator import world
-from rashomon.harness.simulator.run import simulate
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.describe import _FORMATS, describe_value
 from rashomon.node.observations import Excludes, IsMember, Observation, is_state_compared
 from rashomon.node.protocols import PROTOCOLS
+from rashomon.simulation.selftest.cases import promised_cases
+from rashomon.simulation.simulator import world
+from rashomon.simulation.simulator.run import simulate
 
 JSON = re.compile(r"[\[\]{}\"]|null")
 CAS = re.compile(r"cas \S+ \[\d+, \d+\]")

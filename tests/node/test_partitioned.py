@@ -13,7 +13,6 @@ from rashomon.harness.campaign.checks import check_options
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.campaign.locate import builtin_campaigns
 from rashomon.harness.checkers import CHECKERS
-from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec.run import RunSpec
 from rashomon.node.bugs import BUGS, with_bugs
 from rashomon.node.machines.transactions import Transactions
@@ -21,6 +20,7 @@ from rashomon.node.protocol import Outcome, Protocol
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.protocols.partitioned.placement import MAP, SHARES, first_owners, groups_of, share_of
 from rashomon.node.protocols.partitioned.protocol import Partitioned
+from rashomon.simulation.simulator.run import simulate
 from tests.support.fake_network import FakeNetwork
 from tests.support.snapshots import message_contains, message_matches
 from tests.support.stress import ProtocolViolation, RandomFaults, assert_bug_is_found

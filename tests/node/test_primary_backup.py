@@ -13,8 +13,6 @@ from rashomon.harness.campaign.checks import check_options
 from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.checkers.checker import Limits, run_checker
 from rashomon.harness.checkers.models.mailbox.single_pass import MailboxChecker
-from rashomon.harness.explore.simulate_and_check import check_run
-from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec.run import RunSpec
 from rashomon.node.machine import Machine
 from rashomon.node.machines.kv import KeyValue
@@ -23,6 +21,8 @@ from rashomon.node.protocol import Message, Outcome, Request
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.protocols.log_shipping import LogShipping
 from rashomon.node.protocols.primary_backup import PrimaryBackup, View
+from rashomon.simulation.explore.simulate_and_check import check_run
+from rashomon.simulation.simulator.run import simulate
 from tests.support import ROOT
 from tests.support.fake_clients import Clients
 from tests.support.fake_network import FakeNetwork, PacketFaults

@@ -10,12 +10,12 @@ from rashomon.harness.campaign.checks import check_options
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec.run import RunSpec
 from rashomon.node.bugs import bugs_of, with_bugs
 from rashomon.node.protocol import Protocol
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.protocols.read_only_replicas import ReadOnlyReplicas
+from rashomon.simulation.simulator.run import SimulationResult, simulate
 from tests.support.fake_network import FakeNetwork, PacketFaults
 from tests.support.simulations import simulated_spec
 from tests.support.steps import wait_for_reply

@@ -18,10 +18,10 @@ from rashomon.harness.campaign.checks import check_options
 from rashomon.harness.checkers.checker import Limits, run_checker
 from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.history.events import Event
-from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocols import PROTOCOLS
+from rashomon.simulation.simulator.run import simulate
 from tests.support.simulations import simulated_spec
 from tests.support.tiers import first_is_fast
 

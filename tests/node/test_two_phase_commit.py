@@ -10,12 +10,12 @@ from inline_snapshot import snapshot
 from rashomon.harness.campaign.checks import check_options
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Limits
-from rashomon.harness.simulator.run import simulate
 from rashomon.node.bugs import bugs_of, with_bugs
 from rashomon.node.machines import MACHINES
 from rashomon.node.protocol import Outcome, Protocol
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.protocols.two_phase_commit import TwoPhaseCommit
+from rashomon.simulation.simulator.run import simulate
 from tests.support.fake_clients import Clients
 from tests.support.fake_network import FakeNetwork, PacketFaults
 from tests.support.simulations import simulated_spec

@@ -10,11 +10,11 @@ from rashomon.harness.campaign.checks import check_options, make_checkers
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import run_checker
-from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.machines import MACHINES
 from rashomon.node.protocols import PROTOCOLS
+from rashomon.simulation.simulator.run import simulate
 
 DIRECTORY = Path(__file__).parent
 SCENARIOS = {file.stem: file for file in sorted(DIRECTORY.glob("[0-9]*.yaml"))}

@@ -11,7 +11,7 @@ import pytest
 from click.testing import CliRunner
 from inline_snapshot import snapshot
 
-from rashomon.harness.cli.main import main
+from rashomon.cli.main import main
 from rashomon.harness.report.comparison.outcomes import compare_outcomes, read_completed_operations
 from rashomon.harness.report.comparison.page import (
     ComparedStep,

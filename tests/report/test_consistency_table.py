@@ -8,7 +8,7 @@ import pytest
 from inline_snapshot import snapshot
 from rich.console import Console
 
-from rashomon.harness.cli.output.consistency import print_consistency
+from rashomon.cli.output.consistency import print_consistency
 from rashomon.harness.report.consistency import TableBuilder, consistency_as_json, tables_of_runs
 from rashomon.harness.report.fault_kinds import USUAL_KINDS
 from rashomon.harness.report.held_rules import RULE_BY_NAME

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.flows.lanes import lay_out_trial
 from rashomon.harness.history.flow_trials import (
     ActionResponse,
     FlowEnd,
@@ -22,7 +23,6 @@ from rashomon.harness.history.flow_trials import (
 )
 from rashomon.harness.report.operations import read_operations
 from rashomon.harness.report.page import report_page
-from rashomon.harness.report.pictures.flow_lanes import lay_out_trial
 from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.run_result import RunResult
 from tests.checkers.test_flows import UPDATE, Run

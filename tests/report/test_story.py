@@ -7,8 +7,8 @@ from pathlib import Path
 
 from inline_snapshot import snapshot
 
-from rashomon.harness.cli.output.story import print_story
-from rashomon.harness.cli.output.terminal import console
+from rashomon.cli.output.story import print_story
+from rashomon.cli.output.terminal import console
 from rashomon.harness.report.narration.story import MAX_LINES, MAX_ROWS_BEFORE_FINDING, read_story
 from rashomon.harness.report.page import report_page
 from rashomon.harness.report.pictures.sequence_diagram import lay_out

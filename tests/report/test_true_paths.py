@@ -17,7 +17,7 @@ from rashomon.harness.history.faults import find_injections
 from rashomon.harness.report.explanation.findings import explain_with_recording
 from rashomon.harness.report.explanation.recorded_findings import RecordedCluster
 from rashomon.harness.report.explanation.traffic import Traffic
-from rashomon.harness.simulator.run import simulate
+from rashomon.simulation.simulator.run import simulate
 from tests.support.recorded_traffic import PASSED, REPLICAS, Wire, http_request
 from tests.support.simulations import simulated_spec
 

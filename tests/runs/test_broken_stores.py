@@ -12,8 +12,8 @@ from rashomon.harness.campaign.checks import check_options, make_checkers, run_c
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.result import worst
 from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
-from rashomon.harness.simulator.run import simulate
 from rashomon.harness.workloads import WORKLOADS, default_candidates
+from rashomon.simulation.simulator.run import simulate
 from tests.support.broken_stores import (
     BROKEN_STORES,
     STAND_INS,

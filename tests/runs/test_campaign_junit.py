@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner
 
 import rashomon
-from rashomon.harness.cli.main import main
+from rashomon.cli.main import main
 from rashomon.harness.runs.client_check import CheckedClients, ClientCheck, ClientVerdict
 from rashomon.harness.runs.run import _Run
 

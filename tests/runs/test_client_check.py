@@ -12,8 +12,8 @@ import pytest
 from click.testing import CliRunner
 from inline_snapshot import snapshot
 
+from rashomon.cli.main import main
 from rashomon.harness.campaign.load import parse_campaign
-from rashomon.harness.cli.main import main
 from rashomon.harness.errors import NOTICES, RunFailed
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.runs import checked_clients

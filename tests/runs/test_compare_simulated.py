@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.cli.replay import replay_run
 from rashomon.harness.campaign.load import parse_campaign
-from rashomon.harness.cli.replay import replay_run
 from rashomon.harness.runs.run import NoProgress, run
 from tests.support.snapshots import wording
 

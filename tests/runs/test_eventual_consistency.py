@@ -7,10 +7,10 @@ import pytest
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
 from rashomon.harness.campaign.load import parse_campaign
 from rashomon.harness.history.operations import pair_events
-from rashomon.harness.simulator.run import simulate
 from rashomon.harness.systems.builtin_replicas import BuiltinReplicas
 from rashomon.node.machines.kv import KeyValue
 from rashomon.node.protocols import PROTOCOLS
+from rashomon.simulation.simulator.run import simulate
 from tests.support.tiers import first_is_fast
 
 STORE = "tests.support.last_writer_wins:LastWriterWins"

@@ -16,7 +16,7 @@ import yaml
 from click.testing import CliRunner, Result
 from inline_snapshot import snapshot
 
-from rashomon.harness.cli.main import main
+from rashomon.cli.main import main
 from rashomon.harness.errors import BadInput
 from rashomon.harness.report.server import make_app
 from rashomon.harness.runs.replay import compare_runs, read_spec, verify_custom_code
@@ -221,7 +221,7 @@ def test_code_in_a_directory_is_not_run(directory: Path, command: str) -> None:
         system={"name": evil, "options": {}, "stated": [], "bugs": []},
     )
     environment = {**os.environ, "PYTHONPATH": "."}
-    call = [sys.executable, "-m", "rashomon.harness.cli.main", command, "results/theirs"]
+    call = [sys.executable, "-m", "rashomon.cli.main", command, "results/theirs"]
     result = subprocess.run(call, cwd=directory.parent.parent, env=environment, capture_output=True, text=True)
     assert "code from a run folder" not in result.stdout
     assert "Traceback" not in result.stderr
@@ -262,7 +262,7 @@ def test_own_classes_are_found_next_to_the_campaign_and_later_where_they_were(tm
     """From another directory, the classes load without --trust only if unchanged. `check`, `replay` and `shrink` agree."""
 
     def call(*arguments: str) -> subprocess.CompletedProcess[str]:
-        script = [sys.executable, "-P", "-c", "from rashomon.harness.cli.main import main; main()"]
+        script = [sys.executable, "-P", "-c", "from rashomon.cli.main import main; main()"]
         return subprocess.run([*script, *arguments], cwd=tmp_path, capture_output=True, text=True)
 
     (tmp_path / "mine").mkdir()

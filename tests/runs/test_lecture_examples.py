@@ -9,14 +9,14 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from rashomon.cli.main import main
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.cli.main import main
-from rashomon.harness.explore.simulate_and_check import check_run
 from rashomon.harness.history.operations import count_operations
 from rashomon.harness.runs.run import NoProgress, run
-from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS
+from rashomon.simulation.explore.simulate_and_check import check_run
+from rashomon.simulation.simulator.run import simulate
 from tests.support import ROOT
 from tests.support.simulations import STORM, simulated_spec
 

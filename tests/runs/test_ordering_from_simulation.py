@@ -11,15 +11,15 @@ import pytest
 from click.testing import CliRunner
 from inline_snapshot import snapshot
 
-from rashomon.harness.cli import replay as command
-from rashomon.harness.cli.main import main
-from rashomon.harness.explore.simulate_and_check import check_run
+from rashomon.cli import replay as command
+from rashomon.cli.main import main
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.run_result import RunResult
-from rashomon.harness.runs.ordering_from_simulation import adapt_to_cluster
 from rashomon.harness.runs.replay import compare_runs, read_spec
-from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec.run import RunSpec
+from rashomon.simulation.explore.simulate_and_check import check_run
+from rashomon.simulation.runs.ordering_from_simulation import adapt_to_cluster
+from rashomon.simulation.simulator.run import simulate
 from tests.support.snapshots import wording
 
 SCRIPT: dict[str, Any] = {

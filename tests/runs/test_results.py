@@ -11,12 +11,12 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.cli.output.terminal import console
+from rashomon.cli.output.verdict import print_verdict
 from rashomon.harness.campaign.checks import check_options, run_checkers
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.run.fault_evidence import FaultsChecker
-from rashomon.harness.cli.output.terminal import console
-from rashomon.harness.cli.output.verdict import print_verdict
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import find_injections

@@ -16,8 +16,8 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.cli.options import interruptible
-from rashomon.harness.cli.replay import replay_run
+from rashomon.cli.options import interruptible
+from rashomon.cli.replay import replay_run
 from rashomon.harness.engine.phases import Phases
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.history.events import FINAL_READS, WORK_OVER, read_history

@@ -9,8 +9,8 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.campaign.locate import find_campaign
-from rashomon.harness.runs.surviving_write import find_surviving_write, without_disks
-from rashomon.harness.simulator.run import simulate
+from rashomon.simulation.runs.surviving_write import find_surviving_write, without_disks
+from rashomon.simulation.simulator.run import simulate
 
 KEEP = [
     "leased-primary",

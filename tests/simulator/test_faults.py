@@ -9,7 +9,6 @@ import pytest
 from rashomon.harness.fault_catalog import FAULTS
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.validate import validate
-from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec.run import (
     ClientsSpec,
     FaultChoice,
@@ -20,6 +19,7 @@ from rashomon.harness.spec.run import (
     SimulationSpec,
     SystemSpec,
 )
+from rashomon.simulation.simulator.run import simulate
 from tests.support.fault_names import (
     CLIENT_FAULTS,
     FILE_FAULTS,

@@ -10,10 +10,10 @@ from inline_snapshot import snapshot
 
 from rashomon import Outcome, Protocol, Request
 from rashomon.harness.checkers.run.liveness import NO_PROGRESS
-from rashomon.harness.explore.generate.run import generate_run
-from rashomon.harness.explore.simulate_and_check import check_run
-from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec.run import RunSpec
+from rashomon.simulation.explore.simulate_and_check import check_run
+from rashomon.simulation.generate.run import generate_run
+from rashomon.simulation.simulator.run import simulate
 from tests.support.snapshots import wording
 from tests.support.specs import spec_of
 

@@ -8,8 +8,8 @@ import pytest
 
 from rashomon.faults.cluster import CLEAR, Condition, Link, Mode
 from rashomon.harness.campaign.load import parse_campaign
-from rashomon.harness.simulator.lost_responses import LostResponses
-from rashomon.harness.simulator.run import simulate
+from rashomon.simulation.simulator.lost_responses import LostResponses
+from rashomon.simulation.simulator.run import simulate
 from tests.support.tiers import first_is_fast
 
 

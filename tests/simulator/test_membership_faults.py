@@ -11,7 +11,7 @@ from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.report.fault_timeline import read_roles
-from rashomon.harness.simulator.run import SimulationResult, simulate
+from rashomon.simulation.simulator.run import SimulationResult, simulate
 from tests.support.snapshots import message_contains
 
 CAMPAIGN = """

@@ -8,8 +8,8 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.simulator.run import simulate
 from rashomon.node.protocols.partitioned.views import MapCommands
+from rashomon.simulation.simulator.run import simulate
 
 pytestmark = pytest.mark.slow
 

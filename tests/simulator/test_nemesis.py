@@ -17,10 +17,10 @@ from rashomon.harness.engine.nemesis import Nemesis
 from rashomon.harness.fault_catalog import FAULTS
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.validate import validate
-from rashomon.harness.simulator.event_loop import SECOND, EventLoop
-from rashomon.harness.simulator.runtime import SimulatedRuntime
 from rashomon.harness.spec.run import FaultChoice, FaultStream, NemesisSpec
 from rashomon.node.clock import SkewableClock
+from rashomon.simulation.simulator.event_loop import SECOND, EventLoop
+from rashomon.simulation.simulator.runtime import SimulatedRuntime
 from tests.support.fake_cluster import FakeCluster
 from tests.support.fault_names import (
     CLIENT_FAULTS,

@@ -10,10 +10,10 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import CLEAR, CLIENT, Condition, Link, Mode, NetworkError, PacketFaults
-from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND, EventLoop
-from rashomon.harness.simulator.network import Delivery, VirtualNetwork
 from rashomon.harness.spec.run import SimulationSpec
 from rashomon.node.codec import encode
+from rashomon.simulation.simulator.event_loop import MILLISECOND, SECOND, EventLoop
+from rashomon.simulation.simulator.network import Delivery, VirtualNetwork
 
 LINK = Link("n1", "n2")
 

@@ -13,11 +13,11 @@ from inline_snapshot import snapshot
 from rashomon.faults.cluster import DiskState
 from rashomon.faults.parallel import in_parallel, sequentially
 from rashomon.faults.randomness import random_share_for, rng_for
-from rashomon.harness.simulator.clock import VirtualClock
-from rashomon.harness.simulator.disk import SyncFailed, VirtualDisk
-from rashomon.harness.simulator.event_loop import SECOND, EventLoop, TooManyEvents
 from rashomon.node.clock import SkewableClock
 from rashomon.node.codec import copy, decode, encode
+from rashomon.simulation.simulator.clock import VirtualClock
+from rashomon.simulation.simulator.disk import SyncFailed, VirtualDisk
+from rashomon.simulation.simulator.event_loop import SECOND, EventLoop, TooManyEvents
 
 # Time
 

@@ -12,15 +12,15 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 
+from rashomon.cli.main import main
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.cli.main import main
 from rashomon.harness.errors import EXIT_RUN_FAILED, BadInput, RunFailed
-from rashomon.harness.simulator.run import SimulationResult, simulate
-from rashomon.harness.simulator.world import ProtocolBug
 from rashomon.node.bugs import all_bugs, with_bugs
 from rashomon.node.protocol import Outcome, Protocol
 from rashomon.node.protocol_checks import class_problem
 from rashomon.node.protocols import PROTOCOLS
+from rashomon.simulation.simulator.run import SimulationResult, simulate
+from rashomon.simulation.simulator.world import ProtocolBug
 from tests.support.simulations import SingleReplica
 
 Run = Callable[..., SimulationResult]

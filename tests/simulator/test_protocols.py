@@ -11,13 +11,13 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.explore.selftest.cases import promised_cases
 from rashomon.harness.fault_catalog import FAULTS
-from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec.run import RunSpec
 from rashomon.node.protocol import Protocol
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.protocols.two_phase_commit import TwoPhaseCommit
+from rashomon.simulation.selftest.cases import promised_cases
+from rashomon.simulation.simulator.run import simulate
 from tests.support.fault_names import (
     CLIENT_FAULTS,
     FILE_FAULTS,

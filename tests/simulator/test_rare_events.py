@@ -7,12 +7,12 @@ from collections import Counter
 import pytest
 
 from rashomon.faults.cluster import Link
-from rashomon.harness.explore.shrink.to_scenario import as_scenario
-from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND
-from rashomon.harness.simulator.rare_events import RareDelays, RecentEvents
-from rashomon.harness.simulator.run import simulate
-from rashomon.harness.simulator.triggers import Triggers
 from rashomon.harness.spec.run import RunSpec
+from rashomon.simulation.shrink.to_scenario import as_scenario
+from rashomon.simulation.simulator.event_loop import MILLISECOND, SECOND
+from rashomon.simulation.simulator.rare_events import RareDelays, RecentEvents
+from rashomon.simulation.simulator.run import simulate
+from rashomon.simulation.simulator.triggers import Triggers
 from tests.simulator.test_triggers import spec_with_trigger, stream
 
 WRITE = b'{"type":"append","index":%d,"entries":[{"f":"write","key":"k%d"}]}'

@@ -9,15 +9,15 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import ClusterError, DiskState
+from rashomon.harness.history.trace import Trace
 from rashomon.harness.invariants.observations import InvariantChecker
-from rashomon.harness.simulator.cluster import SimulatedCluster
-from rashomon.harness.simulator.event_loop import MILLISECOND
-from rashomon.harness.simulator.replica import Written
-from rashomon.harness.simulator.trace import Trace
-from rashomon.harness.simulator.world import World
 from rashomon.node.machine import Operation
 from rashomon.node.observations import IsMember
 from rashomon.node.protocol import Message, Outcome, Protocol, Record, Request, Status
+from rashomon.simulation.simulator.cluster import SimulatedCluster
+from rashomon.simulation.simulator.event_loop import MILLISECOND
+from rashomon.simulation.simulator.replica import Written
+from rashomon.simulation.simulator.world import World
 from tests.support.simulations import simulated_spec
 from tests.support.snapshots import message_contains, wording
 

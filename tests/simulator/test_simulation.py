@@ -19,9 +19,9 @@ from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, WORK_OVER, Event
 from rashomon.harness.history.validate import validate
 from rashomon.harness.runs.run import NoProgress
-from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec.run import RunSpec
 from rashomon.node.protocol import Message, Protocol, Record, Request
+from rashomon.simulation.simulator.run import SimulationResult, simulate
 from tests.support.simulations import STORM, SingleReplica, simulate_twice, simulated_spec
 from tests.support.snapshots import message_contains, wording
 
@@ -285,7 +285,7 @@ class Headless(SingleReplica):
 
 
 def test_replicas_that_flood_each_other_are_reported_in_a_sentence(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("rashomon.harness.simulator.world.MAX_EVENTS", 5_000)
+    monkeypatch.setattr("rashomon.simulation.simulator.world.MAX_EVENTS", 5_000)
     with pytest.raises(RunFailed, match="5000 events within"):
         simulate(spec_of_alone(Floods))
 

@@ -8,11 +8,11 @@ import pytest
 
 from rashomon.faults.fault import RunContext
 from rashomon.harness.engine.nemesis import Nemesis
-from rashomon.harness.explore.shrink.to_scenario import as_scenario
-from rashomon.harness.simulator.event_loop import MILLISECOND
-from rashomon.harness.simulator.run import SimulationResult, simulate
-from rashomon.harness.simulator.triggers import Triggers
 from rashomon.harness.spec.run import FaultStream, NemesisSpec, RunSpec
+from rashomon.simulation.shrink.to_scenario import as_scenario
+from rashomon.simulation.simulator.event_loop import MILLISECOND
+from rashomon.simulation.simulator.run import SimulationResult, simulate
+from rashomon.simulation.simulator.triggers import Triggers
 from tests.support.fake_cluster import FakeCluster
 from tests.support.simulations import simulate_twice, simulated_spec
 

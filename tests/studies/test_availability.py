@@ -13,19 +13,19 @@ import pytest
 from click.testing import CliRunner, Result
 from inline_snapshot import snapshot
 
-from rashomon.harness.cli.main import main
-from rashomon.harness.studies.availability.estimate import (
+from rashomon.cli.main import main
+from rashomon.node.protocol import Message, Outcome, Protocol, Record, Request, Status
+from rashomon.node.protocols import PROTOCOLS
+from rashomon.studies.availability.estimate import (
     YEAR_SECONDS,
     Estimate,
     add_up,
     compare,
     variants_of,
 )
-from rashomon.harness.studies.availability.failures import Failures, Span
-from rashomon.harness.studies.availability.outages import CAUSES, AvailabilityVariant, Downtime, Measured, measure
-from rashomon.harness.studies.availability.picture import render_svg
-from rashomon.node.protocol import Message, Outcome, Protocol, Record, Request, Status
-from rashomon.node.protocols import PROTOCOLS
+from rashomon.studies.availability.failures import Failures, Span
+from rashomon.studies.availability.outages import CAUSES, AvailabilityVariant, Downtime, Measured, measure
+from rashomon.studies.availability.picture import render_svg
 from tests.support.snapshots import wording
 
 HOT_STANDBY, COLD_STANDBY = variants_of(["log-shipping"])

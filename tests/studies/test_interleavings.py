@@ -12,10 +12,10 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.errors import BadInput
-from rashomon.harness.studies.interleavings import ANOMALIES, Interleavings, LevelResult
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.executables import clients
 from rashomon.harness.systems.external import ExternalSystem
+from rashomon.studies.interleavings import ANOMALIES, Interleavings, LevelResult
 from tests.support.snapshots import message_contains, wording
 from tests.support.waiting import wait_for
 

@@ -12,15 +12,17 @@ import pytest
 from click.testing import CliRunner
 from inline_snapshot import snapshot
 
+from rashomon.cli.cost import Figures, measure
+from rashomon.cli.main import main
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.cli.cost import Figures, measure
-from rashomon.harness.cli.main import main
 from rashomon.harness.errors import BadInput
-from rashomon.harness.explore.simulate_and_check import check_run
 from rashomon.harness.history.operations import pair_events
-from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec.run import RunSpec, SimulationSpec
-from rashomon.harness.studies.cost import (
+from rashomon.node.protocols import PROTOCOLS
+from rashomon.node.protocols.paxos import Paxos
+from rashomon.simulation.explore.simulate_and_check import check_run
+from rashomon.simulation.simulator.run import SimulationResult, simulate
+from rashomon.studies.cost import (
     FUNCTIONS,
     MeasuredLatency,
     Variant,
@@ -28,8 +30,6 @@ from rashomon.harness.studies.cost import (
     measure_latency,
     variants_of,
 )
-from rashomon.node.protocols import PROTOCOLS
-from rashomon.node.protocols.paxos import Paxos
 from tests.support import ROOT
 from tests.support.snapshots import message_contains, wording
 

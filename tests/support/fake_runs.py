@@ -14,9 +14,9 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import replace
 from typing import Any
 
-from rashomon.harness.explore.coverage import Coverage
-from rashomon.harness.explore.simulate_and_check import ExploredRun, FindingKind, RunFinding
 from rashomon.harness.spec.run import RunSpec
+from rashomon.simulation.explore.coverage import Coverage
+from rashomon.simulation.explore.simulate_and_check import ExploredRun, FindingKind, RunFinding
 
 STALE = FindingKind("linearizable", "stale read")
 LOST = FindingKind("linearizable", "lost write")

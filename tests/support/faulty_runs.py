@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from typing import Any
 
 from rashomon.harness.history.events import HARNESS, NEMESIS
-from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec.run import RunSpec
+from rashomon.simulation.simulator.run import SimulationResult, simulate
 from tests.support import tiny_checker
 from tests.support.specs import spec_of
 from tests.support.tiny_checker import ClientOperation

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from rashomon.flows.checkers.checker import FlowsChecker
 from rashomon.harness.checkers.checker import CheckOptions
-from rashomon.harness.checkers.flows.checker import FlowsChecker
 from rashomon.harness.history.flow_trials import (
     ActionResponse,
     FlowEnd,

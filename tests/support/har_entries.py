@@ -6,8 +6,8 @@ import json
 from pathlib import Path
 from typing import Any
 
-from rashomon.harness.systems.har.exchanges import LiteralResponse, Recording
-from rashomon.harness.systems.har.reader import read_recording
+from rashomon.flows.har.exchanges import LiteralResponse, Recording
+from rashomon.flows.har.reader import read_recording
 
 
 def reply(body: Any = None, status: int | None = 200, **headers: str) -> LiteralResponse:

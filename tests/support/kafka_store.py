@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import copy
 
-from rashomon.harness.workloads.maelstrom.kafka import KafkaWorkload
 from rashomon.node.machine import Executed, Machine
+from rashomon.simulation.workloads.kafka import KafkaWorkload
 
 
 class KafkaMachine(Machine):

@@ -1,6 +1,6 @@
 """The command line of Rashomon, with a search that ends after its opening runs."""
 
-from rashomon.harness.cli.main import main
+from rashomon.cli.main import main
 from rashomon.harness.explore.real.point_search import PointSearch
 from rashomon.harness.explore.real.search import Search
 

@@ -14,9 +14,9 @@ from dataclasses import replace
 from pathlib import Path
 
 from rashomon.harness.errors import BadInput
-from rashomon.harness.explore.selftest.cases import cases
-from rashomon.harness.explore.selftest.table import SelftestRow, as_json_text, read
 from rashomon.harness.files import write_atomically
+from rashomon.simulation.selftest.cases import cases
+from rashomon.simulation.selftest.table import SelftestRow, as_json_text, read
 
 TABLE = Path(__file__).resolve().with_name("selftest.json")
 

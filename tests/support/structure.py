@@ -20,6 +20,8 @@ from rashomon.node.protocols import PROTOCOLS
 from tests.support import ROOT
 
 MAX_LINES = 500
+HARNESS_AND_ABOVE = ("cli/", "examples/", "home/", "studies/", "flows/", "simulation/", "harness/")
+GENERIC_PACKAGES = (*HARNESS_AND_ABOVE, "faults/")
 SYSTEM_CLASSES = {"ExternalSystem", "BuiltinReplicas"}
 SYSTEM_FACTORIES = {"harness/systems/by_name.py", "harness/clusters/kinds.py"}
 MODEL_CLASSES = {path.partition(":")[2] for path in MODELS.paths.values()}
@@ -27,8 +29,9 @@ FAULT_NAME_ATTRIBUTES = {f"{path.partition(':')[2]}.name" for path in FAULTS.pat
 # "causal" also names a checker, a consistency level and a workload.
 PROTOCOL_NAMES = set(PROTOCOLS.paths) - {"causal"}
 # Fault names are looked for in the packages that treat all faults alike. Elsewhere, "kill" or "reset" may be another word.
-FAULT_USERS = tuple(
-    f"harness/{name}" for name in ("campaign", "checkers", "engine", "explore", "fault_catalog", "runs", "spec")
+FAULT_USERS = (
+    *(f"harness/{name}" for name in ("campaign", "checkers", "engine", "explore", "fault_catalog", "runs", "spec")),
+    *(f"simulation/{name}" for name in ("explore", "generate", "runs", "selftest", "shrink")),
 )
 # Flags that look like traits, although each identifies a feature. Some only pass on the value of another flag.
 FEATURE_BY_FLAG = {
@@ -66,7 +69,7 @@ def _parse(source: str) -> ast.Module:
 
 
 def special_cases() -> list[SpecialCase]:
-    paths = [path for path in sources() if path.startswith(("harness/", "faults/"))]
+    paths = [path for path in sources() if path.startswith(GENERIC_PACKAGES)]
     return sorted(case for path in paths for case in special_cases_in(path, sources()[path]))
 
 
@@ -82,13 +85,15 @@ def _special_nodes(path: str, source: str) -> Iterator[tuple[str, ast.expr]]:
     if path != FLAG_DEFINITIONS and any(flag in source for flag in FEATURE_BY_FLAG):
         yield from _feature_tests(nodes)
     for node in nodes:
-        if not path.startswith("harness/workloads/") and _tests_for_workload(node, constants):
+        if not path.startswith(("harness/workloads/", "simulation/workloads/")) and _tests_for_workload(
+            node, constants
+        ):
             yield "workload", node
         if isinstance(node, ast.Name) and node.id in models:
             yield "model", node
         if (
             getattr(node, "attr", None) == "name"
-            and path.startswith("harness/")
+            and path.startswith(HARNESS_AND_ABOVE)
             and ast.unparse(node) in FAULT_NAME_ATTRIBUTES
         ):
             yield "fault", node

@@ -71,7 +71,7 @@ class Trial:
     def begin(self, *arguments: str, **streams: Any) -> subprocess.Popen[str]:
         own_state = {"TMPDIR": str(self.state)} if self._own_state else {}
         return subprocess.Popen(
-            [*self.prefix, sys.executable, "-m", "rashomon.harness.cli.main", *arguments],
+            [*self.prefix, sys.executable, "-m", "rashomon.cli.main", *arguments],
             text=True,
             cwd=self.place,
             env={**os.environ, **own_state, "PYTHONUNBUFFERED": "1", "RASHOMON_TRIAL": str(self.folder)},

@@ -8,7 +8,7 @@ from typing import Any
 
 from click.testing import CliRunner, Result
 
-from rashomon.harness.cli.main import main
+from rashomon.cli.main import main
 from rashomon.harness.history.formats import edn
 
 

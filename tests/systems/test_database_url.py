@@ -13,10 +13,10 @@ from hypothesis import strategies as st
 from inline_snapshot import snapshot
 
 import rashomon
+from rashomon.cli.main import main
 from rashomon.harness import database_url
 from rashomon.harness.campaign.case_names import matching_cases
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.cli.main import main
 from rashomon.harness.database_url import hide_passwords, normalize, parse_url
 from rashomon.harness.errors import BadInput
 from rashomon.harness.runs.replay import check_replayable

@@ -21,13 +21,14 @@ from inline_snapshot import snapshot
 from pydantic import BaseModel
 
 from rashomon.faults.scripts import ScriptResult
+from rashomon.flows.phases import _plan
+from rashomon.flows.workload import FlowsOptions
 from rashomon.harness.campaign.load import campaign_entries, parse_campaign
 from rashomon.harness.campaign.unsent_operations import describe_unsent_operations
 from rashomon.harness.clusters.hosts.compose_services import Services
 from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.engine.assertions import fails_now, run_command
 from rashomon.harness.errors import BadInput
-from rashomon.harness.flows.phases import _plan
 from rashomon.harness.spec.clients import ClientsSpec
 from rashomon.harness.systems import ignored_keys
 from rashomon.harness.systems.by_name import make_system
@@ -35,10 +36,9 @@ from rashomon.harness.systems.description import Description
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.harness.systems.http.request import HttpRequest
-from rashomon.harness.systems.maelstrom.system import MaelstromOptions
 from rashomon.harness.systems.place import Place
-from rashomon.harness.workloads.flows import FlowsOptions
 from rashomon.harness.workloads.register import Register
+from rashomon.simulation.maelstrom.system import MaelstromOptions
 
 KeyPath = tuple[str | int, ...]
 

@@ -15,8 +15,8 @@ import pytest
 from click.testing import CliRunner
 from inline_snapshot import snapshot
 
+from rashomon.cli.main import main
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.cli.main import main
 from rashomon.harness.errors import EXIT_BAD_INPUT, BadInput
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
+from rashomon.flows.har.reader import MAX_FILE_BYTES, read_recording
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.har.reader import MAX_FILE_BYTES, read_recording
 from tests.support.har_entries import entry, recording_of, reply, write_har
 
 UUID = "39ef0c1a-7b52-4d0e-9a31-5c8f2e6b7d14"

@@ -13,8 +13,8 @@ from urllib.parse import parse_qsl
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.flows.steps import StepFailed, StepSender, WrittenSteps
 from rashomon.harness.errors import BadInput
-from rashomon.harness.flows.steps import StepFailed, StepSender, WrittenSteps
 from rashomon.harness.history.flow_trials import PlannedRequest
 from rashomon.harness.runs.directories import referenced_files
 from rashomon.harness.systems.executables import http_operations, http_requests, templates

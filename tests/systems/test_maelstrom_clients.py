@@ -9,12 +9,12 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.history.operation_errors import OperationError
-from rashomon.harness.systems.maelstrom.clients import CLIENTS
-from rashomon.harness.systems.maelstrom.clients.client import TIMEOUT, Body, MalformedResponse
-from rashomon.harness.systems.maelstrom.topology import TOPOLOGIES, neighbors
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocol import Outcome
 from rashomon.node.registry import UnknownName
+from rashomon.simulation.maelstrom.clients import CLIENTS
+from rashomon.simulation.maelstrom.clients.client import TIMEOUT, Body, MalformedResponse
+from rashomon.simulation.maelstrom.topology import TOPOLOGIES, neighbors
 
 STEPS = [["r", "7", None], ["append", "0", 3]]
 

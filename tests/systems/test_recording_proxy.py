@@ -12,9 +12,9 @@ from functools import partial
 
 import pytest
 
-from rashomon.harness.systems.har import har_writer
-from rashomon.harness.systems.har.har_writer import HarWriter
-from rashomon.harness.systems.har.proxy import RecordingProxy, accepting
+from rashomon.flows.har import har_writer
+from rashomon.flows.har.har_writer import HarWriter
+from rashomon.flows.har.proxy import RecordingProxy, accepting
 from tests.support.http_service import self_signed
 
 pytestmark = [pytest.mark.slow, pytest.mark.smoke]

@@ -12,11 +12,11 @@ from urllib.parse import quote
 
 import pytest
 
+from rashomon.flows.har.divergence import asks_for_login, difference
+from rashomon.flows.har.exchanges import LiteralRequest, LiteralResponse
+from rashomon.flows.har.secrets import learn_response_secrets
+from rashomon.flows.har.translation import Translator
 from rashomon.harness.systems import redact
-from rashomon.harness.systems.har.divergence import asks_for_login, difference
-from rashomon.harness.systems.har.exchanges import LiteralRequest, LiteralResponse
-from rashomon.harness.systems.har.secrets import learn_response_secrets
-from rashomon.harness.systems.har.translation import Translator
 from rashomon.harness.systems.hashed_secrets import redact_json
 from tests.support.har_entries import entry, recording_of, reply
 

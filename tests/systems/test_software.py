@@ -13,10 +13,10 @@ import pytest
 from click.testing import CliRunner
 from inline_snapshot import snapshot
 
+from rashomon.cli import doctor
+from rashomon.cli.main import main
 from rashomon.harness.campaign.load import parse_campaign
 from rashomon.harness.campaign.requirements import check_requirements
-from rashomon.harness.cli import doctor
-from rashomon.harness.cli.main import main
 from rashomon.harness.systems import software
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY

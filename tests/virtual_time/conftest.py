@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.harness.virtual_time.support import unavailable_reason
+from rashomon.simulation.virtual_time.support import unavailable_reason
 from tests.virtual_time.support import DrivenProgram, Start
 
 

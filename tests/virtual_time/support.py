@@ -8,10 +8,10 @@ import textwrap
 from collections.abc import Callable
 from pathlib import Path
 
-from rashomon.harness.node_processes.process import Launch
-from rashomon.harness.virtual_time.environment import repeatable_environment
-from rashomon.harness.virtual_time.linux import SECOND
-from rashomon.harness.virtual_time.process import VirtualProcess
+from rashomon.harness.linux import SECOND
+from rashomon.simulation.node_processes.process import Launch
+from rashomon.simulation.virtual_time.environment import repeatable_environment
+from rashomon.simulation.virtual_time.process import VirtualProcess
 
 _PRELUDE = """import os, sys, time
 start = time.monotonic()

@@ -9,9 +9,8 @@ import pytest
 
 from rashomon.harness.call_server import machine_code
 from rashomon.harness.clusters.interception import launcher
-from rashomon.harness.virtual_time import x86_64
-from rashomon.harness.virtual_time.linux import MILLISECOND, SECOND
-from rashomon.harness.virtual_time.server import go_shortcuts
+from rashomon.harness.linux import MILLISECOND, SECOND, x86_64
+from rashomon.simulation.virtual_time.server import go_shortcuts
 from tests.support.programs import program
 from tests.virtual_time.support import Start, python, shell
 

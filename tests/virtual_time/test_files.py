@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.harness.virtual_time.affinity import on_one_cpu
+from rashomon.simulation.virtual_time.affinity import on_one_cpu
 from tests.virtual_time.support import Start, python, shell
 
 

@@ -115,7 +115,7 @@ def test_no_running_or_stopped_process_outlives_the_harness(tmp_path: Path, numb
     command = shell(STUBBORN.replace("read line", ": > spinning; while :; do :; done"))
     source = f"""if True:
         import math, pathlib, signal
-        from rashomon.harness.virtual_time import watchdog
+        from rashomon.simulation.virtual_time import watchdog
         from tests.virtual_time.support import DrivenProgram
         signal.signal(signal.SIGINT, signal.default_int_handler)
         watchdog.SPIN_LIMIT_SECONDS = watchdog.SLOWDOWN_LIMIT_SECONDS = math.inf

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from rashomon.harness.campaign.load import parse_campaign
-from rashomon.harness.simulator.run import simulate
+from rashomon.simulation.simulator.run import simulate
 from tests.support.programs import BROADCAST_NODES, program
 
 SEEDS = range(1, 1 + int(os.environ.get("RASHOMON_REPEAT_SEEDS", "1")))

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.node_processes.process import VirtualTimeUnavailable
-from rashomon.harness.simulator.programs.clock_choice import NeedsRealTime
-from rashomon.harness.simulator.run import simulate
-from rashomon.harness.virtual_time import dispatcher, support, watchdog
+from rashomon.simulation.node_processes.process import VirtualTimeUnavailable
+from rashomon.simulation.simulator.programs.clock_choice import NeedsRealTime
+from rashomon.simulation.simulator.run import simulate
+from rashomon.simulation.virtual_time import dispatcher, support, watchdog
 from tests.simulator.programs.support import PYTHON, SOURCE, spec_of, write_program
 from tests.support.programs import program
 from tests.virtual_time.support import Start, python, shell
@@ -158,7 +158,7 @@ def test_ptrace_is_forbidden() -> None:
     """The harness runs under a seccomp filter that rejects ptrace, as in some containers."""
     source = """if True:
         import ctypes, struct
-        from rashomon.harness.virtual_time import seccomp, support, x86_64
+        from rashomon.simulation.virtual_time import seccomp, support, x86_64
         code = seccomp.build_filter([], [x86_64.Syscall.PTRACE], {})
         buffer, prctl = ctypes.create_string_buffer(code), ctypes.CDLL(None).prctl
         NO_NEW_PRIVS, SET_SECCOMP, FILTER = 38, 22, 2

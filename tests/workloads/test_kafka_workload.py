@@ -10,13 +10,13 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.spec.run import ClientsSpec
-from rashomon.harness.systems.maelstrom.clients.client import TIMEOUT, Body, MalformedResponse
-from rashomon.harness.systems.maelstrom.clients.kafka import KafkaClient
 from rashomon.harness.workloads.client_process import ClientContext, WorkloadClient
-from rashomon.harness.workloads.maelstrom.kafka import KafkaOptions, KafkaWorkload
 from rashomon.harness.workloads.outcome_counts import OutcomeCounts
 from rashomon.harness.workloads.pacing import Pace
 from rashomon.node.protocol import Outcome
+from rashomon.simulation.maelstrom.clients.client import TIMEOUT, Body, MalformedResponse
+from rashomon.simulation.maelstrom.clients.kafka import KafkaClient
+from rashomon.simulation.workloads.kafka import KafkaOptions, KafkaWorkload
 
 
 def make(clients: int = 4, **options: Any) -> KafkaWorkload:

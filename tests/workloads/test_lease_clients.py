@@ -18,12 +18,12 @@ from rashomon.harness.engine.injector import FaultAttempt, Injector
 from rashomon.harness.errors import BadInput
 from rashomon.harness.fault_catalog import make_fault
 from rashomon.harness.history.faults import find_injections
-from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND, EventLoop
-from rashomon.harness.simulator.runtime import SimulatedRuntime
 from rashomon.harness.spec.run import ClientsSpec
 from rashomon.harness.workloads.client_process import Wait
 from rashomon.harness.workloads.lock import Lock, LockOptions
 from rashomon.node.protocol import Outcome
+from rashomon.simulation.simulator.event_loop import MILLISECOND, SECOND, EventLoop
+from rashomon.simulation.simulator.runtime import SimulatedRuntime
 from tests.support.fake_cluster import FakeCluster
 
 

@@ -20,14 +20,14 @@ from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
 from rashomon.harness.errors import BadInput
 from rashomon.harness.runs.results import notes_in
 from rashomon.harness.runs.run import NoProgress, run
-from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS
-from rashomon.harness.workloads.maelstrom.consistency_models import SIMILAR_LEVELS_BY_UNCHECKED_MODEL, isolation_level
-from rashomon.harness.workloads.maelstrom.sets import GrowOnlySet
 from rashomon.harness.workloads.workload import Workload
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
+from rashomon.simulation.simulator.run import simulate
+from rashomon.simulation.workloads.consistency_models import SIMILAR_LEVELS_BY_UNCHECKED_MODEL, isolation_level
+from rashomon.simulation.workloads.sets import GrowOnlySet
 from tests.support.available_store import available_store_history
 from tests.support.broken_stores import Correct, DropsWrites
 

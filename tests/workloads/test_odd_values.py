@@ -12,11 +12,9 @@ import pytest
 
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.explore.simulate_and_check import check_run
 from rashomon.harness.history.events import HistoryWriter, read_history
 from rashomon.harness.history.values import canonical
 from rashomon.harness.runs.replay import read_spec
-from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec.run import ScenarioOperation, ScenarioSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.keyed import KeyedWorkload
@@ -24,6 +22,8 @@ from rashomon.harness.workloads.odd_values import EMPTY_VALUES, odd_value
 from rashomon.harness.workloads.workload import Memory
 from rashomon.node.codec import copy
 from rashomon.node.machine import Machine
+from rashomon.simulation.explore.simulate_and_check import check_run
+from rashomon.simulation.simulator.run import simulate
 from tests.support import careless_machines
 from tests.support.brute import operation as history_operation
 from tests.support.simulations import simulated_spec

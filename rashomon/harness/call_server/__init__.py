@@ -15,7 +15,7 @@ killed with them. In a Compose project, each intercepted service has its own ser
 | clocks        | chooses the clock calls that reach the server, and handles them |
 | replica       | the clock offsets of one replica, and their measurement |
 | waits         | the threads that wait for a deadline on a shifted clock |
-| process       | replaces the clock functions of one process, with the vDSO code of `virtual_time/` |
+| process       | replaces the clock functions of one process, with the vDSO code of `simulation/virtual_time/` |
 | notifications | receives and completes system calls |
 | machine_code  | the functions that replace those of the vDSO |
 

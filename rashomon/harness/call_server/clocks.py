@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
+from rashomon.harness import linux
 from rashomon.harness.call_server.machine_code import (
     CLOCK_MONOTONIC,
     CLOCK_REALTIME,
@@ -22,11 +23,10 @@ from rashomon.harness.call_server.notifications import SuspendedCall
 from rashomon.harness.call_server.process import INACCESSIBLE, TRACER, ProcessClocks, name_of, process_id
 from rashomon.harness.call_server.replica import ReplicaOffsets
 from rashomon.harness.call_server.waits import HeldFutexWait, HeldSleep
-from rashomon.harness.virtual_time import linux
-from rashomon.harness.virtual_time.linux import MICROSECOND, SECOND
-from rashomon.harness.virtual_time.seccomp import ArgumentTest
-from rashomon.harness.virtual_time.tracing import TraceeMemory
-from rashomon.harness.virtual_time.x86_64 import Syscall
+from rashomon.harness.linux import MICROSECOND, SECOND
+from rashomon.harness.linux.seccomp import ArgumentTest
+from rashomon.harness.linux.tracing import TraceeMemory
+from rashomon.harness.linux.x86_64 import Syscall
 
 _ARCH_SET_FS = 0x1002
 _TIMER_ABSTIME = 1

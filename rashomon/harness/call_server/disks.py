@@ -23,8 +23,8 @@ from rashomon.harness.call_server.files import (
     punches_hole,
 )
 from rashomon.harness.call_server.notifications import SuspendedCall
-from rashomon.harness.virtual_time.seccomp import ArgumentTest
-from rashomon.harness.virtual_time.x86_64 import Syscall
+from rashomon.harness.linux.seccomp import ArgumentTest
+from rashomon.harness.linux.x86_64 import Syscall
 
 _MS_SYNC = 4
 _RWF_DSYNC_OR_SYNC = 6

@@ -14,10 +14,10 @@ from pathlib import Path
 from typing import NamedTuple
 
 from rashomon.harness.call_server.notifications import SuspendedCall
-from rashomon.harness.virtual_time.linux import int32
-from rashomon.harness.virtual_time.seccomp import ArgumentTest
-from rashomon.harness.virtual_time.tracing import BadAddress, TraceeMemory
-from rashomon.harness.virtual_time.x86_64 import Syscall
+from rashomon.harness.linux import int32
+from rashomon.harness.linux.seccomp import ArgumentTest
+from rashomon.harness.linux.tracing import BadAddress, TraceeMemory
+from rashomon.harness.linux.x86_64 import Syscall
 
 COPIES = (Syscall.SPLICE, Syscall.COPY_FILE_RANGE)
 """The calls that write to the descriptor in their third argument."""

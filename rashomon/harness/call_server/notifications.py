@@ -8,7 +8,7 @@ import struct
 from contextlib import suppress
 from typing import NamedTuple
 
-from rashomon.harness.virtual_time.linux import thread_state
+from rashomon.harness.linux import thread_state
 
 _RECEIVE, _SEND = 0xC0502100, 0xC0182101  # SECCOMP_IOCTL_NOTIF_RECV and _SEND
 _IS_VALID = 0x80082102  # the original number of SECCOMP_IOCTL_NOTIF_ID_VALID, which all kernels accept

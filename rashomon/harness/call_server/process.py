@@ -8,10 +8,10 @@ from pathlib import Path
 
 from rashomon.harness.call_server.machine_code import FLAG_POSITION, LISTING, SLOT, ClockKind
 from rashomon.harness.clusters.replica_processes import children_by_parent, mount_namespace
-from rashomon.harness.virtual_time.linux import thread_state
-from rashomon.harness.virtual_time.tracing import BadAddress, TraceeMemory
-from rashomon.harness.virtual_time.vdso import AT_SYSINFO_EHDR, Vdso, auxiliary_vector
-from rashomon.harness.virtual_time.x86_64 import parse_listing
+from rashomon.harness.linux import thread_state
+from rashomon.harness.linux.tracing import BadAddress, TraceeMemory
+from rashomon.harness.linux.vdso import AT_SYSINFO_EHDR, Vdso, auxiliary_vector
+from rashomon.harness.linux.x86_64 import parse_listing
 
 INACCESSIBLE = (OSError, BadAddress)
 """The errors from a process that has ended, is in the middle of an exec, or forbids access to its memory."""

@@ -33,7 +33,7 @@ from rashomon.harness.call_server.notifications import RESTART, RESTART_OR_FAIL,
 from rashomon.harness.call_server.points import PointWatch
 from rashomon.harness.call_server.replica import ReplicaOffsets
 from rashomon.harness.call_server.waits import POLL_SECONDS, HeldSleep, finish_due
-from rashomon.harness.virtual_time.seccomp import build_notifying_filter
+from rashomon.harness.linux.seccomp import build_notifying_filter
 
 _MAX_REQUEST_BYTES = 1 << 17
 _SIGNAL_POLL_SECONDS = 0.01

@@ -15,7 +15,7 @@ import time
 from dataclasses import dataclass
 
 from rashomon.harness.call_server.notifications import SuspendedCall
-from rashomon.harness.virtual_time.tracing import BadAddress, TraceeMemory
+from rashomon.harness.linux.tracing import BadAddress, TraceeMemory
 
 POLL_SECONDS = 0.001
 

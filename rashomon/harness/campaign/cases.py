@@ -10,6 +10,7 @@ from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, PlainValidat
 
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.faults.targets import part_problem
+from rashomon.flows.campaign import complete_flows
 from rashomon.harness.campaign.axes import (
     ParsedSystem,
     parse_axis,
@@ -23,7 +24,6 @@ from rashomon.harness.campaign.client_placement import with_clients_for_all_repl
 from rashomon.harness.campaign.defaults import complete_case, complete_scenario, default_workload
 from rashomon.harness.campaign.expectation import Expectation, check_anomaly_names, parse_expectation
 from rashomon.harness.campaign.fault_syntax import name_without, parse_nemesis
-from rashomon.harness.campaign.flows import complete_flows
 from rashomon.harness.campaign.ignored_settings import IgnoredSetting, ignored_in_faults, ignored_in_system
 from rashomon.harness.campaign.stale_reads import without_useless_readers
 from rashomon.harness.campaign.validate import (

@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 
 from pydantic import BaseModel, ValidationError
 
+from rashomon.flows.workload import FlowsWorkload
 from rashomon.harness.campaign.checks import can_check_deletes, checker_names, default_checkers
 from rashomon.harness.campaign.consistency import with_promised_checkers, workload_for_promise
 from rashomon.harness.campaign.promises import with_system_promises
@@ -20,17 +21,16 @@ from rashomon.harness.checkers.anomalies import RESURRECTED_KEY
 from rashomon.harness.fault_catalog import FAULTS, with_implied_options
 from rashomon.harness.history.functions import DELETE
 from rashomon.harness.history.operations import TRANSACTION
-from rashomon.harness.simulator.programs.clock_choice import resolve_clock
 from rashomon.harness.spec.run import ChecksSpec, ClientsSpec, FaultChoice, FaultStream, Named, RunSpec
 from rashomon.harness.spec.simulation import SERVER_EMULATION
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.system import EVENTUAL, System
 from rashomon.harness.workloads import WORKLOADS, default_candidates
-from rashomon.harness.workloads.flows import FlowsWorkload
 from rashomon.harness.workloads.workload import Workload, WorkloadTraits
 from rashomon.node.machine import Operation
 from rashomon.node.machines import MACHINES
 from rashomon.node.registry import UnknownName, declared_traits
+from rashomon.simulation.simulator.programs.clock_choice import resolve_clock
 
 SIMULATED_SERVER_RATE = 30.0
 """The default number of operations per second for servers in virtual time, where each operation costs CPU time."""

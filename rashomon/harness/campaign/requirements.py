@@ -8,13 +8,13 @@ from collections.abc import Iterator, Sequence
 from rashomon.harness.clusters.capabilities import require_namespaces
 from rashomon.harness.errors import MissingAbility
 from rashomon.harness.fault_catalog import make_fault
-from rashomon.harness.simulator.programs.clock_choice import why_no_virtual_time
 from rashomon.harness.sources import short_name
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.software import Software, debian_program, require_software
 from rashomon.harness.systems.system import System
 from rashomon.harness.workloads import WORKLOADS
+from rashomon.simulation.simulator.programs.clock_choice import why_no_virtual_time
 
 _STRACE = debian_program("strace", "strace")
 

@@ -18,9 +18,9 @@ from pydantic import BaseModel, ValidationError
 from rashomon.faults.cluster import CLIENT
 from rashomon.faults.fault import Fault, RunContext
 from rashomon.faults.targets import TARGETS
+from rashomon.flows.campaign import problem_of_flows
 from rashomon.harness.campaign.check_traits import explored_targets_problem, traits_problem
 from rashomon.harness.campaign.defaults import called_functions, can_serve, functions_of, workload_options
-from rashomon.harness.campaign.flows import problem_of_flows
 from rashomon.harness.campaign.point_triggers import point_problem
 from rashomon.harness.campaign.request_steps import step_problem
 from rashomon.harness.checkers import CHECKERS
@@ -35,7 +35,6 @@ from rashomon.harness.sources import short_name, source_of
 from rashomon.harness.spec.run import ChecksSpec, FaultChoice, Named, RunSpec, ScenarioFault, ScenarioOperation, Trigger
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.client_interface import NON_OPERATION_METHODS
-from rashomon.harness.systems.maelstrom.clients import CLIENTS
 from rashomon.harness.systems.maintenance import problem_of_maintenance
 from rashomon.harness.systems.system import System
 from rashomon.harness.text import join_names
@@ -49,6 +48,7 @@ from rashomon.node.protocol import SERVER, SPARE
 from rashomon.node.protocol_checks import class_problem
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import UnknownName, unknown_name
+from rashomon.simulation.maelstrom.clients import CLIENTS
 
 _HINT_BY_MISSING_FAULT = {
     "downgrade": "use `upgrade`, with the older version in `to`",

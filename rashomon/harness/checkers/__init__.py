@@ -21,7 +21,7 @@ CHECKERS = Registry(
         "eventual-counter": "rashomon.harness.checkers.models.eventual_counter:EventualCounterChecker",
         "eventual-set": "rashomon.harness.checkers.models.eventual_set:EventualSetChecker",
         "faults": "rashomon.harness.checkers.run.fault_evidence:FaultsChecker",
-        "flows": "rashomon.harness.checkers.flows.checker:FlowsChecker",
+        "flows": "rashomon.flows.checkers.checker:FlowsChecker",
         "invariants": "rashomon.harness.checkers.run.invariants:ReportedViolations",
         "isolation": "rashomon.harness.checkers.isolation.of_runs:Isolation",
         "kafka": "rashomon.harness.checkers.models.kafka:KafkaChecker",

@@ -1,1 +1,1 @@
-"""The `rashomon` command. Each subcommand has a module, and all terminal output is produced here."""
+"""The earlier location of `rashomon.cli`. Only its entry point remains."""

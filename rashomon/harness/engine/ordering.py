@@ -2,7 +2,7 @@
 
 Restarts and elections take a different time on real replicas, so the same schedule could produce a different order of
 events. Most bugs depend on that order, so it is saved with the scenario (see
-`rashomon.harness.runs.ordering_from_simulation`):
+`rashomon.simulation.runs.ordering_from_simulation`):
 
     lead n1 | invoke 1 | complete 1 | inject 1 | lead n2 | invoke 2 | ...
 

@@ -9,7 +9,7 @@ with their results (see `rashomon.harness.workloads.client_process.Task`):
     Sleep(seconds)                              resumed with False, never early
 
 This design lets real and simulated runs share the code in `rashomon.harness.engine.phases`. `ThreadRuntime` serves real
-replicas, and `rashomon.harness.simulator.runtime` serves simulated replicas.
+replicas, and `rashomon.simulation.simulator.runtime` serves simulated replicas.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@
 
 Each fault stream is one task, which stops watching while its fault is active. Even an event that occurs a thousand
 times per second therefore causes only one fault at a time. Triggers for the steps of a simulated protocol are in
-`rashomon.harness.simulator.triggers`.
+`rashomon.simulation.simulator.triggers`.
 """
 
 from __future__ import annotations

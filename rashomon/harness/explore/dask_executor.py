@@ -296,9 +296,8 @@ def _version_mismatch_message(worker: str) -> str:
 def code_digest() -> str:
     """Return the SHA-256 of Rashomon's source code. Workers must have identical code to produce identical findings."""
     digest = hashlib.sha256()
-    for part in ("node", "faults", "harness"):
-        for path in sorted((PACKAGE_DIRECTORY / part).rglob("*.py")):
-            digest.update(path.read_bytes())
+    for path in sorted(PACKAGE_DIRECTORY.rglob("*.py")):
+        digest.update(path.read_bytes())
     return digest.hexdigest()
 
 

@@ -16,8 +16,8 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from rashomon.faults.traits import FaultTraits
+from rashomon.flows.checkers.checker import FlowsChecker
 from rashomon.harness.checkers.anomalies import RESURRECTED_KEY
-from rashomon.harness.checkers.flows.checker import FlowsChecker
 from rashomon.harness.checkers.run.conditions import Conditions
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.checkers.text.describe import DELETED_KEY_RETURNED

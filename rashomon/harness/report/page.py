@@ -10,7 +10,8 @@ from itertools import groupby
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from rashomon.harness.checkers.flows.checker import FlowsChecker
+from rashomon.flows.checkers.checker import FlowsChecker
+from rashomon.flows.summary import read_flows
 from rashomon.harness.checkers.run.client_errors import ClientErrors
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.checkers.text.client_advice import (
@@ -22,7 +23,6 @@ from rashomon.harness.checkers.text.client_advice import (
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.operations import OperationCounts
 from rashomon.harness.report.fault_timeline import read_notes, replica_order
-from rashomon.harness.report.flow_summary import read_flows
 from rashomon.harness.report.headline import Causes, headline, read_causes, why_lost
 from rashomon.harness.report.log_lines import Entry, LogLine, LogLines, merge_with_events, read_log_lines
 from rashomon.harness.report.log_summary import warning_sentences

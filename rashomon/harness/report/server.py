@@ -2,7 +2,7 @@
 
 The files may come from someone else. Every response is therefore sandboxed: the browser gives it no access to the
 server's other content, loads nothing for it, and runs no script in it other than the script of Rashomon's reports.
-`rashomon.harness.home` adds the pages that are generated on request.
+`rashomon.home` adds the pages that are generated on request.
 """
 
 from __future__ import annotations

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, Literal
 
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
-from rashomon.harness.checkers.flows.checker import FlowsChecker
+from rashomon.flows.checkers.checker import FlowsChecker
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.checkers.text.finding_lines import is_same_sentence
 from rashomon.harness.checkers.text.finding_text import first_line

@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from rashomon.harness.history.trace import DROPPED, MAX_STEPS, Step
 from rashomon.harness.report.text import value_text
-from rashomon.harness.simulator.trace import DROPPED, MAX_STEPS, Step
 from rashomon.node.protocol import Protocol
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import imported_class

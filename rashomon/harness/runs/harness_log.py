@@ -9,7 +9,7 @@ from contextlib import AbstractContextManager, contextmanager, suppress
 from contextvars import ContextVar
 from pathlib import Path
 
-_LOGGERS = [logging.getLogger(name) for name in ("rashomon.harness", "rashomon.faults")]
+_LOGGERS = [logging.getLogger(name) for name in ("rashomon.harness", "rashomon.faults", "rashomon.flows")]
 _current_handler: ContextVar[logging.Handler | None] = ContextVar("current_handler", default=None)
 _handlers_lock = threading.Lock()
 
@@ -78,7 +78,7 @@ def only_to_files() -> AbstractContextManager[None]:
 
 @contextmanager
 def logging_to(path: Path) -> Iterator[None]:
-    """Within the block, write the log messages of the packages `harness` and `faults` to the given file.
+    """Within the block, write the log messages of the packages `harness`, `faults` and `flows` to the given file.
 
     Runs in different threads may overlap, so the file receives only the messages of the current context. A thread that
     the run starts must execute in a copy of that context (`contextvars.copy_context`) if it logs.

@@ -15,6 +15,7 @@ from functools import partial
 
 from rashomon.faults.cluster import ClusterError, NetworkError
 from rashomon.faults.services import targets_of
+from rashomon.flows.phases import FlowPhases
 from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.campaign.defaults import functions_of
 from rashomon.harness.checkers.result import CheckResult
@@ -45,7 +46,6 @@ from rashomon.harness.engine.runtime import ThreadRuntime
 from rashomon.harness.engine.watched_triggers import triggered_streams
 from rashomon.harness.errors import RashomonError, announce
 from rashomon.harness.fault_catalog import fault_traits
-from rashomon.harness.flows.phases import FlowPhases
 from rashomon.harness.history.events import HARNESS, Event, HistoryWriter
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.invariants.recorded_actions import check_recorded_actions

@@ -2,7 +2,7 @@
 
 On real replicas, the seed determines only the plan: the fault schedule with its targets, and the operations of each
 process. The number of operations that a process completes, and their results, may differ. A simulated run repeats
-exactly, so the files of two simulated runs are compared line by line (see `rashomon.harness.runs.compare_simulated`).
+exactly, so the files of two simulated runs are compared line by line (see `rashomon.simulation.runs.compare_simulated`).
 """
 
 from __future__ import annotations
@@ -32,7 +32,6 @@ from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, WORK_
 from rashomon.harness.history.faults import fault_step_times
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.report.text import plain_text
-from rashomon.harness.runs.compare_simulated import Label, compare_simulated
 from rashomon.harness.runs.earlier_formats import ADDED_KEYS, translate_spec
 from rashomon.harness.runs.known_commands import (
     is_known_description,
@@ -40,7 +39,6 @@ from rashomon.harness.runs.known_commands import (
     is_unknown_database,
     unknown_script,
 )
-from rashomon.harness.runs.server_inputs import changed_inputs
 from rashomon.harness.sources import hash_command, source_of
 from rashomon.harness.spec.run import FORMAT, CodeFile, RunSpec
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
@@ -51,6 +49,8 @@ from rashomon.harness.workloads.workload import keys_of, operation_of
 from rashomon.harness.yaml_document import explain, read_document
 from rashomon.node.machine import Operation
 from rashomon.node.registry import find_code
+from rashomon.simulation.runs.compare_simulated import Label, compare_simulated
+from rashomon.simulation.runs.server_inputs import changed_inputs
 
 _MAX_CHANGES_LISTED = 3
 _SAMPLED_OPERATIONS = 10

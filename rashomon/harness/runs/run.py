@@ -51,18 +51,18 @@ from rashomon.harness.runs.crash_evidence import with_crash_evidence
 from rashomon.harness.runs.directories import make_run_directory, save_system
 from rashomon.harness.runs.harness_log import logging_to
 from rashomon.harness.runs.kept_data import keep_data_if_failed
-from rashomon.harness.runs.programs import ProgramRun
 from rashomon.harness.runs.real import CreateCluster, MakePhases, Observe, RealRun, create_cluster
 from rashomon.harness.runs.results import RunRecord, write_results
-from rashomon.harness.runs.servers import ServerRun
-from rashomon.harness.runs.simulated import NoProgress as NoProgress
-from rashomon.harness.runs.simulated import Simulate, SimulatedRun, simulate_here
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS, make_workload
 from rashomon.harness.workloads.workload import Workload
 from rashomon.harness.yaml_document import explain
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import UnknownName
+from rashomon.simulation.runs.programs import ProgramRun
+from rashomon.simulation.runs.servers import ServerRun
+from rashomon.simulation.runs.simulated import NoProgress as NoProgress
+from rashomon.simulation.runs.simulated import Simulate, SimulatedRun, simulate_here
 
 _log = logging.getLogger(__name__)
 

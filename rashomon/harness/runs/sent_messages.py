@@ -1,6 +1,6 @@
 """Extracts `messages.jsonl` from the action logs of real replicas, so that a scenario's story can show its messages.
 
-The file has the `send`, `state` and `log` steps of a trace (see `rashomon.harness.simulator.trace`), with times on the
+The file has the `send`, `state` and `log` steps of a trace (see `rashomon.harness.history.trace`), with times on the
 history's clock. Real replicas record neither their background messages, nor whether a message arrived.
 """
 
@@ -12,9 +12,9 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.harness.files import write_atomically
+from rashomon.harness.history.trace import MAX_STEPS, Step
 from rashomon.harness.invariants.recorded_actions import action_lines
 from rashomon.harness.report.trace_file import SENT_MESSAGES_FILE
-from rashomon.harness.simulator.trace import MAX_STEPS, Step
 from rashomon.harness.spec.run import RunSpec
 
 

@@ -1,6 +1,6 @@
 """Defines `FailoverPlan`, which orders the operations and faults of a program's run by its elections instead of by time.
 
-`rashomon.harness.explore.generate.failover_plans` generates plans, and `rashomon.harness.simulator.programs.planned_run`
+`rashomon.simulation.generate.failover_plans` generates plans, and `rashomon.simulation.simulator.programs.planned_run`
 executes them. A plan appears in the `run.yaml` of an explored run, but not in campaigns.
 """
 

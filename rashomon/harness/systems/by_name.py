@@ -31,7 +31,7 @@ def make_system(
 
 def _find_class(name: str) -> Any:
     if name == MAELSTROM:
-        from rashomon.harness.systems.maelstrom.system import Maelstrom
+        from rashomon.simulation.maelstrom.system import Maelstrom
 
         return Maelstrom
     if is_database_url(name):

@@ -38,6 +38,8 @@ from typing import Any, ClassVar, Literal
 from pydantic import BaseModel
 
 from rashomon.faults.cluster import CLIENT, ClusterError
+from rashomon.flows.har.exchanges import Recording
+from rashomon.flows.har.reader import read_recording
 from rashomon.harness.checkers.isolation.settings import level_of_setting
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import PACKAGE_DIRECTORY
@@ -49,8 +51,6 @@ from rashomon.harness.systems.client_class import ClientClass
 from rashomon.harness.systems.client_interface import EXECUTABLES_DIRECTORY, ClientInterface
 from rashomon.harness.systems.description import Description, files_without_here
 from rashomon.harness.systems.external_client import ExternalClient
-from rashomon.harness.systems.har.exchanges import Recording
-from rashomon.harness.systems.har.reader import read_recording
 from rashomon.harness.systems.place import PING_SECONDS, Place, ProgramEnded, Programs, RunClients
 from rashomon.harness.systems.replica_kinds import ReplicaKind, kind_variables, problem_of_kinds
 from rashomon.harness.systems.setup_requests import set_up

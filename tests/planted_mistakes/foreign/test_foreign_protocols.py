@@ -10,8 +10,8 @@ from rashomon.harness.campaign.checks import check_options
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import run_checker
-from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec.run import RunSpec
+from rashomon.simulation.simulator.run import simulate
 
 DIRECTORY = Path(__file__).parent
 CORRECT = {

@@ -14,8 +14,8 @@ import pytest
 from rashomon.harness.campaign.load import parse_campaign
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.run import NoProgress, run
-from rashomon.harness.simulator.programs.clock_choice import why_no_virtual_time
 from rashomon.harness.spec.run import RunSpec
+from rashomon.simulation.simulator.programs.clock_choice import why_no_virtual_time
 
 SOURCE = Path(__file__).with_name("echo_node.py").read_text()
 PYTHON = os.path.realpath(sys.executable)

@@ -11,20 +11,20 @@ import pytest
 from click.testing import CliRunner, Result
 from inline_snapshot import snapshot
 
-from rashomon.harness.cli import doctor
-from rashomon.harness.cli.main import main
+from rashomon.cli import doctor
+from rashomon.cli.main import main
 from rashomon.harness.errors import MissingAbility
-from rashomon.harness.explore.simulate_and_check import check_run
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.run_result import RunResult
-from rashomon.harness.runs import programs
-from rashomon.harness.runs.real_time_checks import rule_out_delays
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.runs.run import NoProgress, run
-from rashomon.harness.simulator.programs.clock_choice import NeedsRealTime, prefer_virtual_time
-from rashomon.harness.simulator.programs.transcript import Transcript
-from rashomon.harness.simulator.run import simulate
-from rashomon.harness.virtual_time import support, watchdog
+from rashomon.simulation.explore.simulate_and_check import check_run
+from rashomon.simulation.runs import programs
+from rashomon.simulation.runs.real_time_checks import rule_out_delays
+from rashomon.simulation.simulator.programs.clock_choice import NeedsRealTime, prefer_virtual_time
+from rashomon.simulation.simulator.programs.transcript import Transcript
+from rashomon.simulation.simulator.run import simulate
+from rashomon.simulation.virtual_time import support, watchdog
 from tests.simulator.programs.support import PYTHON, SOURCE, needs_tracer, run_node, spec_of, write_program
 
 pytestmark = needs_tracer

@@ -8,8 +8,8 @@ import pytest
 
 from rashomon.harness.errors import BadInput
 from rashomon.harness.report.run_directory import read_results
-from rashomon.harness.simulator.programs.messages import decode_body, parse_line
-from rashomon.harness.simulator.programs.mistakes import ProgramMistake
+from rashomon.simulation.simulator.programs.messages import decode_body, parse_line
+from rashomon.simulation.simulator.programs.mistakes import ProgramMistake
 from tests.simulator.programs.support import both_clocks, run_node, write_program
 
 

@@ -16,10 +16,10 @@ import yaml
 
 from rashomon.harness.clusters.process_ids import find_marked
 from rashomon.harness.clusters.waiting import wait_until
+from rashomon.harness.history.trace import CompactTrace
 from rashomon.harness.report.trace_file import read_step_file
-from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND
-from rashomon.harness.simulator.programs.paced_loop import PacedLoop
-from rashomon.harness.simulator.trace import CompactTrace
+from rashomon.simulation.simulator.event_loop import MILLISECOND, SECOND
+from rashomon.simulation.simulator.programs.paced_loop import PacedLoop
 from tests.simulator.programs.support import both_clocks, campaign_of, read_lines, write_program
 
 

@@ -16,7 +16,7 @@ from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.subject import subjects_of
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.report.trace_file import read_step_file
-from rashomon.harness.simulator.programs import node_log
+from rashomon.simulation.simulator.programs import node_log
 from tests.simulator.programs.support import REAL_TIME, both_clocks, campaign_of, read_lines, run_node, write_program
 
 pytestmark = pytest.mark.slow

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.harness.virtual_time.support import unavailable_reason
+from rashomon.simulation.virtual_time.support import unavailable_reason
 from tests.simulator.servers.support import Machines
 
 

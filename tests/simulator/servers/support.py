@@ -9,14 +9,14 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from rashomon.faults.cluster import Condition, Link
-from rashomon.harness.simulator.event_loop import SECOND, EventLoop
-from rashomon.harness.simulator.servers.disks import ServerDisk
-from rashomon.harness.simulator.servers.machine import MachineProgram, Site
-from rashomon.harness.simulator.world import BaseWorld
 from rashomon.harness.spec.simulation import SimulationSpec
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.external_loader import load_external_system
-from rashomon.harness.virtual_time.audit import Audit
+from rashomon.simulation.simulator.event_loop import SECOND, EventLoop
+from rashomon.simulation.simulator.servers.disks import ServerDisk
+from rashomon.simulation.simulator.servers.machine import MachineProgram, Site
+from rashomon.simulation.simulator.world import BaseWorld
+from rashomon.simulation.virtual_time.audit import Audit
 
 PYTHON = os.path.realpath(sys.executable)
 HTTP = """

@@ -10,14 +10,14 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.cli.explore_servers import load_server_cases
+from rashomon.cli.explore_servers import load_server_cases
 from rashomon.harness.errors import BadInput
-from rashomon.harness.explore.generate.run import generate_run
 from rashomon.harness.report.narration.servers import MAX_LOG_LINES, focus_on_keys, select_log_lines
-from rashomon.harness.runs.ordering_from_simulation import adapt_to_cluster
 from rashomon.harness.runs.run import NoProgress, run
-from rashomon.harness.runs.server_inputs import changed_inputs
-from rashomon.harness.simulator.run import simulate
+from rashomon.simulation.generate.run import generate_run
+from rashomon.simulation.runs.ordering_from_simulation import adapt_to_cluster
+from rashomon.simulation.runs.server_inputs import changed_inputs
+from rashomon.simulation.simulator.run import simulate
 from tests.simulator.servers.test_runs import STORE, execute, in_turn, load, write_campaign
 from tests.support.snapshots import wording
 from tests.support.typed_transactions import rashomon

@@ -12,7 +12,7 @@ import pytest
 from rashomon.faults.cluster import DiskState
 from rashomon.harness.clusters.disks.reach import power_reach
 from rashomon.harness.clusters.disks.survey import ValueSearch
-from rashomon.harness.virtual_time.audit import Audit
+from rashomon.simulation.virtual_time.audit import Audit
 from tests.simulator.servers.support import Machines
 
 pytestmark = [pytest.mark.slow, pytest.mark.smoke]

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from rashomon.harness.clusters.records import ClusterRecord
-from rashomon.harness.simulator.servers.host import ServerHost
+from rashomon.simulation.simulator.servers.host import ServerHost
 from tests.simulator.servers.support import PYTHON, Machines
 
 pytestmark = pytest.mark.slow

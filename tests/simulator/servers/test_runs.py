@@ -14,18 +14,18 @@ import pytest
 import yaml
 from inline_snapshot import snapshot
 
+from rashomon.cli.explore_servers import load_server_cases
 from rashomon.harness.campaign.load import Overrides, load_campaign
-from rashomon.harness.cli.explore_servers import load_server_cases
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.checked_clients import has_passed, mark_failed
 from rashomon.harness.runs.client_check import ClientCheck
 from rashomon.harness.runs.run import NoProgress, run
-from rashomon.harness.simulator.run import simulate
-from rashomon.harness.simulator.servers.run import AUDIT_VARIABLE
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.virtual_time import watchdog
+from rashomon.simulation.simulator.run import simulate
+from rashomon.simulation.simulator.servers.run import AUDIT_VARIABLE
+from rashomon.simulation.virtual_time import watchdog
 from tests.simulator.servers.support import PYTHON
 from tests.support.dictionary import SERVER
 from tests.support.external_systems import CLIENT

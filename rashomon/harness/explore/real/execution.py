@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from rashomon.harness.checkers.flows.finding_keys import FindingKey
+from rashomon.flows.checkers.finding_keys import FindingKey
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.engine.phase_inputs import KnownDamage
 from rashomon.harness.engine.phases import Phases, ProgressDisplay

@@ -6,8 +6,9 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 
+from rashomon.flows.checkers.finding_keys import FindingKey
+from rashomon.flows.search_runs import flow_findings, unfinished_flow, unfinished_recording
 from rashomon.harness.campaign.expectation import anomalies_of
-from rashomon.harness.checkers.flows.finding_keys import FindingKey
 from rashomon.harness.checkers.guarantees import LOSSES
 from rashomon.harness.checkers.isolation.of_runs import Isolation
 from rashomon.harness.checkers.linearizable.checker import Linearizable
@@ -18,7 +19,6 @@ from rashomon.harness.explore.real.coverage import measure_coverage
 from rashomon.harness.explore.real.estimate import expected_seconds
 from rashomon.harness.explore.real.load import is_overwhelmed
 from rashomon.harness.explore.real.point_suspects import suspects_of
-from rashomon.harness.explore.real.races import flow_findings, unfinished_flow, unfinished_recording
 from rashomon.harness.explore.real.state import RunCoverage
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.real.values import learn_acceptance

@@ -10,13 +10,13 @@ import json
 from dataclasses import replace
 from typing import Any
 
+from rashomon.flows.workload import FlowsWorkload
 from rashomon.harness.explore.real.choice import BALLAST_MIB, PARTIAL_WRITES, FaultItem, RunChoice, split_named
 from rashomon.harness.explore.real.plan import KEY_OPTIONS, VALUE_OPTIONS
 from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS, OPTIONAL_PATTERNS
 from rashomon.harness.explore.real.point_runs import MANY_SINGLE_WRITES
 from rashomon.harness.explore.real.subject import SINGLE_WRITE, Subject
 from rashomon.harness.history.functions import DELETE
-from rashomon.harness.workloads.flows import FlowsWorkload
 
 _ADDED_OPTIONS = {DELETE: 1, SINGLE_WRITE: 1}
 _CHOSEN_OPTIONS = {**_ADDED_OPTIONS, "mixed_keys": True, "cas": 0, "shared_keys": False, "processes_per_key": 1}

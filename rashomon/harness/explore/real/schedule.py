@@ -25,11 +25,11 @@ from dataclasses import replace
 from itertools import chain
 from typing import NamedTuple
 
+from rashomon.flows.search_runs import RaceSearch
 from rashomon.harness.explore.real.confirmations import Confirmations
 from rashomon.harness.explore.real.pattern_search import PatternSearch
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.point_search import PointSearch
-from rashomon.harness.explore.real.races import RaceSearch
 from rashomon.harness.explore.real.rechecks import Rechecks
 from rashomon.harness.explore.real.repeats import Repeats
 from rashomon.harness.explore.real.state import Purpose, SearchState

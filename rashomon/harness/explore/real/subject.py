@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.faults.fault import RunContext
+from rashomon.flows.workload import STEP_FAULTS, FlowsWorkload
 from rashomon.harness.campaign.defaults import distinct_workloads, functions_of, options_for_search
 from rashomon.harness.campaign.load import campaign_entries, parse_generated_json
 from rashomon.harness.campaign.requirements import check_upgrades
@@ -30,7 +31,6 @@ from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.maintenance import problem_of_maintenance
 from rashomon.harness.text import no_effect
 from rashomon.harness.workloads import WORKLOADS, stated_options
-from rashomon.harness.workloads.flows import STEP_FAULTS, FlowsWorkload
 from rashomon.harness.yaml_document import DocumentError
 from rashomon.node.registry import UnknownName
 

@@ -15,6 +15,7 @@ from rashomon.harness.checkers.text.other_keys import OTHER_KEY
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operations import HistoryOperation, pair_events
+from rashomon.harness.history.trace import Step
 from rashomon.harness.report.explanation import proof_messages
 from rashomon.harness.report.explanation.element_fields import ElementFields
 from rashomon.harness.report.explanation.failed_starts import explain_failed_starts
@@ -27,7 +28,6 @@ from rashomon.harness.report.narration.events import proof_events
 from rashomon.harness.report.narration.folding import fold_events, shorten
 from rashomon.harness.report.narration.narrator import ProgramNarrator
 from rashomon.harness.report.text import plain_text
-from rashomon.harness.simulator.trace import Step
 
 _MAX_FINDINGS = 10
 _MAX_OPERATIONS = 12

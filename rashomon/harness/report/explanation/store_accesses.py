@@ -12,8 +12,8 @@ from typing import Any, NamedTuple
 from rashomon.harness.history.values import canonical
 from rashomon.harness.report.explanation.traffic import SentMessage, TracedCause, Traffic, seconds
 from rashomon.harness.report.narration.bodies import describe_json, words_in
-from rashomon.harness.systems.maelstrom.errors import ErrorCode, error_code
-from rashomon.harness.systems.maelstrom.services import SERVICE_NAMES
+from rashomon.simulation.maelstrom.errors import ErrorCode, error_code
+from rashomon.simulation.maelstrom.services import SERVICE_NAMES
 
 _SEQUENTIAL_STORE, _EVENTUAL_STORE = "seq-kv", "lww-kv"
 _RECENT_VALUES = 128  # well above the number of old states that this store keeps

@@ -11,11 +11,11 @@ from typing import Any, NamedTuple
 from rashomon.harness.checkers.result import TracedMessage
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.history.trace import DROPPED, Step
 from rashomon.harness.report.narration.bodies import abbreviate
 from rashomon.harness.report.narration.events import StoryEvent, follow_messages
 from rashomon.harness.report.narration.narrator import Delivery
 from rashomon.harness.report.narration.responses import Responses
-from rashomon.harness.simulator.trace import DROPPED, Step
 
 
 @dataclass(slots=True, eq=False)

@@ -11,7 +11,7 @@ from typing import Any
 
 from rashomon.harness.history.events import Event
 from rashomon.harness.report.narration.narrator import CLIENT, Fields
-from rashomon.harness.systems.maelstrom.errors import error_code
+from rashomon.simulation.maelstrom.errors import error_code
 
 
 class Responses:

@@ -54,7 +54,7 @@ from rashomon.harness.report.trace_file import (
     read_step_file,
 )
 from rashomon.harness.spec.run import ScenarioSpec, assign_parts
-from rashomon.harness.systems.maelstrom.services import SERVICE_NAMES
+from rashomon.simulation.maelstrom.services import SERVICE_NAMES
 
 MAX_LINES = 70
 """The number of lines to which the text of a story is shortened."""

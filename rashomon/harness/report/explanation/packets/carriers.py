@@ -10,6 +10,7 @@ from rashomon.harness.checkers.result import TracedMessage
 from rashomon.harness.clusters.value_encodings import TEXT, needles
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.trace import Step
 from rashomon.harness.history.tracers import tracers_in
 from rashomon.harness.report.explanation.packets.excerpts import Excerpts, is_http_response
 from rashomon.harness.report.explanation.packets.search import Sighting
@@ -18,7 +19,6 @@ from rashomon.harness.report.explanation.proof_messages import end_ns
 from rashomon.harness.report.explanation.replica_states import ReplicaStates
 from rashomon.harness.report.explanation.traffic import SentMessage, Traffic
 from rashomon.harness.report.explanation.written_values import WrittenValues
-from rashomon.harness.simulator.trace import Step
 
 _REQUEST_BYTES = 2000
 

@@ -1,0 +1,119 @@
+"""The option `--html` of `rashomon check`, which writes the report of a checked history."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+from tempfile import TemporaryFile
+
+import click
+from click.core import ParameterSource
+from rich.console import Console
+from rich.text import Text
+
+from rashomon.cli.output.terminal import LiveDisplay
+from rashomon.harness.checkers.checker import CheckProgress, Limits
+from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.errors import BadInput
+from rashomon.harness.files import exists_or_raise, reject_links, write_atomically
+from rashomon.harness.history.formats.directories import is_history_of_run
+from rashomon.harness.history.formats.reader import STANDARD_INPUT, HistoryReader, open_history
+from rashomon.harness.history.values import visible
+
+_HTML_SUFFIXES = (".html", ".htm")
+_DOCTYPE = b"<!doctype html"
+_STANDARD_OUTPUT = Path("/dev/stdout")
+_OPTIONS_OF_OUTPUT = ("history", "html", "as_json", "explain", "linearization", "trust")
+"""The parameters that the command on the page omits. Whoever receives the page must decide on `--trust` themselves."""
+
+
+def validate_report_path(out: Path, history: Path) -> None:
+    """Raise `BadInput` unless the report can be written to `out` without destroying anything but an earlier report."""
+    try:
+        problem = _problem(out, history)
+        if not problem:
+            TemporaryFile(dir=Path(os.path.realpath(out)).parent).close()
+    except OSError as error:
+        problem = f"can't be written ({error.strerror}): choose another place"
+    if problem:
+        raise BadInput(f"--html {out}: {problem}")
+    if is_history_of_run(history):
+        reject_links(history.parent)
+
+
+def _problem(out: Path, history: Path) -> str:
+    if out == Path("-") or _is_same_file(out, _STANDARD_OUTPUT):
+        return "the verdict is printed to standard output: name a file for the report, such as report.html"
+    exists = exists_or_raise(out)
+    if out.is_dir():
+        return f"this is a directory: name a file, such as {out / 'check.html'}"
+    if not out.parent.is_dir():
+        return f"there is no directory {out.parent}: create it first"
+    if not exists:
+        return ""
+    if _is_same_file(out, history):
+        return "this is the history itself: name another file, such as report.html"
+    if not out.is_file():
+        return "this is not a regular file: name a file such as report.html"
+    if not os.access(out, os.W_OK):
+        return "this file is read-only: name another file"
+    with out.open("rb") as file:
+        is_page = out.suffix.lower() in _HTML_SUFFIXES or file.read(len(_DOCTYPE)).lower() in (b"", _DOCTYPE)
+    return "" if is_page else "this file exists and is not an HTML page: name another file, such as report.html"
+
+
+def _is_same_file(first: Path, second: Path) -> bool:
+    with suppress(OSError):
+        return first.samefile(second)
+    return False
+
+
+def open_for_report(file: Path, format: str, limits: Limits) -> HistoryReader:
+    """Open a history for both the check and the report. A pipe can be opened only once."""
+
+    def report(_: int) -> None:
+        if limits.cancelled():
+            raise KeyboardInterrupt
+        if limits.progress is not None:
+            limits.progress(CheckProgress("reading"))
+
+    reader = open_history(file, format, report)
+    click.get_current_context().call_on_close(reader.close)
+    return reader
+
+
+def write_check_report(out: Path, history: Path | HistoryReader, results: Sequence[CheckResult]) -> None:
+    """Write the report, and print its path. `history` is the history file of a run, or the reader of any other history."""
+    status = Text(f"writing {visible(str(out))}", no_wrap=True, overflow="ellipsis")
+    with LiveDisplay(Console(stderr=True), lambda: status):
+        page = _page(history, results, _command(click.get_current_context()))
+    try:
+        write_atomically(Path(os.path.realpath(out)), page)
+    except OSError as error:
+        raise BadInput(f"--html {out}: can't be written ({error.strerror}): choose another place") from error
+    click.echo(f"report: {visible(str(out))}", err=True)
+
+
+def _page(history: Path | HistoryReader, results: Sequence[CheckResult], command: str) -> str:
+    from rashomon.harness.report.checked_history import checked_file, checked_run  # slow to import
+    from rashomon.harness.report.page import report_page
+
+    if isinstance(history, Path):
+        return report_page(checked_run(history.parent, results, command))[0]
+    name = "standard input" if history.path == STANDARD_INPUT else str(history.path)
+    return report_page(checked_file(history, name, results, command))[0]
+
+
+def _command(context: click.Context) -> str:
+    """Return the command line that repeats the check."""
+    history = str(context.params["history"])
+    words = ["rashomon", "check", f"./{history}" if history.startswith("-") and history != "-" else history]
+    for parameter in context.command.params:
+        name = parameter.name or ""
+        if name not in _OPTIONS_OF_OUTPUT and context.get_parameter_source(name) is ParameterSource.COMMANDLINE:
+            value = context.params[name]
+            words += [parameter.opts[0]] if value is True else [parameter.opts[0], str(value)]
+    return shlex.join(words)

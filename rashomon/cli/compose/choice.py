@@ -1,0 +1,285 @@
+"""Chooses the services of a compose file that are the replicas, and finds their port."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+from itertools import takewhile
+
+from rashomon.cli.compose.peers import (
+    IDENTITY_SETTING,
+    SCRIPT_SUFFIX,
+    SERVER_ROLES,
+    configured_text,
+    find_peers,
+)
+from rashomon.cli.compose.ports import database_port
+from rashomon.harness.systems.compose import images
+from rashomon.harness.systems.compose.format import ComposeService, as_list, as_mapping
+from rashomon.harness.systems.compose.roles import Role, database_of, role_of, words_of
+
+Group = list[ComposeService]
+"""Services that run the same server."""
+
+_CLUSTER = 3
+"""The size from which the replicas of a database are more likely to be under test than a smaller application."""
+_MAIL_PORTS = (25, 110, 143, 465, 587, 993, 995, 1025, 2525)
+_DEVELOPMENT_PORTS = (2345, 5005, 5678, 5858, 9229, 9230, 24678, 35729, 40000)
+"""The usual ports of debuggers and live reloading."""
+_OTHER_PORTS = (21, 22, 53, 443, 1883, 2222, 8443, 50051, *_DEVELOPMENT_PORTS)
+"""These include the usual ports of SSH, TLS, gRPC and other protocols than HTTP."""
+_PORT_VARIABLE = re.compile(r"((APP|API|HTTP|SERVER|WEB|LISTEN|FLASK_RUN|UVICORN)_)?PORT")
+_IN_COMMAND = re.compile(
+    r"(?:--(?:http[-.]|server\.)?port[= ]|\s-p |(?:0\.0\.0\.0|\[::\]|[\s=]0|[\s=+*/]):)(\d{2,5})\b"
+)
+_DEFAULT_PORTS = {"flask": 5000, "rails": 3000, "uvicorn": 8000, "gunicorn": 8000, "runserver": 8000}
+_STANDBY_SETTING = re.compile(
+    r"(?im)(--|^\s*)((replicaof|slaveof) |(super.)?read.only(\s*=\s*(1|on|true))?(?!\s*=)(\s|$))"
+    r"|\b(MARIADB|MYSQL)_MASTER_HOST=|_MODE=(slave|replica|secondary)\b"
+)
+_ROLE_IN_NAME = re.compile(r"(?i)(primary|master|replica(?!t|s)|standby|slave|secondary)")
+_WEB_SERVERS = re.compile(r"\b(nginx|httpd|apache|caddy|traefik|wordpress|nextcloud)\b")
+
+
+class Guess:
+    """The roles of the services of a compose file, and the groups among them that could be the replicas."""
+
+    def __init__(self, services: Collection[ComposeService]) -> None:
+        self.services = services
+        self.roles = {service.name: role_of(service, services) for service in services}
+        self._peers = {name: peers for peers in find_peers(services, self.roles) for name in peers}
+        for peers in self._peers.values():
+            role, *other_roles = {self.roles[name] for name in peers}
+            if other_roles or role not in SERVER_ROLES:  # the names have suggested these roles
+                self.roles |= dict.fromkeys(peers, Role.APPLICATION)
+        self.databases = [service for service in services if self.roles[service.name] is Role.DATABASE]
+        if Role.APPLICATION not in self.roles.values():
+            self.roles |= {service.name: Role.APPLICATION for service in services if self._has_misleading_name(service)}
+        groups = self._groups()
+        applications = [group for group in groups if self.roles[group[0].name] is Role.APPLICATION]
+        self._largest_application = max(map(size_of, applications), default=0)
+        self.candidates = sorted((sorted(group, key=is_standby) for group in groups), key=self._rank, reverse=True)
+        """All groups, with the most likely one first."""
+
+    @property
+    def replicas(self) -> Group:
+        """The most likely replicas. PHP-FPM does not speak HTTP, so its web server stands in for it."""
+        best = self.candidates[0]
+        if "fpm" in best[0].base_image and not re.search("nginx|apache", best[0].base_image):
+            return next((group for group in self.candidates if self.roles[group[0].name] is Role.PROXY), best)
+        return best
+
+    @property
+    def is_certain(self) -> bool:
+        """Whether one group is an application or a database, and more likely than the others."""
+        ranks = [self._rank(group) for group in self.candidates[:2]]
+        clusters = [
+            database_of(group[0]) for group in self.candidates if size_of(group) > 1 and group[0] in self.databases
+        ]
+        is_sharded = (database := database_of(self.candidates[0][0])) is not None and clusters.count(database) > 1
+        return ranks[0][0] > 0 and ranks[:1] != ranks[1:] and not is_sharded
+
+    def alternatives(self, chosen: Group) -> list[Group]:
+        """Return the other applications and clusters."""
+        return [
+            group
+            for group in self.candidates
+            if not any(service in chosen for service in group)
+            and (self.roles[group[0].name] is Role.APPLICATION or (group[0] in self.databases and size_of(group) > 1))
+        ]
+
+    def databases_of(self, application: ComposeService) -> list[ComposeService]:
+        """Return the databases that an application uses, or else all that it can reach. Brokers and caches come last."""
+        reachable = [database for database in self.databases if database.networks & application.networks]
+        used = [database for database in reachable if application.uses(database)] or reachable
+        return sorted(used, key=lambda used: (_is_cache(used), _is_broker(used), is_standby(used)))
+
+    def workers_and_brokers(self, replicas: Group) -> list[ComposeService]:
+        """Return one service of each group of workers or message brokers. Redis is a broker if a worker uses it."""
+        others = [group[0] for group in self.candidates if group[0] not in replicas]
+        workers = [service for service in others if self.roles[service.name] is Role.WORKER]
+        queues = [store for worker in workers for store in self.databases_of(worker) if _title(store) == "Redis"]
+        return workers + [
+            store for store in others if store in queues or (store in self.databases and _is_broker(store))
+        ]
+
+    def stores_of(self, replicas: Group) -> list[ComposeService]:
+        """Return the services that the replicas use, and that seem to store data although they are no known database."""
+        return [
+            service
+            for service in self.services
+            if self.roles[service.name] in (Role.APPLICATION, Role.UNKNOWN)
+            and service.keys.get("volumes")
+            and not self._belongs(service, replicas)
+            and service not in replicas
+            and replicas[0].uses(service)
+        ]
+
+    def port_of(self, service: ComposeService) -> int | None:
+        """Return the port on which a service serves its clients, or None if nothing reveals it."""
+        if database := database_of(service):
+            return database_port(service, database)
+        entries = map(as_mapping, as_list(service.keys.get("ports")))
+        protocols = {str(entry.get("target")): str(entry.get("app_protocol") or "").lower() for entry in entries}
+        hints = [port for port in map(int, self._hints(service)) if 0 < port < 2**16]
+
+        def unlikelihood(port: int) -> tuple[bool, ...]:
+            protocol, is_declared = protocols.get(str(port), ""), port in service.ports
+            is_other = port in _MAIL_PORTS or (port in _OTHER_PORTS and port not in hints)
+            return protocol != "http", protocol != "", not is_declared, is_other, port not in hints
+
+        return min([*hints, *service.ports], key=unlikelihood, default=None)
+
+    def _has_misleading_name(self, service: ComposeService) -> bool:
+        """Return whether a service such as `login-proxy` looks like an application, except for a word in its name."""
+        ports = {self.port_of(database) for database in self.databases if service.uses(database)}
+        is_candidate = service.is_active and service not in self.databases and len(words_of(service.name)) > 1
+        has_own_port = bool(ports and service.ports) and ports.isdisjoint(service.ports)
+        return is_candidate and has_own_port and role_of(replace(service, name=""), self.services) is Role.APPLICATION
+
+    def _hints(self, service: ComposeService) -> Sequence[str | int]:
+        command = " ".join(service.command)
+        built_command = " ".join(re.findall(r"^(?:CMD|ENTRYPOINT) (.*)", service.dockerfile, re.MULTILINE)[-2:])
+        built_command = re.sub(r'[",\s]+', " ", built_command)
+        others = " ".join(
+            other.settings if self.roles[other.name] is Role.EXPORTER else f"{other.settings} {other.configuration}"
+            for other in self.services
+            if other is not service
+        )
+        variables = [value for name, value in service.environment.items() if _PORT_VARIABLE.fullmatch(name)]
+        return [
+            *re.findall(r"(?:localhost|127\.0\.0\.1|0\.0\.0\.0)[:/](\d{2,5})\b", str(service.keys.get("healthcheck"))),
+            *(value for value in variables if re.fullmatch("[0-9]{1,5}", value)),
+            *_IN_COMMAND.findall(command),
+            *re.findall(r"server\.port': '?(\d{1,5})\b", str(as_mapping(service.keys.get("labels")))),
+            *re.findall(rf"\b(?:{'|'.join(map(re.escape, service.hosts))}):(\d{{2,5}})\b", others),
+            *re.findall(r"^EXPOSE +(\d{1,5})\b", service.dockerfile, re.MULTILINE),
+            *_IN_COMMAND.findall(built_command),
+            *(port for word, port in _DEFAULT_PORTS.items() if word in (command or built_command).split()),
+            *([80] if _WEB_SERVERS.search(service.base_image) and "fpm" not in service.base_image else []),
+        ]
+
+    def _groups(self) -> list[Group]:
+        """Divide the services into groups, in the order of the file."""
+        groups: list[Group] = []
+        group_by_peer: dict[str, Group] = {}
+        for service in self.services:
+            group = group_by_peer.get(service.name) or next(
+                (group for group in groups if self._belongs(service, group)), []
+            )
+            if not group:
+                groups.append(group)
+            group.append(service)
+            group_by_peer |= dict.fromkeys(self._peers.get(service.name, ()), group)
+        return groups
+
+    def _is_client_of(self, service: ComposeService, server: ComposeService) -> bool:
+        """Return whether a service names `server` or its peers, without being their peer."""
+        peers = self._peers.get(server.name, set())
+        return service.name not in peers and any(
+            _refers_to(service, peer) for peer in self.services if peer.name in peers
+        )
+
+    def _belongs(self, service: ComposeService, group: Group) -> bool:
+        first = group[0]
+        roles = {self.roles[service.name], self.roles[first.name]}
+        if len(roles) > 1 and roles != {Role.APPLICATION, Role.UNKNOWN}:
+            return False
+        has_same_name = _stem(service) == _stem(first)
+        if database := database_of(service):
+            is_linked = any(_refers_to(service, member) or _refers_to(member, service) for member in group)
+            is_same = database == database_of(first) and replica_set(service) == replica_set(first)
+            return is_same and (has_same_name or is_linked or bool(replica_set(service)))
+        if (service.image, _build(service)) != (first.image, _build(first)):
+            # One service often builds the image that the others run.
+            is_same_source = _build(service, with_arguments=False) == _build(first, with_arguments=False) != {}
+            return has_same_name and (service.image == first.image != "" or is_same_source)
+        if self._is_client_of(service, first) or self._is_client_of(first, service):
+            return has_same_name
+        is_alike = (_program(service), service.ports) == (_program(first), first.ports)
+        return has_same_name or (is_alike and service.uses(first) == first.uses(service))
+
+    def _rank(self, group: Group) -> tuple[int, ...]:
+        first, size = group[0], size_of(group)
+        role = self.roles[first.name]
+        if role is Role.DATABASE:
+            has_sentinels = _title(first) == "Redis" and size > 1 and Role.SENTINEL in self.roles.values()
+            is_cluster = size >= _CLUSTER or has_sentinels
+            likelihood = 4 if is_cluster and size > self._largest_application else 2 if size > 1 else 1
+        elif role is Role.APPLICATION:
+            likelihood = (
+                3 if "build" in first.keys or self.port_of(first) or first.command or first.name in self._peers else 2
+            )
+        else:
+            likelihood = (3 if size > 1 else 0) if role is Role.UNKNOWN else -list(Role).index(role)
+        uses_database = any(service.uses(other) for service in group for other in self.databases if other not in group)
+        names = [word in words_of(first.name) for word in images.APPLICATION_WORDS]
+        has_port = bool(self.port_of(first)) or first.name in self._peers
+        is_built = "build" in first.keys
+        return likelihood, has_port, size > 1, uses_database, is_built, size, not _is_cache(first), *names
+
+
+def size_of(group: Group) -> int:
+    return sum(service.instances for service in group)
+
+
+def _stem(service: ComposeService) -> list[str]:
+    if match := re.fullmatch(r"(.*\d)[-_]?[a-z]", service.name):  # in `shard2-a`, the number names the group
+        return [match[1]]
+    return [word for word in _name_words(service) if word not in images.REPLICA_WORDS]
+
+
+def _name_words(service: ComposeService) -> list[str]:
+    """Return the words in a service's name. The role of a database needs no separator, as in `pgstandby`."""
+    return words_of(_ROLE_IN_NAME.sub(r"-\1-", service.name) if database_of(service) else service.name)
+
+
+def _program(service: ComposeService) -> list[str]:
+    """Return what a service runs, without the flags and numbers by which replicas differ."""
+    command = " ".join(takewhile(lambda word: word == "-m" or not word.startswith("-"), service.command))
+    # The name of the service may identify a replica, unless it names the program, a script or a module.
+    program = re.match(rf"(.* (-m|run) \S+|.*{SCRIPT_SUFFIX}|\S*)", command)
+    end = len(command) if set(words_of(service.name)) & {*images.APPLICATION_WORDS} or not program else program.end()
+    words = [command[:end], command[end:].replace(service.name, ""), str(service.keys.get("working_dir"))]
+    return [re.sub(r"\d+", "", word) for word in words]
+
+
+def _build(service: ComposeService, with_arguments: bool = True) -> dict[str, str]:
+    """Return how a service is built, without the numbers and identifiers in the arguments, by which replicas differ."""
+    build = as_mapping(service.keys.get("build"))
+    arguments = as_mapping(build.get("args")) if with_arguments else {}
+    return {key: str(value) for key, value in build.items() if key != "args"} | {
+        f"args.{name}": re.sub(r"\d+", "", str(value))
+        for name, value in arguments.items()
+        if not IDENTITY_SETTING.search(name)
+    }
+
+
+def _refers_to(service: ComposeService, other: ComposeService) -> bool:
+    return service.uses(other) or other.is_named_in(configured_text(service))
+
+
+def replica_set(service: ComposeService) -> str:
+    """Return the name of a MongoDB server's replica set, or an empty string."""
+    pattern = r"""(?m)(?:--replSet[= ]|^\s*replSet(?:Name)?\s*[:=]\s*)["']?([\w.-]+)"""
+    match = re.search(pattern, f"{service.settings}\n{service.configuration}")
+    return match[1] if match else ""
+
+
+def is_standby(service: ComposeService) -> bool:
+    names = {"replica", "standby", "slave", "follower", "secondary", "backup"}
+    settings = f"{service.settings}\n{service.configuration}"
+    return bool(names.intersection(_name_words(service)) or _STANDBY_SETTING.search(settings))
+
+
+def _title(service: ComposeService) -> str:
+    return database.title if (database := database_of(service)) else ""
+
+
+def _is_broker(service: ComposeService) -> bool:
+    return not images.BROKERS.isdisjoint(words_of(_title(service) or service.name))
+
+
+def _is_cache(service: ComposeService) -> bool:
+    return "cache" in service.name or _title(service) in ("Redis", "Memcached")

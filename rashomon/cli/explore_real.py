@@ -1,0 +1,372 @@
+"""`rashomon explore` for external systems: opens or resumes a search, runs it, and prints its summary."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from itertools import islice
+from pathlib import Path
+from typing import Any
+
+import click
+import yaml
+from rich.console import Console
+from rich.markup import escape
+
+from rashomon.cli.check_client import PrintedClientCheck, check_new_clients
+from rashomon.cli.explore_servers import offer_virtual_time
+from rashomon.cli.options import executor_and_jobs, interruptible, loading_campaign, select_cases
+from rashomon.cli.output.ci import (
+    announce_exploration,
+    publish_blocked,
+    publish_exploration,
+    stored_proof,
+    verdict_text,
+)
+from rashomon.cli.output.consistency import print_consistency
+from rashomon.cli.output.json_document import JsonFields
+from rashomon.cli.output.real_findings import FindingPrinter, describe_trial, repeat_command
+from rashomon.cli.output.real_progress import describe_failures
+from rashomon.cli.output.terminal import console, print_indented, print_plain
+from rashomon.cli.real_runs import SearchRunner
+from rashomon.harness.campaign.consistency import suggest_eventual_consistency
+from rashomon.harness.campaign.requirements import check_requirements
+from rashomon.harness.checkers.guarantees import READS_CURRENT
+from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, BadInput
+from rashomon.harness.explore.real.ballast_runs import describe_ballast
+from rashomon.harness.explore.real.consistency import table_of_search
+from rashomon.harness.explore.real.coverage import describe_changed_values, describe_unused_faults
+from rashomon.harness.explore.real.estimate import predict_trials
+from rashomon.harness.explore.real.rechecks import describe_recheck
+from rashomon.harness.explore.real.resume import STATE, Resumption, find_resumption, new_state, start_search
+from rashomon.harness.explore.real.search import Search
+from rashomon.harness.explore.real.subject import Subject, subjects_of
+from rashomon.harness.explore.real.trials import Trial
+from rashomon.harness.explore.saved_searches import describe_retried_seeds
+from rashomon.harness.files import locked
+from rashomon.harness.outcome import CommandOutcome, Tally
+from rashomon.harness.report.consistency import ConsistencyTable, consistency_as_json
+from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummarySection
+from rashomon.harness.report.run_directory import read_results
+from rashomon.harness.runs.directories import campaign_directory, make_results_directory
+from rashomon.harness.sources import short_name, source_of
+from rashomon.harness.text import counted, join_names
+from rashomon.simulation.explore.exploration import ExplorationBudget
+
+MINUTES = 10.0
+_PLANNED_RUNS = 8  # the number of runs that --dry-run prints by default
+_LOCK_SECONDS = 60.0
+
+
+def explore_real(
+    campaign: Path,
+    only: str | None,
+    budget: ExplorationBudget,
+    seed: int | None,
+    results: Path,
+    fields: JsonFields,
+    *,
+    dry_run: bool,
+    jobs: int | None = None,
+    executor: str = "processes",
+) -> int:
+    """Explore external systems, and return the exit code. `campaign` is a campaign file or a system description."""
+    out = console(quiet=dry_run)
+    with loading_campaign(campaign, results, dry_run):
+        subjects = _subjects(out, campaign, only)
+    if executor != "processes":
+        _require_movable_clusters(subjects)
+    if jobs not in (None, 1):
+        _require_separate_clusters(subjects)
+    first = subjects[0].cases[0]
+    title = f"rashomon explore {first.campaign}"
+    if dry_run:
+        search = Search(subjects, new_state(subjects, first.seed if seed is None else seed))
+        fields["planned"] = []
+        trials = (trial for trial in predict_trials(search, budget.runs) if trial.purpose != "values")
+        for number, trial in enumerate(islice(trials, budget.runs or _PLANNED_RUNS)):
+            entry = search.campaign_of(trial)
+            fields["planned"].append(entry)
+            text = yaml.safe_dump(entry, explicit_start=number > 0, sort_keys=False, default_flow_style=None, width=120)
+            click.echo(text, nl=False)
+        return EXIT_AS_EXPECTED
+    announce_exploration(first.campaign, [subject.name for subject in subjects], results)
+    check_requirements([case for subject in subjects for case in subject.cases])
+    with executor_and_jobs(executor, jobs) as (remote, _), interruptible() as interrupt:
+        code, client_bugs = check_new_clients(
+            out, [subject.case_for_client_check for subject in subjects], results, interrupt
+        )
+        if code:
+            publish_blocked(title, code, campaign_directory(results, first.campaign), fields)
+            return code
+        with _open_search(subjects, seed, results, is_selection=only is not None) as (directory, resumption):
+            search = Search(subjects, resumption.state, resumption.regressions)
+            runs_before = len(resumption.state.runs)
+            search.state.set_aside_earlier_doubts()
+            notes = _describe_start(resumption)
+            _print_plan(out, search, budget, notes)
+            printer = FindingPrinter(out, search, directory, campaign)
+            failures = 0
+            try:
+                runner = SearchRunner(
+                    out, search, budget, directory, printer, results, interrupt, client_bugs, jobs, remote
+                )
+                failures = runner.run()
+            finally:
+                outcome = search.outcome(interrupt.is_set(), EXIT_RUN_FAILED if failures else 0)
+                fields.update(_json_fields(search), campaign=first.campaign, verdict=outcome.verdict)
+                fields.update(directory=str(directory), resume_notes=notes, interrupted=interrupt.is_set())
+                tables = _consistency_tables(search)
+                fields["consistency"] = consistency_as_json(tables)
+    remarks = [*_describe_regressions(search, runs_before), *_describe_doubts(search), *_suggest_promise(search)]
+    untried_lines = list(_describe_untried(search))
+    printer.print_remaining()
+    if not interrupt.is_set():
+        client_bugs |= _check_clients_after(out, search, results)
+    _print_summary(out, search, outcome, remarks)
+    print_consistency(out, tables, names_systems=len(subjects) > 1)
+    _print_untried(out, search, directory, untried_lines)
+    printer.print_list()
+    summary = _summarize(title, search, outcome.tallies, directory, campaign)
+    summary.consistency = tables
+    summary.notes += [*notes, *remarks, *untried_lines, *printer.notes]
+    if client_bugs:
+        advice = f" of {', '.join(map(short_name, client_bugs))} first: it failed `rashomon check-client`."
+        out.print(f"[yellow]Check the client[/]{escape(advice)}")
+        summary.notes.append(f"Check the client{advice}")
+    if failures:
+        fields["error"] = f"{describe_failures(failures)}: {search.state.runs[-1].reason}"
+        summary.sections.append(SummarySection("The search failed", fields["error"].splitlines()))
+    code = publish_exploration(summary, outcome, directory, first.campaign, fields)
+    if outcome.verdict == "violation" and not _needs_real_time(search):
+        offer_virtual_time(out, campaign, only)
+    return code
+
+
+def _needs_real_time(search: Search) -> bool:
+    """Return whether all findings have partly written files or ballast, which a search in virtual time does not try."""
+    choices = [finding.best.choice for finding in search.state.distinct_findings().values()]
+    return bool(choices) and all(choice.has_partial_writes or choice.ballast_mib for choice in choices)
+
+
+def _consistency_tables(search: Search) -> list[ConsistencyTable]:
+    tables = (table_of_search(search.state, number, plan.subject.name) for number, plan in enumerate(search.plans))
+    return list(filter(None, tables))
+
+
+def _check_clients_after(out: Console, search: Search, results: Path) -> dict[str, str]:
+    """Check the clients that could have caused a finding. Return the bug of each faulty client by its system."""
+    findings = [finding for finding in search.state.findings if Path(finding.folder).is_dir()]
+    runs = [read_results(Path(finding.folder), []) for finding in findings]
+    cases = [case for plan in search.plans for case in plan.subject.cases]
+    with interruptible() as interrupt:
+        return PrintedClientCheck(out, results, interrupt).check_after(runs, cases)
+
+
+def _require_movable_clusters(subjects: Sequence[Subject]) -> None:
+    for subject in subjects:
+        if not subject.starts_local_clusters or subject.description_file is None:
+            raise BadInput(
+                f"{subject.name} cannot run on other machines, because a worker needs a description with `run` or `start`, "
+                "and cannot use containers or a cluster that is already running: remove --executor"
+            )
+    if not any(subject.workloads for subject in subjects):
+        raise BadInput("this search has only flows, which always run on this machine: remove --executor")
+
+
+def _require_separate_clusters(subjects: Sequence[Subject]) -> None:
+    for subject in subjects:
+        if not subject.starts_local_clusters:
+            raise BadInput(
+                f"the runs of {subject.name} execute one at a time, because only a description with `run` or `start` can have "
+                "several clusters at once: remove --jobs"
+            )
+
+
+@contextmanager
+def _open_search(
+    subjects: Sequence[Subject], seed: int | None, results: Path, is_selection: bool
+) -> Iterator[tuple[Path, Resumption]]:
+    """Choose the search to resume, or create a new search. Its directory stays locked within the block."""
+    campaign = subjects[0].cases[0].campaign
+    with ExitStack() as stack:
+        with locked(
+            campaign_directory(results, campaign), _LOCK_SECONDS
+        ):  # two invocations must not choose the same search
+            if seed is None:
+                resumption = find_resumption(subjects, results, is_selection=is_selection)
+            else:
+                resumption = start_search(subjects, seed, results)
+            directory = resumption.directory or make_results_directory(results, campaign, "explore")
+            stack.enter_context(locked(directory))
+        yield directory, resumption
+
+
+def _describe_start(resumption: Resumption) -> list[str]:
+    """Return sentences that say whether a search is resumed, and which runs come first."""
+    notes = list(resumption.notes)
+    if resumption.state.runs:
+        notes.append(f"resuming after {counted(len(resumption.state.runs), 'run')}; use --seed to start a new search")
+    elif notes and resumption.directory is None:
+        notes.append("starting a new search; the files of earlier searches are kept")
+    if pending := sum(earlier.is_pending for earlier in resumption.state.earlier_findings):
+        notes.append(f"first repeating {counted(pending, 'finding')} from before the change")
+    if resumption.regressions:
+        notes.append(describe_retried_seeds(trial.choice.seed for trial in resumption.regressions))
+    return notes
+
+
+def _describe_regressions(search: Search, runs_before: int) -> Iterator[str]:
+    """Yield sentences about this invocation's repetitions of the runs that failed before."""
+    yield from map(describe_recheck, search.state.earlier_findings)
+    verdicts = Counter(run.verdict for run in search.state.runs[runs_before:] if run.purpose == "regression")
+    counts = [f"{count} {verdict}" for verdict, count in verdicts.most_common()]
+    counts += [f"{len(search.repeats.regressions)} not reached"] if search.repeats.regressions else []
+    if counts:
+        yield f"Seeds that failed before: {', '.join(counts)}. They are kept for later searches."
+    has_old_finding = any(run.verdict == "violation" for run in search.state.runs[:runs_before])
+    verdicts.update(run.verdict for run in search.state.runs[runs_before:] if run.purpose == "flow")
+    if has_old_finding and verdicts["valid"] and not verdicts["violation"]:
+        yield (
+            "The earlier findings still count, because none of the system's known files has changed. If you have changed "
+            "the system elsewhere, use --seed to start a new search."
+        )
+
+
+def _describe_doubts(search: Search) -> Iterator[str]:
+    for number, run in enumerate(search.state.runs, 1):
+        if anomalies := ", ".join(dict.fromkeys(damage.anomaly for damage in run.doubted)):
+            yield f"Not confirmed: run {number} showed {anomalies} only next to other clusters. See {run.folder}"
+
+
+def _json_fields(search: Search) -> dict[str, Any]:
+    """Return the state for `--json`, which has its own format number, and gives the run of each finding as a campaign."""
+    fields = search.state.model_dump(mode="json", exclude={"format"})
+    for finding, dumped in zip(search.state.findings, fields["findings"], strict=True):
+        dumped["best"]["entry"] = search.subjects[finding.subject].campaign(finding.best.choice)
+    return fields
+
+
+def _suggest_promise(search: Search) -> list[str]:
+    """Return the advice to promise less, once, if a system has stale reads that this would allow."""
+    findings = (finding for finding in search.state.findings if finding.guarantee == READS_CURRENT)
+    advice = (
+        suggest_eventual_consistency(search.subjects[finding.subject].case(finding.best.choice), finding.anomalies)
+        for finding in findings
+    )
+    return list(islice(filter(None, advice), 1))
+
+
+def _subjects(out: Console, campaign: Path, only: str | None) -> list[Subject]:
+    subjects = subjects_of(campaign)
+    if subjects and only is not None:
+        chosen = select_cases([case for subject in subjects for case in subject.cases], only)
+        subjects = subjects_of(campaign, chosen.__contains__)
+    external = [subject for subject in subjects if not source_of(subject.cases[0].system.name).is_python_class]
+    if not external:
+        raise BadInput(
+            f"{campaign}: no case tests an external system without a scenario; put simulated systems into a separate campaign"
+        )
+    if others := dict.fromkeys(subject.name for subject in subjects if subject not in external):
+        out.print(f"Skipped: {', '.join(others)}. Simulated systems need a separate campaign.", markup=False)
+    return external
+
+
+def _print_plan(out: Console, search: Search, budget: ExplorationBudget, notes: Sequence[str]) -> None:
+    limits = [counted(budget.runs, "run")] if budget.runs is not None else []
+    limits += [f"{budget.minutes:g} min"] if budget.minutes is not None else []
+    name = search.plans[0].subject.cases[0].campaign
+    out.print(f"[bold]explore {escape(name)}[/]  real replicas, {' or '.join(limits)}, seed {search.state.seed}")
+    print_plain(out, *(f"  {note}" for note in notes))
+    for number, plan in enumerate(search.plans):
+        subject = plan.subject
+        within = ", limited to the campaign's faults" if "faults" in subject.entry else ""
+        faults = f"{counted(len(plan.pattern_names), 'fault pattern')}{within}"
+        kinds = Counter("recording" if subject.is_recording(options) else "flow" for options in subject.flow_options)
+        parts = [counted(total, kind) for kind, total in kinds.items()]
+        if subject.workloads:
+            parts += [", ".join(subject.workloads), faults]
+        out.print(f"  {subject.name}: {'; '.join(parts)}", markup=False)
+        for reason in dict.fromkeys(plan.reason_by_skipped_pattern.values()):
+            patterns = ", ".join(
+                plan.describe(pattern) for pattern, why in plan.reason_by_skipped_pattern.items() if why == reason
+            )
+            print_indented(out, f"  [dim]skipped: {escape(patterns)} ({escape(reason)})[/]", "    ")
+        if problem := search.points.why_unavailable(number):
+            print_indented(out, f"  [dim]skipped: crash points ({escape(problem)})[/]", "    ")
+
+
+def _describe_untried(search: Search) -> Iterator[str]:
+    """Yield sentences that say what has not been tried on each system."""
+    if minutes := sum(search.races.minutes_left_by_key.values()):
+        yield f"The rest of the recording needs about {counted(minutes, 'minute')}."
+    for number, plan in enumerate(search.plans):
+        pending = [trial for trial in search.targeted_trials() if trial.subject == number]
+        untried_flows = (trial for trial in pending if trial.pattern_key not in search.state.flow_runs)
+        if flows := [trial.words for trial in untried_flows if trial.purpose == "flow" and trial.settled is None]:
+            yield f"Not tried yet on {plan.subject.name}: {join_names(flows)}."
+        if steps := [trial.words for trial in pending if trial.purpose == "step"]:
+            yield f"Not tried yet on {plan.subject.name}: the steps of a request ({', '.join(steps)})."
+        yield from filter(None, [search.points.describe_coverage(number)])
+        yield from describe_changed_values(plan)
+        yield from describe_ballast(plan, search.state, number)
+        valid = [run for run in search.state.runs if run.subject == number and run.verdict == "valid"]
+        measured = [run.coverage for run in valid if run.coverage]  # earlier versions measured nothing
+        if len(measured) == len(valid) and not any(finding.subject == number for finding in search.state.findings):
+            yield from describe_unused_faults(plan, measured)
+
+
+def _print_summary(out: Console, search: Search, outcome: CommandOutcome, remarks: list[str]) -> None:
+    state = search.state
+    verdicts = Counter(run.verdict for run in state.runs)
+    found = counted(len(state.distinct_findings()), "distinct finding") if state.findings else "No finding"
+    found = "A violation" if verdicts["violation"] and not state.findings else found  # as earlier versions stored it
+    counts = ", ".join(f"{count} {verdict}" for verdict, count in verdicts.most_common())
+    total = f"{found} in {counted(len(state.runs), 'run')} and {state.seconds / 60:.1f} min"
+    out.print(f"\n{total}: {counts}." if counts else f"\n{total}.")
+    for sentence in (*outcome.describe_set_aside(), *remarks):
+        out.print(sentence, markup=False)
+    for tally in outcome.tallies:
+        if tally.mismatch:
+            out.print(f"[bold red]Unexpected result[/] for {escape(tally.name)}: {escape(tally.mismatch)}.")
+        elif tally.verdict == "unknown":
+            out.print(f"[yellow]The verdict for {escape(tally.name)} is unknown[/]: {escape(tally.reason)}")
+
+
+def _print_untried(out: Console, search: Search, directory: Path, untried_lines: Sequence[str]) -> None:
+    state = search.state
+    out.print()
+    for line in untried_lines:
+        out.print(line, markup=False)
+    has_regressions = not all(finding.is_final for finding in state.findings)
+    if has_regressions or not Search.is_finished([plan.subject for plan in search.plans], state):
+        untried = len(search.patterns.untried_patterns())
+        rest = f", with {counted(untried, 'untried fault pattern')}," if untried else ""
+        print_plain(out, f"The next invocation resumes{rest} from {directory / STATE}")
+    else:
+        out.print("The next invocation starts a new search.")
+
+
+def _summarize(title: str, search: Search, tallies: Sequence[Tally], directory: Path, campaign: Path) -> JobSummary:
+    """Return the Markdown summary, which has a row for each system and a section for each finding."""
+    state = search.state
+    summary = JobSummary(title, ("System", "Verdict", "Runs", "Valid runs", "Anomalies"))
+    for tally in tallies:
+        verdict = verdict_text(tally.verdict, tally.as_expected, str(tally.expectation))
+        cells = tally.name, verdict, f"{tally.runs:,}", f"{tally.counts['valid']:,}", ", ".join(tally.anomalies)
+        summary.rows.append(SummaryRow(cells, tally.as_expected))
+        summary.notes += [f"{tally.name}: {tally.reason}"] if tally.verdict == "unknown" else []
+    for number in state.worst_first():
+        finding = state.findings[number]
+        lines = [
+            f"in {describe_trial(search, Trial('shape', finding.subject, finding.best.choice))}",
+            *stored_proof(finding.folder, finding.sentence, None if finding.is_final else finding.proof),
+        ]
+        if not finding.is_final:
+            lines.append(finding.reproduction)
+        lines.append(f"run again: {repeat_command(search, number, directory, campaign)}")
+        heading = f"Finding {number + 1}: {', '.join(finding.anomalies)}"
+        tally = tallies[finding.subject]
+        summary.sections.append(SummarySection(heading, lines, tally.as_expected, tally.name))
+    return summary

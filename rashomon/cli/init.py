@@ -1,0 +1,337 @@
+"""`rashomon init`: writes a system description, a client and a first campaign, from prompts, options or a file."""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import sys
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+import click
+
+from rashomon.cli.compose.choice import Guess
+from rashomon.cli.compose.summary import (
+    describe_choice,
+    describe_services,
+    warnings_about,
+    warnings_about_stores,
+)
+from rashomon.cli.new_system import clients
+from rashomon.cli.new_system.clients import BUILTIN_CLIENTS, BUILTIN_REQUESTS, NewClient
+from rashomon.cli.new_system.examples import client_from_examples, suggest_examples
+from rashomon.cli.new_system.replicas import ComposeSetup, Ports, ReplicaSetup
+from rashomon.cli.new_system.start_lines import setup_from_start_lines
+from rashomon.cli.new_system.templates import HEADING, as_yaml
+from rashomon.harness.errors import BadInput
+from rashomon.harness.systems.compose.format import Project
+from rashomon.harness.systems.compose.roles import database_of
+from rashomon.harness.systems.start_lines.lines import likely_ports_of_replicas
+from rashomon.harness.systems.start_lines.procfile import has_start_lines
+
+_CLIENTS = click.Choice(["http", "python", *BUILTIN_CLIENTS])
+_PORT = 8000
+
+
+@click.command("init")
+@click.argument("compose_file", metavar="[FILE]", required=False, type=click.Path(path_type=Path))
+@click.option("--name", help="The name of the system and of its files. Default: the name of the current directory.")
+@click.option("--run", "script", metavar="COMMAND",
+              help="The shell command that starts one replica. $ME is the replica's name, and $REPLICAS lists all names: "
+              "n1 n2 n3.")  # fmt: skip
+@click.option("--addresses", metavar="HOST:PORT,...", help="The addresses of replicas that are already running.")
+@click.option("--replicas", metavar="SERVICE,...", help="The services in the Compose file that clients talk to.")
+@click.option("--examples", type=click.Path(path_type=Path), metavar="FILE",
+              help="A file with labelled lines, such as `read: curl localhost:8000/kv/{key}`, or a README from which they are "
+              "guessed. The cluster is then started, and its API is learned from the responses.")  # fmt: skip
+@click.option("--command", "program", metavar="PROGRAM", default="",
+              help="The client program that the examples call, such as ./kvctl or redis-cli. Default: HTTP requests, from the "
+              "examples that call `curl`.")  # fmt: skip
+@click.option("--client", type=_CLIENTS,
+              help="How clients talk to the system: `http`, `python` (a class that you complete), or the client of a built-in "
+              "system. Default: http, unless an image in the Compose file is recognized.")  # fmt: skip
+@click.option("--port", type=click.IntRange(1, 65535),
+              help="The port that each replica listens on. Default: the port in FILE, that of a built-in "
+              f"client, or {_PORT}.")  # fmt: skip
+@click.option("--recording", "recordings", type=click.Path(dir_okay=False, path_type=Path), multiple=True, metavar="FILE",
+              help="A HAR file to search for races. It need not exist yet. Repeat the option for several files. Only the "
+              "system description is then written.")  # fmt: skip
+def init_command(
+    compose_file: Path | None,
+    name: str | None,
+    script: str | None,
+    addresses: str | None,
+    replicas: str | None,
+    examples: Path | None,
+    program: str,
+    client: str | None,
+    port: int | None,
+    recordings: tuple[Path, ...],
+) -> None:
+    """Create the files for testing your own system: a system description, a client and a first campaign.
+
+    The files are written to the current directory, and existing files are never overwritten. Say how the replicas run
+    with --run, with --addresses, or with FILE: a Docker Compose file, a Procfile, or a file with the start command of
+    each replica. Start commands are tried once, to find their ports. In a terminal, the command prompts for anything that
+    the options leave open. It prints what it has guessed from a Compose file.
+
+    Examples:
+
+    \b
+    # Be prompted for everything.
+    rashomon init
+    # Learn the API of a replicated store from its README.
+    rashomon init docker-compose.yml --name store --examples README.md
+    # Do the same for replicas that start on ports of localhost.
+    rashomon init Procfile --name store --examples README.md
+    # Describe an application and its database.
+    rashomon init docker-compose.yml
+    # Search a recording of the application's use for races.
+    rashomon init docker-compose.yml --recording ann.har
+    # Describe a program that serves HTTP on port 8000.
+    rashomon init --name store --run 'python3 store.py $ME $REPLICAS'
+    # Describe an etcd cluster that is already running.
+    rashomon init --name db --addresses db1:2379,db2:2379 --client etcd
+    """
+    if sum(map(bool, (compose_file, script, addresses))) > 1:
+        raise BadInput("a compose file, --run and --addresses are mutually exclusive: use only one of them")
+    is_procfile = compose_file is not None and has_start_lines(compose_file)
+    if is_procfile and replicas:
+        raise BadInput(f"--replicas is for a Compose file, but {compose_file} has start commands: leave it out")
+    if recordings and (not compose_file or is_procfile or client not in (None, "http")):
+        raise BadInput("--recording is for an HTTP application: name its compose file, and leave out --client")
+    if examples and (recordings or client not in (None, "http")):
+        raise BadInput("--examples learns the requests of a store: leave out --recording and --client")
+    if program and not examples:
+        raise BadInput("--command needs examples that call the program: add --examples README.md")
+    try:
+        start = _read_file(compose_file, replicas) if compose_file else _prompt_for_setup(script, addresses)
+        name = _prompt("Name of the system", name, start.system or Path.cwd().name)
+        name = re.sub(r"[^A-Za-z0-9_-]+", "-", name).strip("-") or "system"
+        if recordings:
+            _init_recording(start, name, port, recordings)
+            return
+        if examples:
+            _init_from_examples(start, name, port, examples, program)
+            return
+        question = "Type of client (python: a class that you complete)"
+        client = _prompt(question, client, start.client, _CLIENTS)
+        if start.compose and client != "http":
+            start = start._replace(compose=start.compose._replace(databases=[]))
+        new_client = _prompt_for_client(name, client, port, start)
+    except click.Abort as error:
+        raise KeyboardInterrupt("before anything was written") from error
+    if client == "http" and not start.system and (advice := suggest_examples(start, (compose_file or Path()).parent)):
+        new_client.remarks.append(advice)
+    _write_system(name, start, new_client)
+
+
+def _init_from_examples(start: ReplicaSetup, name: str, port: int | None, examples: Path, program: str) -> None:
+    _require_new(Path(), [f"{name}.yaml", f"break-{name}.yaml"])  # before a cluster is started
+    if start.compose:
+        start = start._replace(compose=start.compose._replace(databases=[]))
+    _write_system(name, start, client_from_examples(examples, start, port, program=program, name=name), is_tried=True)
+
+
+def _prompt_for_client(name: str, kind: str, port: int | None, start: ReplicaSetup) -> NewClient:
+    """Describe the client that `--client` names as `kind`, and prompt for what it needs."""
+    if kind in BUILTIN_CLIENTS and start.lines:
+        return clients.builtin_client(name, kind, _prompt_for_ports(port, start, None), start)
+    if kind in BUILTIN_CLIENTS:
+        # Every port of a replica leads to its address, so the ports in `addresses` do not concern the client.
+        return clients.builtin_client(name, kind, port or (start.port if start.compose else None), start)
+    known_ports = _prompt_for_ports(port, start, _PORT if sys.stdin.isatty() else None)
+    ports = known_ports or _PORT
+    if kind == "python":
+        client = clients.class_to_complete(name, ports, start)
+    elif start.compose and start.system in BUILTIN_REQUESTS:
+        client = clients.builtin_requests(name, start.system, ports, start.compose)
+    else:
+        client = clients.http_client(name, ports, _prompt_for_requests(start), start)
+    if start.compose or start.lines:
+        client.remarks.insert(0, _describe_ports(known_ports))
+    return client
+
+
+def _prompt_for_ports(given: int | None, start: ReplicaSetup, default: int | None) -> Ports | None:
+    if start.lines and given:
+        return [ports[0] for ports in likely_ports_of_replicas(start.lines, [given])]
+    if isinstance(start.port, list):
+        return given or start.port
+    port: int | None = _prompt("Port of a replica", given, start.port or default, click.IntRange(1, 65535))
+    return port
+
+
+def _prompt_for_requests(start: ReplicaSetup) -> dict[str, str]:
+    if start.compose and start.compose.databases:
+        return {
+            "create": _prompt("Request that creates a record", None, "POST /orders"),
+            "list": _prompt("Request that lists all records", None, "GET /orders"),
+        }
+    return {
+        "read": _prompt("Request that reads a key", None, "GET /kv/{key}"),
+        "write": _prompt("Request that writes a value (sent as the body)", None, "PUT /kv/{key}"),
+    }
+
+
+def _write_system(name: str, start: ReplicaSetup, client: NewClient, is_tried: bool = False) -> None:
+    """Write the description, the client and the campaign, and print the next steps. If the description `is_tried`, its
+    cluster has already been started.
+    """
+    texts = {f"{name}.yaml": HEADING + as_yaml(start.keys) + client.keys}
+    if client.code:
+        texts[f"{name}_client.py"] = client.code
+    texts[f"break-{name}.yaml"] = f"systems: {name}.yaml\n{client.workloads}{start.campaign}"
+    write_new_files(Path(), texts)
+    compose = start.compose
+    warnings = warnings_about(compose.project, compose.guess, compose.replicas) if compose else ()
+    for sentence in (*client.remarks, *warnings, *client.missing):
+        click.echo(sentence)
+    if client.missing:
+        click.echo(f"wrote {', '.join(texts)}, which are not ready for a run; after the changes above:")
+    else:
+        click.echo(f"wrote {', '.join(texts)}; next:")
+    if is_tried and not client.missing:
+        click.echo(f"  rashomon explore {name}.yaml       # search for bugs")
+    else:
+        click.echo(f"  rashomon up {name}.yaml            # start the system, to check the description")
+    if not client.missing:
+        click.echo(f"  rashomon run break-{name}.yaml     # inject faults, and check the history")
+
+
+def _init_recording(start: ReplicaSetup, name: str, port: int | None, recordings: Sequence[Path]) -> None:
+    """Write the description of an application whose requests come from recordings, and print the next steps."""
+    assert start.compose
+    project, guess, replicas, databases = start.compose
+    if replicas[0] in guess.databases:
+        raise BadInput(
+            f"--recording needs an application, but {replicas[0].name} is a database: use --replicas SERVICE"
+        )
+    ports = _prompt_for_ports(port, start, None)
+    files = list(dict.fromkeys(map(os.path.relpath, recordings)))
+    http = f"http:\n  port: {ports or _PORT}\n  " + as_yaml({"recording": files if len(files) > 1 else files[0]})
+    write_new_files(Path(), {f"{name}.yaml": HEADING + as_yaml(start.keys) + http})
+    click.echo(_describe_ports(ports))
+    for warning in (*warnings_about(project, guess, replicas), *warnings_about_stores(replicas, databases)):
+        click.echo(warning)
+    missing = [file for file in files if not Path(file).exists()]
+    if missing and len(files) > 1:
+        click.echo(
+            "The files must come from the same start of the project. `up --record` records all users in one file: "
+            f"if you use it, remove the other files from {name}.yaml."
+        )
+    click.echo(f"wrote {name}.yaml; next:")
+    if missing:
+        click.echo(f"  rashomon up {name}.yaml --record {shlex.quote(missing[0])}   # use the application once")
+    click.echo(f"  rashomon explore {name}.yaml   # search the recording for races")
+
+
+def _prompt(question: str, given: Any, default: Any, kind: Any = None) -> Any:
+    """Return `given` if the option was set. Otherwise prompt the user, or return `default` if there is no terminal."""
+    if given or not sys.stdin.isatty():
+        return given or default
+    return click.prompt(question, default=default, type=kind)
+
+
+def _prompt_for_setup(script: str | None, addresses: str | None) -> ReplicaSetup:
+    """Determine how the replicas run, from the options or by prompting. Raises `BadInput` if neither is possible."""
+    if not script and not addresses:
+        if not sys.stdin.isatty():
+            raise BadInput(
+                "name a compose file, the command that starts a replica (--run), or the addresses of replicas (--addresses)"
+            )
+        if click.confirm("Is the cluster already running?", default=False):
+            addresses = click.prompt("Addresses of its replicas, as host:port")
+        else:
+            script = click.prompt("Command that starts a replica ($ME is its name, $REPLICAS are all names)")
+    if addresses:
+        endpoints = _split(addresses)
+        return ReplicaSetup({"addresses": endpoints}, port=_last_number(endpoints[0]))
+    return ReplicaSetup({"run": _as_script(script or "")})
+
+
+def _as_script(command: str) -> str:
+    """Turn a command into a replica's start script.
+
+    The script runs in the replica's directory, so the names of files in the current directory are prefixed with
+    `$HERE`.
+    """
+    words = re.split(r"(\s+)", command)
+    local = {word for word in words if not word.startswith("/") and Path(word).is_file()}
+    script = "".join(f'"$HERE/{word.removeprefix("./")}"' if word in local else word for word in words)
+    prefix = "exec env" if re.match(r"\w+=", script) else "exec"
+    return script if re.search(r"[;&|\n]|^exec\b", script) else f"{prefix} {script}"
+
+
+def _split(names: str) -> list[str]:
+    return re.split(r"[\s,]+", names.strip(" ,"))
+
+
+def _last_number(text: str) -> int | None:
+    match = re.search(r":(\d+)(/\w+)?$", f":{text}")
+    return int(match[1]) if match else None
+
+
+def _read_file(path: Path, replicas: str | None) -> ReplicaSetup:
+    return setup_from_start_lines(path) if has_start_lines(path) else _read_compose_file(path, replicas)
+
+
+# Compose files
+
+
+def _read_compose_file(path: Path, replicas: str | None) -> ReplicaSetup:
+    """Print the roles of the services in a compose file, and choose the replicas. Raises `BadInput`."""
+    project = Project(path, _split(replicas or ""))
+    guess = Guess(project.services.values())
+    click.echo("\n".join([f"Guessed from {path}:", *describe_services(guess)]))
+    default = ",".join(service.name for service in guess.replicas)
+    names = list(dict.fromkeys(_split(_prompt("Services that clients talk to", replicas, default))))
+    if unknown := [name for name in names if name not in project.services]:
+        raise BadInput(f"{path} has no service {unknown[0]!r}: it has {', '.join(project.services)}")
+    chosen = [project.services[name] for name in names]
+    click.echo(" ".join(describe_choice(guess, chosen, is_guessed=not replicas and ",".join(names) == default)))
+    database = database_of(chosen[0]) if chosen[0] in guess.databases else None
+    used = [] if chosen[0] in guess.databases else guess.databases_of(chosen[0]) or guess.stores_of(chosen)
+    started = project.started(names)
+    compose = ComposeSetup(project, guess, chosen, [service for service in used if service.name in started])
+    systems = (database.client, database.title.lower()) if database else ()
+    return ReplicaSetup(
+        {"compose": os.path.relpath(path), "replicas": names},
+        next((system for system in systems if system in (*BUILTIN_CLIENTS, *BUILTIN_REQUESTS)), None),
+        compose.ports,
+        compose,
+        database.client if database else "http",
+    )
+
+
+def _describe_ports(ports: Ports | None) -> str:
+    if ports is None:
+        return f"Cannot tell the port, and wrote {_PORT}: check it, or use --port."
+    return f"They connect to {clients.describe_ports(ports)}."
+
+
+# Files
+
+
+def _require_new(directory: Path, names: Sequence[str]) -> None:
+    for name in names:
+        if os.path.lexists(directory / name):
+            raise BadInput(f"{name} already exists, so nothing was written: choose another --name")
+
+
+def write_new_files(directory: Path, texts: Mapping[str, str]) -> None:
+    """Write all files or none. Raises `BadInput` if one exists already."""
+    written: list[Path] = []
+    try:
+        for name, text in texts.items():
+            with (directory / name).open("x", encoding="utf-8") as file:
+                written.append(directory / name)
+                file.write(text)
+    except BaseException as error:
+        for path in written:
+            path.unlink(missing_ok=True)
+        if isinstance(error, FileExistsError):
+            _require_new(directory, [name])
+        raise

@@ -1,0 +1,86 @@
+"""`rashomon init Procfile`: tries the start lines, and prints what was found."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+import click
+
+from rashomon.cli.new_system.replicas import ReplicaSetup
+from rashomon.faults.cluster import ClusterError
+from rashomon.harness.history.values import visible
+from rashomon.harness.systems.redact import redact
+from rashomon.harness.systems.start_lines.lines import StartLine, ports_by_replica, replica_lines
+from rashomon.harness.systems.start_lines.procfile import env_file_of, read_start_lines
+from rashomon.harness.text import counted, list_first, shorten
+
+_MAX_LISTED = 5
+
+
+def setup_from_start_lines(path: Path) -> ReplicaSetup:
+    """Start the lines of a file once, and return the keys that describe them. Raises `BadInput` or `ClusterError`."""
+    pasted = read_start_lines(path)
+    from rashomon.harness.clusters.start_lines.discovery import discover  # unavailable on Windows
+    from rashomon.harness.clusters.start_lines.whole_clusters import SeveralServers
+
+    click.echo(f"Trying {counted(len(pasted), 'line')} of {path}, with private files and ports ...")
+    try:
+        found = discover(path, pasted, Path.cwd().resolve())
+    except SeveralServers as error:
+        loading = [f"set -a; . ./{name}; set +a"] if (name := env_file_of(pasted)) else []
+        raise ClusterError(f"{error}. {_propose(path, [*loading, *error.lines])}") from None
+    replica_by_index = {index: replica for replica, index in replica_lines(found.lines).items()}
+    for index, line in enumerate(found.lines):
+        ports = f"  (port {', '.join(map(str, line.ports))})" if line.ports else ""
+        if line.shared_ports:
+            ports = "  (shared by all replicas, without faults)"
+        command = shorten(" ".join(redact(line.run).split()), 70)
+        files = f"  (with the files of {line.files_of})" if line.files_of else ""
+        click.echo(visible(f"  {replica_by_index.get(index, 'step'):<6}{command}{ports}{files}"))
+    if found.hidden:
+        hidden = list_first(found.hidden, _MAX_LISTED)
+        click.echo(visible(f"Data from an earlier start is hidden from every run, and stays as it is: {hidden}."))
+    if found.reused:
+        reused = list_first(found.reused, _MAX_LISTED)
+        click.echo(visible(f"Every run changes its own copy of {reused}. If that is old data, add it to `data_paths`."))
+    if found.outputs:
+        outputs = list_first(found.outputs, _MAX_LISTED)
+        advice = "If possible, remove the redirection or the option that sends it there"
+        click.echo(visible(f"The output in {outputs} is missing from the logs, and can be taken for data. {advice}."))
+    if len(replica_by_index) == 1:
+        click.echo(
+            "There is only one replica. If its line starts a whole cluster, faults cannot separate the members: write a "
+            "line for each of them."
+        )
+    keys: dict[str, Any] = {"start": list(map(_as_entry, found.lines)), "open_input": True}
+    if found.data_paths:
+        keys["data_paths"] = found.data_paths
+    if found.ready_seconds:
+        keys["ready_seconds"] = found.ready_seconds
+    if env_file := env_file_of(pasted):
+        click.echo(f"The lines get the variables of {env_file} in every run. Their values are not recorded.")
+        keys["env_file"] = env_file
+    lowest_ports = [min(ports) for ports in ports_by_replica(found.lines).values()]
+    return ReplicaSetup(keys, port=lowest_ports, lines=found.lines)
+
+
+def _propose(original: Path, lines: Sequence[str]) -> str:
+    """Print other start lines, write them to a new file, and return the advice to use it."""
+    path = Path(f"{original.stem}.lines")
+    text = redact("".join(f"{line}\n" for line in lines))
+    try:
+        with path.open("x", encoding="utf-8", errors="surrogateescape") as file:
+            file.write(text)
+        location = f"The lines above are now in {path}"
+    except OSError as error:
+        location = f"The lines above could not be written to {path} ({error.strerror}), so save them in a file"
+    click.echo("With a line for each server:")
+    for line in text.splitlines():
+        click.echo(f"  {visible(line)}")
+    return f"{location}. Add any steps that create their files or join them, and run `init` with that file"
+
+
+def _as_entry(line: StartLine) -> str | dict[str, Any]:
+    return line.model_dump(exclude_defaults=True) if line.ports or line.shared_ports or line.files_of else line.run

@@ -1,0 +1,171 @@
+"""Prints the progress of a search in real systems: the outcome of each run, and the expected time."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from rich.console import Console
+from rich.markup import escape
+
+from rashomon.cli.output.story import print_crash_evidence
+from rashomon.cli.output.terminal import VERDICT_STYLE, print_finding, print_indented, print_plain
+from rashomon.harness.checkers.guarantees import LOSSES, READS_CURRENT, WRITES_KEPT
+from rashomon.harness.checkers.result import CheckResult, MessageExplanation
+from rashomon.harness.checkers.text.finding_lines import split_finding
+from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.harness.explore.real.estimate import estimate_first_pass
+from rashomon.harness.explore.real.findings import damage_of
+from rashomon.harness.explore.real.plan import Plan
+from rashomon.harness.explore.real.search import Search
+from rashomon.harness.explore.real.state import RealFinding, SearchState
+from rashomon.harness.explore.real.trials import RunOutcome, Trial
+from rashomon.harness.explore.real.values import describe_kinds, describe_left_out
+from rashomon.harness.history.request_steps import describe_request, name_of
+from rashomon.harness.report.explanation.path_cause import NOT_RECEIVED
+from rashomon.harness.report.run_directory import read_results
+from rashomon.harness.run_result import RunResult
+from rashomon.harness.text import counted, join_names
+from rashomon.simulation.explore.exploration import ExplorationBudget
+
+
+class Diagnosis(NamedTuple):
+    """The parts of a finding's title that do not vary between its repeats, as the names of replicas do."""
+
+    anomalies: frozenset[str]
+    cause_kind: str
+
+
+def diagnosis_of(finding: RealFinding) -> Diagnosis:
+    guarantees = read_results(Path(finding.folder), []).guarantees
+    causes = [damage.cause for damage in guarantees.damage if damage.finding == finding.proof] if guarantees else []
+    return Diagnosis(frozenset(finding.anomalies), causes[0] if causes else "")
+
+
+def describe_failures(count: int) -> str:
+    return "the only new run has failed" if count == 1 else f"{count} runs in a row have failed"
+
+
+def describe_new_plan(plan: Plan) -> str:
+    """Say how the watched request has changed the fault patterns."""
+    services = join_names([name_of(service) for service in plan.used_services])
+    text = f"now {counted(len(plan.pattern_names), 'fault pattern')}: the request used {services}"
+    return f"{text}, and no link between replicas" if plan.has_independent_replicas else text
+
+
+def print_estimate(out: Console, search: Search, budget: ExplorationBudget, clusters: float = 1) -> None:
+    """Print how long the untried fault patterns will take, and how many fit into the rest of the budget if not all do."""
+    estimate = estimate_first_pass(search, budget, clusters)
+    if not estimate.patterns:
+        return
+    cost = f"about {max(1, round(estimate.minutes))} min and {counted(estimate.runs, 'run')}"
+    text = f"  estimate: {cost} for {counted(estimate.patterns, 'untried fault pattern')}"
+    if estimate.fitting_patterns < estimate.patterns:
+        text += f"; [yellow]the budget allows {estimate.fitting_patterns} of them[/], and the next invocation continues"
+    print_indented(out, text, "    ")
+
+
+def print_acceptance(out: Console, outcome: RunOutcome) -> None:
+    """Print which kinds of value the search will write, and why it leaves out the others."""
+    if accepted := describe_kinds(kind for kind, result in outcome.acceptance.items() if result == "accepted"):
+        print_indented(out, f"  accepted: {', '.join(accepted)}", "    ")
+    if left_out := describe_left_out(outcome.acceptance):
+        print_indented(out, f"  left out: {'; '.join(left_out)}", "    ")
+    if not outcome.acceptance:
+        print_indented(out, f"  [yellow]nothing was learned[/]: {escape(first_line(outcome.reason))}", "    ")
+
+
+def print_outcome(
+    out: Console, state: SearchState, trial: Trial, outcome: RunOutcome, diagnoses_before: Sequence[Diagnosis]
+) -> None:
+    """Print the verdict of the latest run and its findings. `diagnoses_before` are those of the findings before the run."""
+    verdict = f"[{VERDICT_STYLE.get(outcome.verdict, 'bold red')}]{outcome.verdict}[/]"
+    if outcome.flow_findings or (trial.purpose in ("repetition", "reduction") and outcome.verdict == "violation"):
+        out.print(f"  {verdict}: {escape(', '.join(outcome.anomalies))}")
+    elif not (outcome.was_announced and outcome.verdict == "violation"):
+        print_indented(out, f"  {verdict}: {escape(first_line(outcome.reason))}", "    ")
+    if (
+        trial.purpose == "step"
+        and outcome.exchanges
+        and sum(run.purpose == "step" for run in state.runs if run.subject == trial.subject) == 1
+    ):
+        print_indented(out, f"    {escape(describe_request(outcome.exchanges))}", "      ")
+    if trial.purpose == "first try" and state.first_tries.get(trial.pattern_key):
+        out.print(
+            f"    {trial.words} gets no further runs. If the client is not meant for it, name the other workloads under "
+            "`workloads` in a campaign.",
+            markup=False,
+        )
+    _print_findings_of_run(out, state, trial, outcome, diagnoses_before)
+    if outcome.missed_chance:
+        print_indented(out, f"    [yellow]{escape(outcome.missed_chance)}[/]", "      ")
+    if outcome.verdict != "valid" and not (trial.examines_finding or outcome.flow_findings):
+        print_plain(out, f"    run: {outcome.folder}")
+
+
+def _print_findings_of_run(
+    out: Console, state: SearchState, trial: Trial, outcome: RunOutcome, diagnoses_before: Sequence[Diagnosis]
+) -> None:
+    has_stopped_waiting = any(not damage.is_confirmed for damage in damage_of(trial, outcome))
+    for number in state.runs[-1].findings:
+        finding = state.findings[number]
+        is_new = number >= len(diagnoses_before)
+        has_changed = not is_new and diagnosis_of(finding) != diagnoses_before[number]
+        if is_new or has_changed:
+            label = f"[bold red]finding {number + 1}[/]{' is now' if has_changed else ''}"
+            print_indented(out, f"    {label}: {escape(describe_finding(finding))}", "        ")
+        if is_new or trial.examines_finding:
+            continue
+        if has_stopped_waiting and finding.guarantee != READS_CURRENT:
+            out.print(f"    data is missing, as in finding {number + 1}; the run did not wait for it")
+        elif not has_changed:
+            out.print(f"    same as finding {number + 1}: {escape(', '.join(finding.anomalies))}")
+
+
+def describe_finding(finding: RealFinding) -> str:
+    """Return the anomalies of a finding and their cause, as the finding's run shows it."""
+    result = read_results(Path(finding.folder), [])
+    explanation = _explanation_of(finding, result)
+    cause = explanation.cause if explanation else ""
+    if not cause and finding.proof == 0:  # the headline is about the run's first finding
+        cause = result.headline_detail
+    if explanation and explanation.cause_kind == NOT_RECEIVED and finding.guarantee == WRITES_KEPT:
+        cause = ""  # it explains only the first read that missed the write
+    anomalies = ", ".join(finding.anomalies)
+    return f"{anomalies}: {cause}" if cause and finding.isolation is None else anomalies
+
+
+def _explanation_of(finding: RealFinding, result: RunResult) -> MessageExplanation | None:
+    has_steps = finding.isolation is not None  # the step is the cause
+    return (
+        result.findings[finding.proof].explanation if finding.proof < len(result.findings) and not has_steps else None
+    )
+
+
+def print_cause(out: Console, label: str, finding: RealFinding) -> None:
+    """Print `label` (Rich markup), the anomalies and their cause, followed by the path of the value in the finding's run."""
+    result = read_results(Path(finding.folder), [])
+    explanation = _explanation_of(finding, result)
+    title = describe_finding(finding)
+    print_indented(out, f"{label}: {escape(title)}", "    ")
+    proof = [finding.sentence] if not (explanation and explanation.replaces_proof) else []
+    crashes = [held.describe_kill() for held in finding.confirmed_crashes]
+    repeated = {held.describe_as_last() for held in finding.confirmed_crashes}
+    facts = [fact for fact in explanation.sentences if fact not in repeated] if explanation else []
+    if result.gone and finding.guarantee == WRITES_KEPT:  # the proof may show only the first read that missed a write
+        facts.append(f"The final reads of this run, after all faults, show that {result.gone}.")
+    for sentence in (*crashes, *proof, *facts):
+        print_indented(out, f"  {escape(sentence)}", "    ")
+    for proved in result.findings[finding.proof :][:1]:
+        print_crash_evidence(out, proved, result.directory, "  ")
+
+
+def print_early_violation(out: Console, result: CheckResult) -> None:
+    """Print the headline of a violation whose run is still in progress."""
+    finding = next(iter(result.findings), None)
+    lines = split_finding(result.checker, "", finding.sentence if finding else result.sentence)
+    if finding and finding.anomaly in LOSSES:
+        headline = "An acknowledged change is missing. The final reads will show whether it is lost or only late."
+        lines = lines._replace(headline=headline)
+    print_finding(out, f"[{VERDICT_STYLE['violation']}]violation[/]", lines._replace(details=()), "  ")

@@ -1,0 +1,212 @@
+"""Terminal output that all commands share: the console, live progress, tables and findings."""
+
+from __future__ import annotations
+
+import os
+import re
+import sys
+import time
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from types import TracebackType
+from typing import TYPE_CHECKING, Any, Self
+
+from rich.console import Console, ConsoleOptions, RenderableType
+from rich.live import Live
+from rich.markup import escape
+from rich.segment import Segment
+from rich.table import Column, Table
+from rich.text import Text
+
+from rashomon.cli.output.tables import WholeWordTable
+from rashomon.harness.history.values import visible
+
+if TYPE_CHECKING:
+    from rashomon.harness.checkers.text.finding_lines import FindingLines
+
+VERDICT_STYLE = {"valid": "bold green", "violation": "bold red", "unknown": "bold yellow"}
+_LINE_EVERY_SECONDS = 5.0
+_LONG_OPTION = 24
+_ASIDE = re.compile(r" \([^()]*\)")
+_OPTION = re.compile(r"[\w-]+=(?:[^,(){}\[\]]|\{[^{}]*\}|\[[^\[\]]*\])+")
+
+
+class _TolerantConsole(Console):
+    """A console that stops printing, but lets the run continue, if its output is closed (`| head`) or the disk is full.
+
+    It also escapes control characters, which untrusted files may contain, instead of sending them to the terminal.
+    """
+
+    wraps_lines = True
+
+    def on_broken_pipe(self) -> None:
+        """Stop printing. Rich calls this method on a broken pipe, and by default ends the printing thread."""
+        self._stop_printing()
+
+    def print(self, *objects: Any, **options: Any) -> None:
+        if not self.wraps_lines and all(isinstance(item, str) for item in objects):
+            options["soft_wrap"] = True
+        try:
+            super().print(*(visible(item) if isinstance(item, str) else item for item in objects), **options)
+        except OSError:
+            self._stop_printing()
+
+    def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterable[Segment]:
+        """Render with control characters escaped. All output passes through this method, including table cells."""
+        for segment in super().render(renderable, options):
+            yield segment if segment.control else Segment(visible(segment.text), segment.style)
+
+    def _stop_printing(self) -> None:
+        self.quiet = True
+        with suppress(OSError):  # otherwise, flushing the buffer would fail again when the interpreter exits
+            null_device = os.open(os.devnull, os.O_WRONLY)
+            os.dup2(null_device, sys.stdout.fileno())
+            os.close(null_device)
+
+
+def console(log_columns: int = 100, quiet: bool = False) -> Console:
+    """Return a console for standard output.
+
+    If the output is not a terminal, tables are at most `log_columns` wide, and other text is not wrapped. If the
+    environment variable COLUMNS is set, text is wrapped too, and both use the larger of COLUMNS and `log_columns`. A
+    smaller COLUMNS is ignored because Python's `readline` sets it to 80 for the child processes of a program without a
+    terminal.
+    """
+    plain = _TolerantConsole(highlight=False, emoji=False, quiet=quiet)
+    if plain.is_terminal:
+        return plain
+    columns = os.environ.get("COLUMNS", "")
+    is_set = columns.isdecimal() and int(columns) > 0
+    width = max(log_columns, int(columns) if is_set else 0)
+    in_file = _TolerantConsole(highlight=False, emoji=False, quiet=quiet, width=width)
+    in_file.wraps_lines = is_set
+    return in_file
+
+
+class LiveDisplay:
+    """Shows the progress of a command. A terminal is updated in place; other output gets a new line every few seconds.
+
+    Example:
+
+        with LiveDisplay(out, view=lambda: Text(f"{done} runs"), line=lambda: f"{done} runs") as display:
+            while ...:
+                display.update()  # several times a second
+    """
+
+    def __init__(
+        self,
+        out: Console,
+        view: Callable[[], RenderableType],
+        line: Callable[[], str] | None = None,
+        delay_seconds: float = 0.0,
+        line_seconds: float | None = None,
+    ) -> None:
+        """Create a display that shows `view` in a terminal, after an initial `delay_seconds`.
+
+        If the output is not a terminal, `line` is printed every `line_seconds` (default: 5). Without `line`, nothing
+        is printed there.
+        """
+        self._out, self._line, self._delay_seconds = out, line, delay_seconds
+        self.line_seconds = line_seconds or _LINE_EVERY_SECONDS
+        self._live = (
+            Live(get_renderable=view, console=out, refresh_per_second=4, transient=True) if out.is_terminal else None
+        )
+        self._began = self._printed = time.monotonic()
+
+    def __enter__(self) -> Self:
+        self.update()
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        if self._live:
+            self._live.stop()
+
+    def update(self) -> None:
+        """Start the live display once its delay has passed. Outside a terminal, print a progress line if one is due."""
+        now = time.monotonic()
+        if self._live:
+            if not self._live.is_started and now - self._began >= self._delay_seconds:
+                self._live.start(refresh=True)
+        elif self._line and now - self._printed >= self.line_seconds:
+            self._printed = now
+            self._out.print(f"  {self._line()}", markup=False)
+
+
+def plain_table(*headings: str, **options: Any) -> Table:
+    """Create a table without borders that never breaks a word. All `headings` but the first are for columns of numbers."""
+    columns = [Column(heading, justify="right" if index else "left") for index, heading in enumerate(headings)]
+    return WholeWordTable(*columns, box=None, header_style="bold", pad_edge=False, padding=(0, 2, 0, 0), **options)
+
+
+def verdict_cell(verdict: str, as_expected: bool, expectation: str) -> str:
+    """Return the markup for a verdict in a table: `valid`, `violation (expected)` or `violation (expected: valid)`."""
+    cell = f"[{VERDICT_STYLE[verdict]}]{verdict}[/]"
+    if not as_expected:
+        return f"{cell} [bold red](expected: {escape(expectation)})[/]"
+    return cell if verdict == "valid" else f"{cell} (expected)"
+
+
+def without_asides(sentence: str, width: int) -> str:
+    """Leave out remarks in parentheses, starting with the last, if that makes the sentence fit into `width` columns."""
+    shorter = sentence
+    for aside in reversed([*_ASIDE.finditer(sentence)]):
+        if len(shorter) > width:
+            shorter = shorter[: aside.start()] + shorter[aside.end() :]
+    return shorter if len(shorter) <= width else sentence
+
+
+def abbreviate_case(name: str, width: int) -> str:
+    """Fit the name of a case into `width` columns. Long options are left out first, then the last ones, and then words.
+
+    The first word and the last words are kept, because they name the system, and the scenario or the seed.
+    """
+    name = visible(name)
+    while len(name) > width and (options := [*_OPTION.finditer(name)]):
+        option = max(options, key=lambda option: (len(option[0]) > _LONG_OPTION, option.start()))
+        name = f"{name[: option.start()]}…{name[option.end() :]}".replace("…, …", "…")
+    first, *words = name.split(" ")
+    while len(name) > width and len(words) > 1:
+        words.pop(0)
+        name = " ".join([first, "…", *words])
+    return name if len(name) <= width else f"…{name[1 - width :]}"
+
+
+def wraps_lines(out: Console) -> bool:
+    """Return whether long lines are wrapped. In a file or a pipe, they usually are not."""
+    return not isinstance(out, _TolerantConsole) or out.wraps_lines
+
+
+def print_finding(out: Console, label: str, finding: FindingLines, indent: str = "", after: str = "") -> None:
+    """Print `label` (Rich markup) and the headline of a finding, followed by one indented line for each detail.
+
+    `after` is the sentence that the caller has just printed. The headline is omitted if it repeats this sentence.
+    """
+    headline = "" if finding.has_headline(after) else f" {escape(finding.headline)}"
+    if headline or finding.details:
+        label += ":"
+    print_indented(out, f"{indent}{label}{headline}", f"{indent}    " if finding.details else f"{indent}  ")
+    for detail in finding.details:
+        print_indented(out, f"{indent}  {escape(detail)}", f"{indent}    ")
+
+
+def print_plain(out: Console, *lines: str) -> None:
+    """Print lines without markup and without wrapping, so that the paths and commands in them can be copied."""
+    for line in lines:
+        out.print(line, markup=False, soft_wrap=True)
+
+
+def print_indented(out: Console, markup: str, indent: str) -> None:
+    """Print Rich markup with a hanging indent: every line except the first starts with `indent`."""
+    width = max(1, out.width - len(indent))
+    for index, paragraph in enumerate(Text.from_markup(visible(markup), emoji=False).split("\n")):
+        lines = [paragraph]
+        if wraps_lines(out):
+            first, *rest = paragraph.wrap(out, width if index else out.width)
+            for line in rest:
+                line.rstrip()
+            lines = [first, *(Text(" ").join(rest).wrap(out, width) if rest else ())]
+        for number, line in enumerate(lines):
+            line.rstrip()
+            out.print(Text(indent) + line if index or number else line, soft_wrap=True)

@@ -1,0 +1,330 @@
+"""Prints the verdict of a run.
+
+By default, the output has the verdict, its evidence or the first finding, everything that weakens the verdict or needs the
+user's action, and the path of the report. `--verbose` adds details that the report has too.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import replace
+
+from rich.console import Console
+from rich.markup import escape
+from rich.text import Text
+
+from rashomon.cli.output.story import (
+    print_crash_evidence,
+    print_explanation,
+    print_path,
+    print_point,
+    print_story,
+)
+from rashomon.cli.output.terminal import (
+    VERDICT_STYLE,
+    print_finding,
+    print_indented,
+    print_plain,
+    without_asides,
+    wraps_lines,
+)
+from rashomon.harness.checkers.linearizable.checker import without_other_outcomes
+from rashomon.harness.checkers.result import Finding
+from rashomon.harness.checkers.run.fault_evidence import FaultsChecker
+from rashomon.harness.checkers.text.finding_lines import split_finding
+from rashomon.harness.errors import announced
+from rashomon.harness.history.faults import Proof, RecordedInjection
+from rashomon.harness.report.log_summary import warning_sentences
+from rashomon.harness.report.maelstrom_figures import maelstrom_figures
+from rashomon.harness.report.narration.point import CheckedPoint
+from rashomon.harness.report.narration.story import Story
+from rashomon.harness.report.page import is_advice_optional, notes_on_client
+from rashomon.harness.report.summary import describe_unexpected, limits_sentence, shrink_command, silent_sentence
+from rashomon.harness.run_result import RunResult
+from rashomon.harness.runs.evidence_summary import join_outages
+from rashomon.harness.text import counted, list_first
+from rashomon.simulation.runs.simulated import is_timing_note
+
+_MAX_FIRST_FINDINGS = 3
+_MAX_FAULT_NUMBERS = 3
+_MAX_ROWS = 11
+"""A case with a violation gets 12 rows of the terminal, and its title takes the first."""
+_MIN_PROOF_LINES = 3
+_REST_OMITTED = "... (the rest is in the report, and shown with -v)"
+_INDENT = "    "
+_MISS_BY_PROOF: dict[Proof, str] = {
+    "ineffective": "had no effect",
+    "unverified": "may have had no effect",
+    "failed": "failed",
+}
+
+
+def print_verdict(
+    out: Console,
+    result: RunResult,
+    story: Story | None = None,
+    whole_story: bool = False,
+    verbose: bool = False,
+    printed: Sequence[Finding] = (),
+) -> None:
+    """Print the verdict of a run with its reason, its first finding and the path of its report.
+
+    `story` is the story of the run's scenario. Unless `whole_story` is set, only the events of its point are printed.
+    The findings in `printed` were shown during the run, and are not repeated.
+    """
+    proof_lines = None
+    if result.findings and not (verbose or story or printed):
+        result, proof_lines = _shorten_to_fit(out, result)
+    _print_all(out, result, proof_lines, story, whole_story, verbose, printed)
+
+
+def _shorten_to_fit(out: Console, result: RunResult) -> tuple[RunResult, int | None]:
+    """Return what fits into `_MAX_ROWS`: the result, and how many lines of its first finding's proof (None for all).
+
+    The proof is cut first. If its first lines still do not fit, the notes and the remarks on faults are left out.
+    """
+    attempts = [(result, lines) for lines in (None, *range(_MAX_ROWS, _MIN_PROOF_LINES - 1, -1))]
+    attempts += [(replace(result, notes=[], caveats=[], injections=[]), lines) for lines in range(_MAX_ROWS, -1, -1)]
+    for attempt in attempts:
+        with out.capture() as captured:
+            _print_all(out, *attempt)
+        lines = Text.from_ansi(captured.get()).split()
+        if sum(-(-line.cell_len // out.width) if wraps_lines(out) else 1 for line in lines) <= _MAX_ROWS:
+            break
+    return attempt
+
+
+def _print_all(
+    out: Console,
+    result: RunResult,
+    proof_lines: int | None,
+    story: Story | None = None,
+    whole_story: bool = False,
+    verbose: bool = False,
+    printed: Sequence[Finding] = (),
+) -> None:
+    point = story.point if story else None
+    _print_reason(out, result, point, whole_story, verbose)
+    if result.kept and (verbose or story):
+        _print_line(out, result.kept.sentence)
+    _print_findings(
+        out, result, proof_lines, verbose, with_messages=verbose and not (story and whole_story), printed=printed
+    )
+    if point and result.findings:  # a violation always comes first
+        print_point(out, point, result.headline, with_steps=not whole_story)
+    limits = limits_sentence(result)
+    if verbose or limits:
+        _print_measurements(out, result)
+    _print_line(out, limits)
+    if verbose:
+        _print_details(out, result)
+    _print_missed_faults(out, result)
+    print_advice(out, result, verbose)
+    _print_notes(out, result, verbose)
+    if story and whole_story:
+        print_story(out, story)
+    if result.report.exists():  # if there is no report, a note explains why
+        print_plain(out, f"    report: {result.report}")
+    if result.divergence:
+        _print_line(out, f"not replayable: {result.divergence}", "yellow")
+    elif result.findings and verbose:
+        if result.replayable:
+            out.print("    replayable: a second run printed the same bytes at the same virtual times")
+        print_plain(out, f"    repeat: rashomon replay {shlex.quote(str(result.directory))}")
+        if command := shrink_command(result):
+            print_plain(out, f"    shrink: {command}")
+
+
+def _print_line(out: Console, text: str | None, style: str = "none", brief: bool = False) -> None:
+    """Print a line below the verdict, unless it is empty. `brief` leaves out asides that would need a second line."""
+    if text:
+        text = without_asides(text, out.width - len(_INDENT)) if brief else text
+        print_indented(out, f"{_INDENT}[{style}]{escape(text)}[/]", f"{_INDENT}  ")
+
+
+def _print_reason(
+    out: Console, result: RunResult, point: CheckedPoint | None, whole_story: bool, verbose: bool
+) -> None:
+    """Print the verdict and its reason, followed by what supports or weakens it."""
+    verdict, reason, lost = result.verdict, result.reason, result.gone
+    expected = ", as expected" if result.as_expected else f" ({describe_unexpected(result)})"
+    room = out.width - len(f"  {verdict}{expected}: ")
+    if result.findings and verdict == "violation":  # the reason is the first finding, which is printed later
+        count = counted(result.findings_total, "finding")
+        reason = f"{result.headline} ({count})" if result.headline else count
+        if lost and result.headline and lost.lower().startswith(result.headline.lower()):
+            reason = f"{lost}; {count}"  # the headline is the beginning of this sentence
+            reason, lost = reason if verbose else without_asides(reason, room), None
+    elif verdict == "valid" and not verbose:
+        reason = without_asides(without_other_outcomes(reason), room)
+    is_headline = point is not None and point.statement == result.headline
+    opening = f"[bold]{escape(result.headline)}[/]" if is_headline else escape(reason)
+    print_indented(out, f"  [{VERDICT_STYLE[verdict]}]{verdict}[/]{escape(expected)}: {opening}", _INDENT)
+    if point and not result.findings:
+        print_point(out, point, result.headline, with_steps=not whole_story)
+    if is_headline:
+        _print_line(out, reason)
+    if result.mismatch:
+        is_shown = not set(result.anomalies).isdisjoint(result.expected_anomalies)
+        hint = "; if the same bug causes the unexpected anomalies, list them in `expect` under `tolerate`"
+        _print_line(out, result.mismatch + hint * is_shown, "bold red")
+    _print_line(out, lost, "red", brief=not verbose)
+    _print_line(out, result.rests_on and f"based on {result.rests_on}", brief=not verbose)
+    _print_line(out, silent_sentence(result), "yellow")
+    if allowed := dict.fromkeys(finding.anomaly for finding in result.allowed):
+        _print_line(out, f"anomalies that this isolation level allows: {', '.join(allowed)}")
+    for caveat in result.caveats if verbose else join_outages(result.caveats):
+        _print_line(out, caveat, "yellow", brief=not verbose)
+
+
+def _print_findings(
+    out: Console,
+    result: RunResult,
+    proof_lines: int | None,
+    verbose: bool,
+    with_messages: bool,
+    printed: Sequence[Finding],
+) -> None:
+    """Print the first finding, and name the other kinds. With `verbose`, print several findings."""
+    findings = [finding for finding in result.findings if finding not in printed]
+    shown = _findings_to_print(_first_of_each_anomaly(findings) if result.system.command else findings)
+    shown = shown if verbose else shown[:1]
+    for index, finding in enumerate(shown):
+        lines = split_finding(finding.checker, finding.anomaly, finding.sentence)
+        if finding.explanation and finding.explanation.replaces_proof and not verbose:
+            print_path(out, finding, _INDENT, after=result.headline)
+            print_crash_evidence(out, finding, result.directory, _INDENT)
+            continue
+        if proof_lines is not None:
+            lines = lines._replace(details=(*lines.details[:proof_lines], _REST_OMITTED))
+        print_finding(out, f"[red]{escape(lines.label)}[/]", lines, _INDENT, after="" if index else result.headline)
+        print_explanation(out, finding, with_messages=with_messages and not index)
+        print_crash_evidence(out, finding, result.directory, _INDENT)
+    labels = dict.fromkeys(split_finding(finding.checker, finding.anomaly, "").label for finding in findings)
+    if verbose and (more := result.findings_total - len(printed) - len(shown)) > 0:
+        _print_line(out, f"and {more} more in the report")
+    elif not verbose and len(labels) > 1:
+        _print_line(out, f"also found: {', '.join([*labels][1:])}")
+
+
+def _print_measurements(out: Console, result: RunResult) -> None:
+    if result.failover:
+        _print_line(out, f"failover: {result.failover}")
+    if figures := maelstrom_figures(result):
+        for figure in figures.texts():
+            print_indented(out, f"    {figure.name}: [bold]{figure.value}[/] {figure.details}", "      ")
+
+
+def _print_details(out: Console, result: RunResult) -> None:
+    if (demand := result.statistics("isolation").get("demand")) and demand not in result.reason:
+        _print_line(out, demand, "dim")
+    _print_fault_figures(out, result)
+    _print_errors(out, result)
+    for sentence in warning_sentences(result.log_warnings)[:3]:
+        _print_line(out, sentence, "dim")
+    _print_line(out, result.proxy and f"proxy: {result.proxy}")
+
+
+def _print_missed_faults(out: Console, result: RunResult) -> None:
+    """Name the faults whose effect was not confirmed. Similar ones share a line, which gives the reason of the first."""
+    faults_by_kind: dict[tuple[str, Proof], list[RecordedInjection]] = {}
+    for fault in result.injections:
+        if fault.proof in _MISS_BY_PROOF:
+            faults_by_kind.setdefault((fault.fault, fault.proof), []).append(fault)
+    for (name, proof), faults in faults_by_kind.items():
+        numbers = list_first([f"#{fault.number}" for fault in faults], _MAX_FAULT_NUMBERS)
+        first = faults[0]
+        reason = first.packets_sentence if proof == "ineffective" and first.packets == {} else first.detail
+        if not (reason and reason in result.reason):
+            miss = "ended as a kill" if first.is_forced_stop else _MISS_BY_PROOF[proof]
+            _print_line(out, f"{name} {numbers} {miss}{reason and ': '}{reason}", "yellow")
+
+
+def print_advice(out: Console, result: RunResult, verbose: bool) -> None:
+    """Print the first exceptions from the client's own code, and what else users should change or check in their client."""
+    bugs = [error for error in result.client_errors if error.is_mistake and error.place not in result.reason]
+    for error in bugs[:3]:
+        operations = counted(error.count, f"{error.f} operation")
+        _print_line(out, f"bug in the client: {operations} ended with {error.text}", "yellow")
+    has_cause = any(finding.explanation and finding.explanation.cause for finding in result.findings[:1])
+    if verbose or not is_advice_optional(result.question, has_cause):
+        _print_line(out, result.question, "yellow")
+    for note in notes_on_client(result):
+        _print_line(out, f"note: {note}")
+
+
+def _print_notes(out: Console, result: RunResult, verbose: bool) -> None:
+    """Print the notes. Those that differ only in numbers, such as the crashes of several replicas, share a line."""
+    notes_by_kind: dict[str, list[str]] = {}
+    for note in result.notes:
+        if note not in result.reason and note not in announced and (verbose or not is_timing_note(note)):
+            notes_by_kind.setdefault(re.sub(r"\d+", "", note), []).append(note)
+    for first, *others in notes_by_kind.values():
+        _print_line(out, f"note: {first}" + f" (and {counted(len(others), 'similar note')})" * bool(others))
+
+
+def _first_of_each_anomaly(findings: list[Finding]) -> list[Finding]:
+    """Keep one finding of each kind. All nodes run the same program, so further findings mostly repeat the first."""
+    first_by_anomaly: dict[str, Finding] = {}
+    for finding in findings:
+        first_by_anomaly.setdefault(finding.anomaly, finding)
+    return list(first_by_anomaly.values())
+
+
+def _findings_to_print(findings: list[Finding]) -> list[Finding]:
+    """Select the findings to print: the first three, plus the first finding of each checker that is not represented
+    yet.
+
+    A later checker's finding, such as a crash, often explains the other findings, so it must not be hidden. If several
+    findings have the same text, only the first is kept. Findings with messages are long, so each anomaly is explained once.
+    """
+    explained: set[str] = set()
+    first_by_sentence: dict[str, Finding] = {}
+    for finding in findings:
+        if finding.anomaly not in explained:
+            first_by_sentence.setdefault(finding.sentence, finding)
+        if finding.explanation is not None:
+            explained.add(finding.anomaly)
+    findings = list(first_by_sentence.values())
+    shown = findings[:_MAX_FIRST_FINDINGS]
+    for finding in findings[_MAX_FIRST_FINDINGS:]:
+        if all(finding.checker != other.checker for other in shown):
+            shown.append(finding)
+    return shown
+
+
+def _print_errors(out: Console, result: RunResult) -> None:
+    """Print the most frequent errors of operations, except exceptions from the client's own code."""
+    kinds: Counter[tuple[str, str, bool]] = Counter()
+    texts: dict[tuple[str, str, bool], str] = {}
+    for error in result.client_errors:
+        if not error.is_mistake:
+            kind = error.error, error.place, error.while_connecting
+            kinds[kind] += error.count
+            texts.setdefault(kind, error.text)
+    if kinds:
+        named = "; ".join(f"{count:,} {texts[kind]}" for kind, count in kinds.most_common(4))
+        more = f"; and {counted(len(kinds) - 4, 'more kind')}" if len(kinds) > 4 else ""
+        _print_line(out, f"operations ended with errors: {named}{more}", "dim")
+
+
+def _print_fault_figures(out: Console, result: RunResult) -> None:
+    """Print the first faults with notable evidence: packet counts, the delay after a trigger event, or lost data."""
+    if not result.statistics(FaultsChecker.name):
+        return
+    with_packets = [fault for fault in result.injections if fault.packets]
+    with_figures = [
+        fault
+        for fault in result.injections
+        if fault.trigger_delay_ms is not None
+        or fault.completed_at is not None
+        or fault.lost_unsynced_data
+        or fault.has_overall_evidence
+    ]
+    lines = [(fault, fault.packets_sentence) for fault in with_packets[:3]]
+    lines += [(fault, fault.detail) for fault in with_figures[:3]]
+    for fault, evidence in lines:
+        _print_line(out, f"{fault.fault} {fault.description}: {evidence}")

@@ -1,0 +1,365 @@
+"""Executes the runs that a search in real systems chooses, one at a time or several at once."""
+
+from __future__ import annotations
+
+import math
+import threading
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
+from contextlib import closing, contextmanager
+from contextvars import copy_context
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+
+from pebble import ProcessExpired
+from rich.console import Console
+from rich.markup import escape
+from rich.text import Text
+
+from rashomon.cli.case import RunProgress
+from rashomon.cli.options import usable_cores
+from rashomon.cli.output.real_findings import FindingPrinter, describe_trial
+from rashomon.cli.output.real_progress import (
+    describe_failures,
+    describe_new_plan,
+    diagnosis_of,
+    print_acceptance,
+    print_early_violation,
+    print_estimate,
+    print_outcome,
+)
+from rashomon.cli.output.terminal import LiveDisplay, print_indented
+from rashomon.cli.real_files import SystemFileUse
+from rashomon.cli.real_machines import ClusterMachines, LocalMachine, RemoteMachines
+from rashomon.flows.phases import FlowPhases
+from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.errors import BadInput, RunFailed
+from rashomon.harness.explore.capacity import Capacity
+from rashomon.harness.explore.executor import Caller, RemoteCallFailed, RemoteExecutor, WorkersLost, as_rashomon_error
+from rashomon.harness.explore.real.execution import RunRequest, execute
+from rashomon.harness.explore.real.findings import known_damage
+from rashomon.harness.explore.real.outcomes import after_announcement, crash_in_value_test, discount_own_clients
+from rashomon.harness.explore.real.pattern_search import with_verdict
+from rashomon.harness.explore.real.resume import save_state
+from rashomon.harness.explore.real.schedule import is_ending
+from rashomon.harness.explore.real.search import Search
+from rashomon.harness.explore.real.subject import load_entry
+from rashomon.harness.explore.real.trials import RunOutcome, Trial
+from rashomon.harness.explore.worker_processes import WorkerProcesses
+from rashomon.harness.runs.directories import make_results_directory, make_run_directory
+from rashomon.simulation.explore.exploration import ExplorationBudget
+
+_MAX_CONSECUTIVE_FAILURES = 3
+_MAX_CLUSTERS_PER_CORE = 4
+_MAX_THREADS = 4096  # each waits for one run, and starts on demand
+_RUNS_BEFORE_ESTIMATE = 3
+_OPENING_RUNS = 12
+_OPENING_MINUTES = 3
+_SIGNAL_SECONDS = 0.25  # the maximum delay before Ctrl-C is noticed
+_OVERTIME_SHARE = 0.3
+"""The share of the later runs' time that a recording may take. The rest is kept, above all for its faults."""
+_SHARE_FOR_RECORDED_TRIALS = 0.96
+"""A recording often needs all the time. The rest is for checking its many trials, so that the verdict is not late."""
+
+
+class _WatchedProgress(RunProgress):
+    """The progress of a run whose first violation is printed at once. It is a `ViolationDisplay`."""
+
+    def __init__(
+        self, out: Console, seconds: float, interrupt: threading.Event, show: Callable[[CheckResult], None]
+    ) -> None:
+        super().__init__(out, seconds, interrupt)
+        self._show = show
+
+    def violation(self, result: CheckResult) -> None:
+        self._show(result)
+
+
+@dataclass
+class SearchRunner:
+    """Executes the runs of one invocation, and saves and prints their outcomes."""
+
+    out: Console
+    search: Search
+    budget: ExplorationBudget
+    directory: Path
+    printer: FindingPrinter
+    results: Path
+    interrupt: threading.Event
+    client_bugs: Mapping[str, str]
+    jobs: int | None
+    """The user's limit on the number of clusters, if any."""
+    remote: RemoteExecutor | None = None
+    """The machines that execute all runs except those that must be alone."""
+
+    def __post_init__(self) -> None:
+        self._began = time.monotonic()
+        self._seconds_before = self.search.state.seconds
+        self._new_runs = 0
+        self._failures = 0
+        self._has_printed_finding = False
+        self._interrupted: list[Trial] = []
+        self._files = SystemFileUse(
+            self.out, self.search, self.results, self.interrupt, is_trusted=self.jobs is not None
+        )
+        self._capacity = Capacity(self.jobs or _MAX_CLUSTERS_PER_CORE * usable_cores())
+        self._workers = WorkerProcesses()
+        self._machines: ClusterMachines = LocalMachine(self._workers, self._capacity, self._files)
+        if self.remote:
+            self._machines = RemoteMachines(self.remote, self._files)
+        self._worker_error: Exception | None = None
+        self._output_lock = threading.Lock()
+        self._cancel_checks = threading.Event()
+
+    def run(self) -> int:
+        """Execute runs until the budget is used up. Return the number of failed runs in a row if they fail the search,
+        or 0.
+
+        However short the time is, one run is executed, so that earlier invocations never decide the verdict alone.
+        A run that is in progress at the time limit is allowed to finish. The runs of flows share the time, and end with it.
+        """
+        state = self.search.state
+        save_state(self.directory, state, self.search.subjects)
+        with self._capacity.measuring(), closing(self._workers):
+            while trial := self._next_trial([]):
+                began = time.monotonic()
+                self._files.note_loaded_files(trial)
+                self._machines.prepare(trial, Caller(self.out.print, self.interrupt, cancel_checks=self.interrupt))
+                is_shared = self._wants_other_clusters(trial) and self._files.allows_other_clusters(trial)
+                self._began += time.monotonic() - began  # a watched run does not count toward the budget
+                if is_shared:
+                    self._run_together()
+                else:
+                    self._run_alone(trial)
+        self.search.patterns.give_back([*self._interrupted, *self.search.confirmations.pending])
+        save_state(self.directory, state, self.search.subjects)
+        if self._worker_error and not self.interrupt.is_set():
+            raise self._worker_error
+        if self._failures >= _MAX_CONSECUTIVE_FAILURES or (0 < self._failures == self._new_runs < len(state.runs)):
+            self.out.print(
+                f"[bold red]{describe_failures(self._failures)}[/]: fix that first. If the system is a single server, use "
+                "a campaign with `replicas: 1`."
+            )
+            return self._failures
+        return 0
+
+    @property
+    def _seconds_left(self) -> float:
+        if self.budget.minutes is None:
+            return math.inf
+        subjects = (plan.subject for plan in self.search.plans)
+        has_recording = any(subject.is_recording(options) for subject in subjects for options in subject.flow_options)
+        share = _SHARE_FOR_RECORDED_TRIALS if has_recording else 1.0
+        return self._began + share * self.budget.minutes * 60 - time.monotonic()
+
+    def _next_trial(self, running: Sequence[Trial]) -> Trial | None:
+        if self._failures >= _MAX_CONSECUTIVE_FAILURES or self.interrupt.is_set() or self._worker_error:
+            return None
+        started = self._new_runs + len(running)
+        is_used_up = (started and self._seconds_left <= 0) or started >= (self.budget.runs or math.inf)
+        if is_used_up and not self.search.confirmations.pending:
+            return None
+        return self.search.next_trial(
+            running, is_budget_ending=self._is_budget_ending(started), fits_opening=self._fits_opening
+        )
+
+    @property
+    def _fits_opening(self) -> bool:
+        has_enough_runs = (self.budget.runs or math.inf) >= _OPENING_RUNS
+        return has_enough_runs and (self.budget.minutes or math.inf) >= _OPENING_MINUTES
+
+    def _is_budget_ending(self, started: int) -> bool:
+        minutes = self.budget.minutes
+        has_little_time = minutes is not None and is_ending(minutes - self._seconds_left / 60, minutes)
+        return has_little_time or is_ending(started, self.budget.runs)
+
+    def _wants_other_clusters(self, trial: Trial) -> bool:
+        """Return whether further runs could overlap with a run. The first run measures the undisturbed system."""
+        has_more_runs = self._new_runs + 1 < (self.budget.runs or math.inf)
+        return trial.may_share_machine and self._capacity.limit > 1 and self._new_runs > 0 and has_more_runs
+
+    def _run_alone(self, trial: Trial) -> None:
+        self._print_title(trial)
+        self._capacity.add_cluster()
+        outcome = self._execute(trial, is_alone=True)
+        self._capacity.remove_cluster()
+        self._finish(trial, outcome)
+
+    def _run_together(self) -> None:
+        """Start runs whenever the machine has room, until the search asks for a run that needs the machine for itself."""
+        running: dict[Future[RunOutcome], Trial] = {}
+        overlapping: set[Future[RunOutcome]] = set()
+
+        def view() -> Text:
+            lines = [f"  running: {describe_trial(self.search, trial)}" for trial in list(running.values())]
+            return Text("\n".join(lines), style="dim", no_wrap=True, overflow="ellipsis")
+
+        with LiveDisplay(self.out, view), ThreadPoolExecutor(_MAX_THREADS) as pool, self._cancelling_checks():
+            may_start = True
+            while running or may_start:
+                if may_start and self._machines.has_room(len(running)):
+                    trial = self._next_trial([*running.values()])
+                    if trial and trial.may_share_machine and self._files.is_separate.get(trial.subject):
+                        self._capacity.add_cluster()
+                        running[pool.submit(copy_context().run, self._execute, trial, False)] = trial
+                        overlapping.update(running if len(running) > 1 or self._machines.has_unknown_load else ())
+                    else:
+                        may_start = False
+                    continue
+                for future in wait(running, _SIGNAL_SECONDS, FIRST_COMPLETED).done:
+                    self._finish_shared(running.pop(future), future, has_overlapped=future in overlapping)
+                    overlapping.discard(future)
+                    may_start = True
+
+    @contextmanager
+    def _cancelling_checks(self) -> Iterator[None]:
+        """Pass a second Ctrl-C on to the runs in other processes."""
+        try:
+            yield
+        except KeyboardInterrupt:
+            self._cancel_checks.set()
+            raise
+
+    def _finish_shared(self, trial: Trial, future: Future[RunOutcome], has_overlapped: bool) -> None:
+        self._capacity.remove_cluster()
+        try:
+            outcome = future.result()
+        except Exception as error:
+            self._fail_later(error)
+            self._interrupted.append(trial)
+            return
+        with self._output_lock:
+            if has_overlapped:
+                outcome = self.search.confirmations.discount(trial, outcome, self._files.may_share_files(trial))
+            self._print_title(trial)
+            self._finish(trial, outcome)
+
+    def _fail_later(self, error: Exception) -> None:
+        """Start no further run, and raise the error when the current runs have been recorded."""
+        self._worker_error = RunFailed(f"{error}: the search is saved") if isinstance(error, WorkersLost) else error
+
+    def _finish(self, trial: Trial, outcome: RunOutcome) -> None:
+        if self.search.with_fewer_clients(trial, outcome):
+            outcome = discount_own_clients(outcome)
+        if trial.purpose != "values":
+            self._record(trial, outcome)
+        elif not self.interrupt.is_set():
+            self.search.record(trial, outcome)
+            save_state(self.directory, self.search.state, self.search.subjects)
+            print_acceptance(self.out, outcome)
+            if crash := crash_in_value_test(outcome):
+                self._print_title(with_verdict(trial))
+                self._record(with_verdict(trial), crash)
+
+    def _print_title(self, trial: Trial) -> None:
+        if trial.purpose == "values":
+            self.out.print(f"[bold]values[/]  which kinds a healthy cluster accepts ({escape(trial.words)})")
+            return
+        if self._has_printed_finding:
+            self.out.print()
+        number = len(self.search.state.runs) + 1
+        print_indented(self.out, f"[bold]run {number}[/]  {escape(describe_trial(self.search, trial))}", "  ")
+
+    def _execute(self, trial: Trial, is_alone: bool) -> RunOutcome:
+        with self._output_lock:
+            request = self._request(trial)
+        seconds = request.case.duration_seconds
+        if trial.purpose == "flow":
+            request, seconds = self._with_deadline(request)
+        announced = threading.Event()
+        with self._progress(request, seconds, is_alone, announced) as progress:
+            if is_alone:
+                printed = self.printer.early.sentence_by_key
+                outcome = execute(request, progress, self.interrupt, self._cancel_checks, printed)
+            else:
+                outcome = self._execute_in_worker(request, progress, announced)
+        return replace(after_announcement(outcome), was_announced=is_alone) if announced.is_set() else outcome
+
+    def _execute_in_worker(self, request: RunRequest, progress: RunProgress, announced: threading.Event) -> RunOutcome:
+        caller = Caller(lambda report: report.show(progress), self.interrupt, self._cancel_checks)
+        try:
+            return self._machines.execute(request, caller)
+        except (ProcessExpired, RemoteCallFailed) as error:
+            return RunOutcome("failed", str(as_rashomon_error(error)), str(request.directory))
+        except (BadInput, WorkersLost) as error:
+            if not announced.is_set():
+                raise
+            self._fail_later(error)
+            return RunOutcome("failed", str(error), str(request.directory))
+
+    def _request(self, trial: Trial) -> RunRequest:
+        entry = {**self.search.campaign_of(trial), "absent_without_faults": list(trial.absent_without_faults)}
+        (case,) = load_entry(entry)
+        if trial.purpose == "values":  # not among the runs with a verdict
+            directory = make_results_directory(self.directory, "values", trial.words)
+        else:
+            directory = make_run_directory(self.results, case)
+        client_bug = self.client_bugs.get(case.system.name)
+        return RunRequest(trial, case, directory, known_damage(self.search.state, trial), client_bug)
+
+    def _with_deadline(self, request: RunRequest) -> tuple[RunRequest, float]:
+        """Give the run of a flow its share of the time. Return the request, and the seconds that it may take."""
+        trial = request.trial
+        flows = sum(other.settled is None for other in self.search.races.trials())
+        runs_left = (self.budget.runs or math.inf) - self._new_runs
+        share_seconds = self._seconds_left / max(1, min(flows, runs_left))
+        overtime = 0.0
+        if self.budget.minutes and self.search.subjects[trial.subject].is_recording(request.case.workload.options):
+            overtime = _OVERTIME_SHARE * max(0.0, self._seconds_left - share_seconds)
+        phases = partial(
+            FlowPhases,
+            deadline=time.monotonic() + share_seconds,
+            settled=trial.settled or (),
+            progress_by_pair=trial.progress_by_pair,
+            overtime_seconds=overtime,
+        )
+        return replace(request, make_phases=phases), min(request.case.duration_seconds, share_seconds + overtime)
+
+    def _progress(self, request: RunRequest, seconds: float, is_alone: bool, announced: threading.Event) -> RunProgress:
+        trial = request.trial
+        out = self.out if is_alone else Console(quiet=True, force_terminal=False)
+        if not request.shows_violation:
+            return RunProgress(out, seconds, self.interrupt, announce=partial(self.printer.announce, trial.subject))
+
+        def show(result: CheckResult) -> None:
+            announced.set()
+            with self._output_lock:
+                known = {name for finding in self.search.state.findings for name in finding.anomalies}
+                if not is_alone:
+                    if all(finding.anomaly in known for finding in result.findings):
+                        return
+                    print_indented(self.out, f"[bold]running[/]  {escape(describe_trial(self.search, trial))}", "  ")
+                print_early_violation(self.out, result)
+
+        return _WatchedProgress(out, seconds, self.interrupt, show)
+
+    def _record(self, trial: Trial, outcome: RunOutcome) -> None:
+        has_evidence = outcome.verdict == "violation" or outcome.doubted or outcome.failed_after_violation
+        if self.interrupt.is_set() and not has_evidence:
+            self.out.print("[yellow]Interrupted[/]: the next invocation will repeat this run.")
+            self._interrupted.append(trial)
+            return
+        search = self.search
+        self._failures = self._failures + 1 if outcome.verdict == "failed" else 0
+        self._new_runs += 1
+        plan = search.plans[trial.subject]
+        max_clients = plan.learned.max_clients
+        diagnoses_before = [diagnosis_of(finding) for finding in search.state.findings]
+        search.record(trial, outcome)
+        search.state.seconds = round(self._seconds_before + time.monotonic() - self._began, 3)
+        save_state(self.directory, search.state, self.search.subjects)
+        print_outcome(self.out, search.state, trial, outcome, diagnoses_before)
+        if (fewer := plan.learned.max_clients) != max_clients:
+            self.out.print(f"    The load was too high, so later runs have at most {fewer} clients.")
+        if trial.purpose == "flow":
+            self.printer.finish_flow(trial, outcome)
+        self._has_printed_finding = bool(outcome.flow_findings)
+        if search.plans[trial.subject].pattern_names != plan.pattern_names:
+            print_indented(self.out, f"  {escape(describe_new_plan(search.plans[trial.subject]))}", "    ")
+        if self._new_runs == _RUNS_BEFORE_ESTIMATE and not any(search.races.trials()):  # a flow has no fixed length
+            runs_left = self.budget.runs and self.budget.runs - self._new_runs
+            minutes_left = self.budget.minutes and self._seconds_left / 60
+            clusters = self._machines.expected_clusters()
+            print_estimate(self.out, search, ExplorationBudget(runs_left, minutes_left), clusters)

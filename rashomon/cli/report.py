@@ -1,0 +1,68 @@
+"""`rashomon report` and `rashomon serve`: regenerate and serve the reports of earlier runs."""
+
+from __future__ import annotations
+
+import errno
+import os
+from pathlib import Path
+
+import click
+
+from rashomon.cli.options import RESULTS, run_argument
+from rashomon.harness.errors import BadInput, RunFailed
+from rashomon.harness.report import write_report
+
+
+@click.command("report")
+@run_argument
+def report_command(run_directory: Path) -> None:
+    """Regenerate the HTML report of the run in the directory RUN, for example after upgrading Rashomon.
+
+    Examples:
+
+    \b
+    rashomon run lost-write
+    rashomon report results/latest
+    """
+    click.echo(str(write_report(run_directory)))
+
+
+@click.command("serve")
+@click.argument("directory", metavar="[RESULTS]", type=click.Path(path_type=Path), required=False)
+@click.option("--results", metavar="DIRECTORY", type=click.Path(path_type=Path),
+              help="The directory to serve, as an alternative to the argument RESULTS.")  # fmt: skip
+@click.option("--port", type=click.IntRange(1, 65535), metavar="N", default=8090, show_default=True,
+              help="The port that the web server listens on.")  # fmt: skip
+def serve_command(directory: Path | None, results: Path | None, port: int) -> None:
+    """Browse the runs and explorations in the directory RESULTS (default: results) in a web browser.
+
+    The home page lists them newest first, and updates while runs are in progress. You can search and filter the list,
+    see which findings are new, and compare two runs.
+
+    The server accepts connections only from this machine. Press Ctrl-C to stop it.
+
+    Examples:
+
+    \b
+    rashomon run lost-write
+    rashomon serve
+    rashomon serve results --port 9000
+    """
+    if directory and results and directory != results:
+        raise BadInput(f"two directories were given, {directory} and --results {results}: name only one")
+    results = directory or results or RESULTS
+    # The default directory does not exist before the first run. The page then explains how to start a run.
+    if not results.is_dir() and (results != RESULTS or results.exists()):
+        raise BadInput(f"{results}: is not a directory: run a campaign first, or name the directory with its results")
+    # These imports are slow, and `rashomon report` does not need them.
+    from rashomon.harness.report.server import serve_app
+    from rashomon.home.app import make_home_app
+
+    app = make_home_app(results)
+    try:
+        serve_app(app, port, lambda address: click.echo(f"Reports at {address} (Ctrl-C stops the server)"))
+    except OSError as error:
+        problem = f"can't be used ({os.strerror(error.errno or 0)})"
+        if error.errno == errno.EADDRINUSE:
+            problem = "is already in use, perhaps by another `rashomon serve`"
+        raise RunFailed(f"port {port} {problem}: choose another with --port") from error

@@ -1,0 +1,186 @@
+"""`rashomon run`: runs the cases of a campaign one after the other, and prints progress, verdicts and a table."""
+
+from __future__ import annotations
+
+import shlex
+import sys
+from collections.abc import Sequence
+from functools import partial
+from pathlib import Path
+from typing import Literal
+
+import click
+from rich.console import Console
+
+from rashomon.cli.options import (
+    SECONDS,
+    campaign_argument,
+    cluster_option,
+    executor_and_jobs,
+    executor_option,
+    interruptible,
+    keep_data_option,
+    loading_campaign,
+    only_option,
+    results_option,
+    select_cases,
+    verbose_option,
+)
+from rashomon.cli.output.json_document import JsonFields, json_option, json_output
+from rashomon.cli.output.terminal import console
+from rashomon.faults.targets import targets_in
+from rashomon.harness.campaign.case_names import without_seed
+from rashomon.harness.campaign.load import Overrides, describes_system, load_campaign, load_description
+from rashomon.harness.campaign.requirements import check_requirements
+from rashomon.harness.errors import (
+    EXIT_AS_EXPECTED,
+)
+from rashomon.harness.run_result import RunResult
+from rashomon.harness.sources import source_of
+from rashomon.harness.spec.run import MAX_PROGRAM_REPLICAS, RunSpec
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.text import counted
+from rashomon.harness.workloads import WORKLOADS
+
+
+@click.command("run")
+@campaign_argument
+@cluster_option
+@click.option("--seed", type=click.IntRange(min=0), metavar="N", help="Run every case once, with this random seed.")
+@click.option("--duration", type=SECONDS, metavar="SECONDS",
+              help="How long clients send operations and faults are injected in each case.")  # fmt: skip
+@click.option(
+    "--replicas",
+    type=click.IntRange(1, MAX_PROGRAM_REPLICAS),
+    metavar="N",
+    help="The number of replicas in each cluster.",
+)
+@only_option
+@executor_option
+@results_option
+@keep_data_option
+@click.option("--story/--no-story", default=None,
+              help="Print every step of each scenario. Default: only if at most two scenarios run.")  # fmt: skip
+@verbose_option
+@json_option
+@click.option("--dry-run", is_flag=True, help="Print the cases with all defaults filled in, without running anything.")
+def run_command(
+    campaign: Path,
+    cluster: Literal["local", "docker", "simulated"] | None,
+    seed: int | None,
+    duration: float | None,
+    replicas: int | None,
+    only: str | None,
+    executor: str,
+    results: Path,
+    story: bool | None,
+    print_json: bool,
+    dry_run: bool,
+) -> None:
+    """Run every case of CAMPAIGN: start a cluster, inject faults while clients send operations, and check the history.
+
+    CAMPAIGN is a YAML file, or the name of a built-in campaign from `rashomon list campaigns`. It can also be a system
+    description, which runs once without faults, by default on three replicas.
+
+    Press Ctrl-C once to end the run early: faults are healed, the cluster is stopped, and the recorded history is
+    checked. Press it again to skip the checks.
+
+    Examples:
+
+    \b
+    rashomon run quickstart
+    rashomon run quickstart --only multi-paxos --duration 60 --seed 7
+    rashomon run quickstart --cluster simulated
+    rashomon run partitioned --only "a single coordinator"
+    rashomon run multi-paxos --dry-run
+
+    Exit codes: 0 as expected, 1 an unexpected violation (or an expected one was not found), 2 unknown, 3 bad input, 4 a
+    run failed, 130 interrupted.
+    """
+    overrides = Overrides(cluster=cluster, seed=seed, duration_seconds=duration, replicas=replicas)
+    with json_output("run", print_json) as fields:
+        with loading_campaign(campaign, results, dry_run):
+            is_description = describes_system(campaign)
+            load = load_description if is_description else load_campaign
+            cases = select_cases(load(campaign, overrides), only)
+        if dry_run:
+            fields["planned"] = [case.model_dump(mode="json") for case in cases]
+            for case in cases:
+                click.echo(f"--- # {case.case}")
+                click.echo(case.as_yaml(), nl=False)
+            return
+        from rashomon.cli.campaign import run_campaign  # slow to import, and not needed by --dry-run
+        from rashomon.harness.runs.campaign_junit import starting
+
+        with starting(cases, results):
+            check_requirements(cases)
+        with interruptible() as interrupt, executor_and_jobs(executor, None) as (workers, _):
+            rerun = partial(_rerun_command, campaign, overrides)
+            code = run_campaign(cases, results, interrupt, workers, story, fields, rerun)
+            if (
+                code == EXIT_AS_EXPECTED
+                and any(map(_is_external, cases))
+                and all(case.expect == "valid" for case in cases)
+            ):
+                _print_next_steps(console(), campaign, cases, is_description)
+            elif _has_real_finding(cases, fields):
+                from rashomon.cli.explore_servers import offer_virtual_time  # slow to import
+
+                offer_virtual_time(console(), campaign, only)
+            sys.exit(code)
+
+
+def _rerun_command(campaign: Path, overrides: Overrides, result: RunResult) -> str:
+    """Return the command that runs one case of the campaign again, in any checkout."""
+    from rashomon.cli.output.ci import campaign_name  # slow to import
+
+    options = {
+        "--only": without_seed(result.case),
+        "--seed": result.seed,
+        "--cluster": overrides.cluster,
+        "--duration": overrides.duration_seconds,
+        "--replicas": overrides.replicas,
+    }
+    words = [word for option, value in options.items() if value is not None for word in (option, str(value))]
+    return shlex.join(["rashomon", "run", campaign_name(campaign), *words])
+
+
+def _has_real_finding(cases: Sequence[RunSpec], fields: JsonFields) -> bool:
+    """Return whether a campaign of system descriptions ran in real time, and had a violation that it did not expect."""
+    is_real = all(source_of(case.system.name).copied_file and not case.cluster_kind.is_simulated for case in cases)
+    return is_real and any(run["verdict"] == "violation" and not run["as_expected"] for run in fields["runs"])
+
+
+def _is_external(case: RunSpec) -> bool:
+    """Return whether the case tests something other than a built-in protocol."""
+    return source_of(case.system.name).is_external or case.cluster_kind.runs_programs
+
+
+def _print_next_steps(out: Console, campaign: Path, cases: Sequence[RunSpec], is_description: bool) -> None:
+    """Explain that a few valid runs prove little about the user's system, and print a command that searches further."""
+    name = shlex.quote(str(campaign))
+    if is_description:
+        out.print("This run had no faults. To search for bugs:")
+        out.print(f"  rashomon explore {name}", markup=False, soft_wrap=True)
+        return
+    if all(WORKLOADS[case.workload.name].runs_flows and not case.nemesis.streams for case in cases):
+        return  # their schedules do not depend on the seed
+    seed = max(case.seed for case in cases) + 1
+    out.print(
+        f"{counted(len(cases), 'run')} without a violation {'proves' if len(cases) == 1 else 'prove'} little, because many "
+        "bugs appear in only some runs. To keep testing until the first violation:",
+        markup=False,
+    )
+    command = f"for seed in $(seq {seed} {seed + 19}); do rashomon run {name} --seed $seed || break; done"
+    if all(case.cluster_kind.runs_servers for case in cases):
+        command = f"rashomon explore {name} --cluster simulated"
+    elif all(case.cluster_kind.is_simulated for case in cases):
+        command = f"rashomon explore {name} --minutes {1 if cases[0].cluster_kind.has_virtual_time else 10}"
+    out.print(f"  {command}", markup=False, soft_wrap=True)
+    choices = [choice for case in cases for stream in case.nemesis.streams for choice in stream.choices]
+    targets = {target for choice in choices for target in targets_in(choice.options)}
+    leader_roles = {make_system(case.system.name).leader_role for case in cases} - {None}
+    if leader_roles and not targets & {"leader", "primary", *leader_roles}:
+        out.print(
+            "  Also try isolating the leader: `faults: {partition: {shape: isolate, target: leader}}`", markup=False
+        )

@@ -1,0 +1,338 @@
+"""Finds the calls of a client program in a text, and the lines that are typed at its prompt. Nothing reaches a shell."""
+
+from __future__ import annotations
+
+import math
+import re
+import shlex
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from pathlib import PurePath
+from typing import NamedTuple
+
+from rashomon.examples.administration import is_administration
+from rashomon.examples.candidates import lacks_value, may_be_operation, mentions_cas, method_of_command
+from rashomon.examples.command_servers import borrow_server, has_server, join_arguments, with_one_server
+from rashomon.examples.curl import (
+    ASSIGNMENT,
+    MAX_COMMANDS,
+    FoundExamples,
+    as_typed,
+    expand,
+    find_credentials,
+    shell_words,
+)
+from rashomon.examples.curl_options import MAX_COMMAND_LENGTH, LeftOut
+from rashomon.examples.example import ARGUMENT, CommandExample
+from rashomon.examples.vocabulary import CREDENTIAL
+from rashomon.harness.systems.executables.command_operations import split_command
+from rashomon.harness.systems.redact import PASSWORD_IN_URL
+
+_PRINTERS = ("echo", "printf")
+_OMITTED_STARTERS = ("sudo", "env", "go", "cargo")
+"""The programs that a labelled line loses before the name of the client. Any other program is started."""
+_MAX_TYPED_WORDS = 8
+_MAX_LINES_OF_SESSION = 60
+"""How far a typed line may follow the call that has started its session."""
+_PROMPT = re.compile(r"\s*(?:\S+ ){0,2}?\S*?(?:([>»]) *|(?:\]:?|[^\s#]#|[$%]) +)(?=\w)")
+"""Matches up to three words that end like a prompt. Its group is the end of one that cannot be a shell's."""
+_CONNECT = re.compile(r"(?i)(?:connect|open)(?: \S+){1,2}$")
+_ASKED_VALUE = re.compile(r"(?i)\s*[a-z ]*value ?[:>?] *(\S+)\s*")
+_INLINE_CODE = re.compile(r"`([^`]+)`")
+_SEPARATOR = re.compile(r"""(?:'[^']*'|"(?:\\.|[^"\\])*"|\\.|\$\([^()]*\))|(&&|;|\|)""")
+"""Matches a quoted text, or else the end of a command, which is its group."""
+_VARIABLE = re.compile(r"(?!PATH=|HOME=|LD_)[A-Z_][A-Z\d_]*=(?:[^/$]|(?<=:)//)*")
+"""Matches an assignment that can configure a program, but cannot select other code."""
+_UNNAMED_BUILD = re.compile(r"\b(?:cargo run(?: --release| -[rq]| --quiet)* --|go run (?:\.|main\.go)) ")
+"""Matches the start of a project's only program, which is the client if an operation follows."""
+_CONTAINER = re.compile(r"(?:docker|podman).* (?:exec|run)(?: (?:-[euw] \S+|-\S+))* ([\w.-]+)")
+_UNIX_SOCKET = re.compile(r"(?:^|=)unixs?:|\.sock(?:et)?$")
+_OPTIONAL_ARGUMENT = re.compile(r"\[[A-Za-z-][\w .=|<>-]*\](?:\.\.\.)?")
+
+
+class _Call(NamedTuple):
+    variables: list[str]
+    ignored_variables: list[str]
+    arguments: list[str]
+    service: str
+    piped: str | None
+    """The text that `echo` or `printf` sends to the program."""
+    has_prefix: bool = False
+    """Whether other words than variables and the start of `--command` precede the program's name."""
+
+
+def find_commands(text: str, program: str, is_own_host: Callable[[str], bool]) -> FoundExamples:
+    """Return the examples that call a program, which may have arguments of its own, as in `python3 client.py`."""
+    reader = CommandReader(shlex.split(program), is_own_host)
+    for number, line in joined_lines(as_typed(text)):
+        if len(reader.examples) >= MAX_COMMANDS:
+            reader.found.left_out.append(f"everything after line {number}: the limit is {MAX_COMMANDS} commands")
+            break
+        reader.read(number, line[:MAX_COMMAND_LENGTH])
+    for example in reader.examples:
+        example.method = method_of_command(example)
+    operations = (
+        example for example in reader.examples if may_be_operation(example.path) and not is_administration(example)
+    )
+    donor = next(filter(has_server, operations), None)
+    for example in reader.examples:
+        example = borrow_server(example, donor) if donor else example
+        if (
+            reader.found.add_unless_administration(example)
+            and example.path.count(" <") > 2
+            and not mentions_cas(example)
+        ):
+            reader.found.left_out.append(
+                f"line {example.line}: {example} has other placeholders than a key and a value"
+            )
+    return reader.found
+
+
+def joined_lines(text: str) -> Iterator[tuple[int, str]]:
+    """Yield each line with its number, joined with the lines that continue it."""
+    parts: list[str] = []
+    for number, line in enumerate([*text.split("\n"), ""], 1):
+        line = line.removeprefix("> ") if parts else line
+        is_continued = line.rstrip().endswith("\\")
+        parts.append(f"{line.rstrip()[:-1]} " if is_continued else line)
+        if not is_continued:
+            yield number - len(parts) + 1, "".join(parts)
+            parts = []
+
+
+class CommandReader:
+    def __init__(self, program: list[str], is_own_host: Callable[[str], bool]) -> None:
+        self._program = program
+        self._name = PurePath(program[-1]).name
+        self._is_own_host = is_own_host
+        self.values: dict[str, str] = {}
+        self._exported: dict[str, str] = {}
+        self._session: CommandExample | None = None
+        """The latest call without an operation. It may have started an interactive program."""
+        self._has_later_call = False
+        """Whether a call with an operation has followed it. A line without a prompt then shows only arguments."""
+        self._caption = ""
+        self.examples: list[CommandExample] = []
+        self.found = FoundExamples()
+
+    def read_assignment(self, line: str) -> None:
+        for name, value in ASSIGNMENT.findall(line):
+            self.values[name] = expand(value, self.values)
+            if "export " in line:
+                self._exported[name] = self.values[name]
+
+    def exact_call(self, number: int, text: str) -> CommandExample:
+        """Return the command of a labelled line, which may also call another program. Raises `LeftOut`."""
+        find_credentials(text, self.values, self.found.credentials)
+        pipe = next((match for match in _SEPARATOR.finditer(text) if match[1] == "|"), None)
+        piped = _printed_by(self._words_of(text[: pipe.start()])) if pipe else None
+        words = self._words_of(text[pipe.end() :] if pipe and piped else text, is_exact=True)
+        variables, others = split_command(shlex.join(words))
+        exported = [f"{name}={value}" for name, value in self._exported.items()]
+        if not others:
+            raise LeftOut("it calls no program: add one")
+        call = self._as_call(words, piped)
+        if call and (not call.has_prefix or call.service or others[0] in _OMITTED_STARTERS or self._program[1:]):
+            if others[0] == "sudo":
+                self.found.remarks.append(f"line {number}: `sudo` is left out, so the program runs as the current user")
+            stated = [
+                word for word in words if word in call.variables or word.partition("=")[0] in call.ignored_variables
+            ]
+            return self._example_of(number, call._replace(variables=[*exported, *stated]), self._program)
+        return self._example_of(number, _Call([*exported, *variables], [], others[1:], "", piped), others[:1])
+
+    def exact_typed_line(self, number: int, text: str) -> str:
+        """Return a labelled line for a prompt, with the values of its variables and without its comment."""
+        comment = next((word.start() for word in ARGUMENT.finditer(text) if word[0] == "#"), None)
+        find_credentials(text, self.values, self.found.credentials)
+        text = expand(text[:comment].rstrip(), self.values)
+        words = ARGUMENT.findall(text)
+        if len(words) > 1 and CREDENTIAL.fullmatch(words[0]):  # as in `AUTH user password`
+            self._add_credential(number, words[0], words[-1].strip("'\";"))
+        return text
+
+    def _words_of(self, command: str, is_exact: bool = False) -> list[str]:
+        return [expand(word, self.values) for word in shell_words(command, is_exact)]
+
+    def read(self, number: int, line: str) -> None:
+        self.read_assignment(line)
+        for snippet in _INLINE_CODE.findall(line) if not line.lstrip().startswith("$") else ():
+            self._read_snippet(number, snippet)
+        if not self._add_asked_value(number, line):
+            self._read_snippet(number, line)
+        self._caption = line.partition("#")[2] if line.lstrip().startswith("#") else ""
+
+    def _add_asked_value(self, number: int, line: str) -> bool:
+        """Append a line such as `Value: 5` to the request that was typed just before it. Return whether it is one."""
+        last = self.examples[-1] if self.examples else None
+        asked = _ASKED_VALUE.fullmatch(line)
+        if not (asked and last and last.is_session and last.line == number - 1 and lacks_value(last)):
+            return False
+        last.path += f"\n{asked[1]}"
+        return True
+
+    def _read_snippet(self, number: int, text: str) -> None:
+        may_call = self._name in text or _UNNAMED_BUILD.search(text)
+        calls = list(self._calls(text)) if may_call else []
+        for call in calls:
+            self._add_call(number, call)
+        if not calls and self._session and number - self._session.line <= _MAX_LINES_OF_SESSION:
+            prompt = None if _begins_with_verb(text) else _PROMPT.match(text)
+            typed = re.split(r"\s+(?:#|//|->|=>)\s", text[prompt.end() if prompt else 0 :])[0].strip()
+            is_request = (prompt and prompt[1]) or (_begins_with_verb(typed) and (prompt or not self._has_later_call))
+            if _CONNECT.match(typed) and (server := with_one_server(typed.split(), self._is_own_host)).port:
+                self._session = replace(self._session, opening=" ".join(server.words), port=server.port)
+            elif is_request and len(typed.split()) <= _MAX_TYPED_WORDS and typed.isprintable():
+                self.examples.append(typed_in(self._session, typed, number))
+
+    def _calls(self, text: str) -> Iterator[_Call]:
+        piped = None
+        position = 0
+        ends = [match for match in _SEPARATOR.finditer(text) if match[1]]
+        for end in [*ends, None]:
+            command = text[position : end.start() if end else len(text)]
+            if self._name in command:
+                find_credentials(command, self.values, self.found.credentials)
+            if (build := _UNNAMED_BUILD.search(command)) and may_be_operation(command[build.end() :]):
+                command = f"{command[: build.start()]}{shlex.quote(self._name)} {command[build.end() :]}"
+            words = self._words_of(self._without_prompt(command))
+            if (call := self._as_call(words, piped)) and not self._is_prose(words, call):
+                yield call
+            piped = _printed_by(words) if end and end[1] == "|" else None
+            position = end.end() if end else 0
+
+    def _without_prompt(self, command: str) -> str:
+        """Return a command without the words before its program that a shell could not read, such as `(venv)` or `>`."""
+        words = ARGUMENT.findall(command)
+        if "%" in words[1:3]:  # the prompt of zsh has the directory, which may be named like the program
+            words = words[words.index("%") + 1 :]
+        index = next((index for index, word in enumerate(words) if self.is_program(word) or word in _PRINTERS), 0)
+        if not words or words[index] in _PRINTERS:
+            return " ".join(words[index:])
+        plain = [word for word in words[:index] if "=" in word or set(word).isdisjoint("'()<>#`")]
+        return " ".join([*plain, words[index].replace("\\", "/"), *words[index + 1 :]])
+
+    def _is_prose(self, words: Sequence[str], call: _Call) -> bool:
+        """Return whether a sentence only mentions the program."""
+        has_option = any(word.startswith("-") for word in call.arguments)
+        is_sentence = len(call.arguments) > _MAX_TYPED_WORDS or words[-1].endswith((".", ":", ","))
+        return is_sentence and not has_option and not self.is_program(words[0])
+
+    def _as_call(self, words: list[str], piped: str | None) -> _Call | None:
+        """Return the call that begins at the program's name. Of the words before it, only variables and a container count."""
+        places = [index for index, word in enumerate(words) if self.is_program(word)]
+        if not places:
+            return None
+        index = places[0]
+        if index + 1 in places and index:  # a directory or a container has the program's name
+            index += 1
+        arguments = words[index + 1 :]
+        if "cargo" in words[:index] and "--" in arguments:
+            arguments = arguments[arguments.index("--") + 1 :]
+        assignments = [word for word in words[:index] if "=" in word and word.partition("=")[0].isidentifier()]
+        exported = [f"{name}={value}" for name, value in self._exported.items()]
+        variables = [word for word in (*exported, *assignments) if _VARIABLE.fullmatch(word)]
+        ignored = [word.partition("=")[0] for word in assignments if word not in variables]
+        container = _CONTAINER.search(" ".join(words[:index]))
+        has_prefix = any(word not in (*assignments, *self._program) for word in words[:index])
+        return _Call(variables, ignored, arguments, container[1] if container else "", piped, has_prefix)
+
+    def is_program(self, word: str) -> bool:
+        """Return whether a word names the program, or the Go source from which it is built."""
+        path = PurePath(word.replace("\\", "/").removesuffix(".exe"))
+        names = (path.name, path.stem, path.parent.name) if path.suffix == ".go" else (path.name,)
+        return self._name.removesuffix(".exe") in names
+
+    def _example_of(self, number: int, call: _Call, program: Sequence[str]) -> CommandExample:
+        """Return a call with placeholders for its server. Raises `LeftOut`."""
+        words = [*call.variables, *call.arguments]
+        self._find_named_credentials(number, words)
+        if any(map(_UNIX_SOCKET.search, words)):
+            raise LeftOut("it names a Unix socket, which may lead to your own server")
+        variables = with_one_server(call.variables, self._is_own_host)
+        arguments = with_one_server(call.arguments, self._is_own_host)
+        return CommandExample(
+            number,
+            "GET",
+            join_arguments(arguments.words),
+            arguments.port or variables.port,
+            body=call.piped,
+            caption=self._caption,
+            call=join_arguments([*variables.words, *program]),
+            server_list=join_arguments(call.arguments) if arguments.has_several else "",
+            service=call.service,
+        )
+
+    def _add_call(self, number: int, call: _Call) -> None:
+        arguments = [word for word in call.arguments if not _OPTIONAL_ARGUMENT.fullmatch(word)]
+        try:
+            example = self._example_of(number, call._replace(arguments=arguments), self._program)
+        except LeftOut as reason:
+            self.found.left_out.append(f"line {number}: {reason}")
+            return
+        for name in call.ignored_variables:
+            self.found.remarks.append(
+                f"line {number}: the value of {name} is ignored, because it may select other code. If the program needs it, "
+                "give --command a script of the same name that sets it"
+            )
+        is_typed_line = may_be_operation(call.piped or "") and (call.piped or "").endswith("\n")
+        if may_be_operation(example.path) or not is_typed_line:
+            self.examples += (
+                [example] if example.route != "/" or may_be_operation(f"{example.path} {call.piped}") else []
+            )
+        else:
+            # A program such as `nc` may not end with its input, and another one may not respond before.
+            lines = filter(None, map(str.strip, (call.piped or "").split("\n")))
+            self.examples += [typed_in(example, line, number) for line in lines]
+            self.examples.append(example)
+        # A command such as `go build -o kv ./cmd` only names the program.
+        may_be_mention = call.has_prefix and self._session and has_server(self._session) and not has_server(example)
+        if not may_be_operation(example.path) and call.piped is None and not may_be_mention:
+            self._session = example
+        self._has_later_call = self._session is not example and may_be_operation(example.path)
+
+    def _find_named_credentials(self, number: int, words: Sequence[str]) -> None:
+        for word, following in zip(words, [*words[1:], ""], strict=True) if words else ():
+            name, equals, value = word.lstrip("-").partition("=")
+            if not equals and word.startswith("-") and not (following.startswith("-") or name.startswith("no-")):
+                value = following
+            if CREDENTIAL.search(name) and value and " " not in name:
+                self._add_credential(number, name, value)
+            elif name == "user" and ":" in value:
+                self._add_credential(number, "password", value.partition(":")[2])
+            elif equals and " " in value:  # as in "host=localhost password=..."
+                self._find_named_credentials(number, value.split()[1:])
+            for password in PASSWORD_IN_URL.findall(word):
+                self._add_credential(number, "password", password)
+
+    def _add_credential(self, number: int, name: str, value: str) -> None:
+        if "{key}" in value or "{value}" in value:
+            return
+        if not self.found.credentials.add(name.upper(), value, f"the value of `{name}` in line {number}"):
+            self.found.remarks.append(f"line {number}: `{name}` is too short to be redacted")
+
+
+def _begins_with_verb(text: str) -> bool:
+    verb, _, rest = text.strip().partition(" ")
+    return bool(rest) and verb.isidentifier() and may_be_operation(verb)
+
+
+def typed_in(start: CommandExample, line: str, number: int) -> CommandExample:
+    server_list = start.server_list and f"{start.call} {start.server_list}"
+    return replace(
+        start, line=number, path=line, body=None, call=start.request, is_session=True, server_list=server_list
+    )
+
+
+def _printed_by(words: Sequence[str]) -> str | None:
+    """Return the output of a simple `echo` or `printf`, or None for another command."""
+    if not words or words[0] not in _PRINTERS:
+        return None
+    options = [word for word in words[1:] if re.fullmatch(r"-[ne]+", word)]
+    text = " ".join(word for word in words[1:] if word not in options)
+    if words[0] == "printf" and words[2:] and (slots := words[1].count("%s")):
+        text = words[1] * math.ceil(len(words[2:]) / slots)
+        for argument in words[2:]:
+            text = text.replace("%s", argument, 1)
+    has_newline = words[0] == "echo" and not any("n" in option for option in options)
+    return text.replace("\\n", "\n").replace("\\r", "\r") + ("\n" if has_newline else "")

@@ -1,0 +1,233 @@
+"""Finds out by experiment which candidate writes a key, which one reads it, and where the response has the value."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Container, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from http import HTTPStatus
+from typing import Any
+
+from rashomon.examples.creation import learn_creation
+from rashomon.examples.key_probe import Unconfirmed
+from rashomon.examples.lines import Candidate, LabelledLines
+from rashomon.examples.queues import confirm_queue
+from rashomon.examples.sender import Attempt, ExampleSender
+from rashomon.examples.variations import Variation, variations_of
+from rashomon.examples.working_requests import REPLICATION_SECONDS, WorkingRequests
+from rashomon.faults import timing
+from rashomon.faults.parallel import in_parallel
+from rashomon.harness.errors import BadInput
+from rashomon.harness.history.operation_errors import OperationError
+from rashomon.harness.history.response_patterns import WORD, is_of_command
+from rashomon.harness.systems.executables.http_operations import base64_of
+from rashomon.harness.systems.http.observed import ObservedResponse
+
+SEARCH_SECONDS = 40.0
+"""The time that the cluster has to elect a leader, from when all replicas respond."""
+_HOPELESS_SECONDS = 10.0
+"""The time after which a request counts as wrong if the replicas only find fault with it."""
+_ROUND_PAUSE_SECONDS = 0.3
+_UNAVAILABLE = (HTTPStatus.BAD_GATEWAY, HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.GATEWAY_TIMEOUT)
+
+
+@dataclass
+class _WriteTrial:
+    """A way to send a write, and what has come of it most recently."""
+
+    write: Candidate
+    variation: Variation
+    attempts: list[Attempt] = field(default_factory=list)
+    first_read: Attempt | None = None
+    problem: str = ""
+    """Why the write is of no use, although its status reported a success."""
+
+    def has_only(self, statuses: Container[int]) -> bool:
+        return all(not attempt.response or attempt.response.http_status in statuses for attempt in self.attempts)
+
+    @property
+    def is_rejected(self) -> bool:
+        return all(OperationError.parse(attempt.outcome.error or "").objects_to_request for attempt in self.attempts)
+
+
+class RequestSearch:
+    def __init__(self, sender: ExampleSender, lines: LabelledLines) -> None:
+        self._sender = sender
+        self._lines = lines
+        writes = lines.first_writes
+        self._trials = [_WriteTrial(write, variation) for write in writes for variation in variations_of(write)]
+        self._began = timing.monotonic()
+
+    @property
+    def _seconds(self) -> float:
+        return timing.monotonic() - self._began
+
+    def run(self) -> WorkingRequests:
+        """Try the candidates until a pair works. Raises `BadInput` with the responses if none does.
+
+        The cluster may still be electing its leader, so each round begins with the likeliest write. Other examples wait until
+        that one has had its time.
+        """
+        likeliest = self._trials[0]
+        limit = 1
+        while self._seconds < SEARCH_SECONDS:
+            if death := self._sender.check_replicas():
+                raise BadInput(death)
+            if likeliest.attempts or not self._lines.are_guessed:  # a guessed setup may be unnecessary
+                self._sender.set_up(self._lines, SEARCH_SECONDS)
+            has_waited = self._seconds > (_HOPELESS_SECONDS if likeliest.is_rejected else SEARCH_SECONDS / 2)
+            own = [trial for trial in self._trials if trial.write.example is likeliest.write.example]
+            others = [trial for trial in self._trials if trial not in own] if has_waited else []
+            trials = [likeliest, *others, *own[1:]][:limit]
+            for trial in trials:
+                if self._seconds < SEARCH_SECONDS and (found := self._try(trial)):
+                    return self._most_likely(found, trial)
+                statuses = _UNAVAILABLE if self._seconds > _HOPELESS_SECONDS else range(500, 600)
+                if self._sender.has_telling_errors and likeliest.has_only(statuses):
+                    break  # another request would fare no better
+            else:
+                if has_waited and len(trials) == len(self._trials) and self._is_hopeless():
+                    break
+                limit *= 2
+            timing.sleep(_ROUND_PAUSE_SECONDS)
+        raise BadInput(self._describe_failure())
+
+    def _most_likely(self, found: WorkingRequests, trial: _WriteTrial) -> WorkingRequests:
+        """Try the likelier ways again, because they may only have come before the election."""
+        likelier = self._trials[: self._trials.index(trial)]
+        retried = [other for other in likelier if other.write is trial.write or other is self._trials[0]]
+        found = next(filter(None, map(self._try, retried)), found)
+        if found.variation.replacements and found.variation.keys != "any":
+            usual_keys = replace(found, variation=found.variation._replace(keys="any"))
+            return found if usual_keys.problem_as_register(self._sender) else usual_keys
+        return found
+
+    def _try(self, trial: _WriteTrial) -> WorkingRequests | None:
+        sender = self._sender
+        section = WorkingRequests(trial.write, trial.variation, trial.write).section
+        key_by_replica = {replica: sender.new_key() for replica in sender.replicas}
+        value = sender.new_value()
+        trial.attempts = in_parallel(
+            lambda replica: sender.send(replica, section, "write", key_by_replica[replica], value), sender.replicas
+        )
+        writers = [attempt.replica for attempt in trial.attempts if attempt.outcome.type == "ok"]
+        if not writers:
+            return None
+        # A store that applies its writes late gets more time in later rounds.
+        is_repeated = trial is self._trials[0] and trial.first_read
+        timing.sleep(REPLICATION_SECONDS if is_repeated else _ROUND_PAUSE_SECONDS)
+        trial.first_read = None
+        for found in self._reads_that_show(trial, {writer: key_by_replica[writer] for writer in writers}, value):
+            try:
+                is_queue = found.read.example.label == "dequeue" or found.consumes(sender)
+                return confirm_queue(sender, found) if is_queue else self._with_change(found)
+            except Unconfirmed as problem:
+                trial.problem = str(problem)
+        return None
+
+    def _with_change(self, found: WorkingRequests) -> WorkingRequests:
+        """Complete requests that work for a new key, so that they also work for an existing one. Raises `Unconfirmed`."""
+        changes = self._lines.candidates("write", [found.write])
+        if found.write.example.label == "create":
+            return learn_creation(self._sender, found, next(iter(changes), None))
+        if not (problem := found.problem_as_register(self._sender)):
+            return found
+        for change in changes if self._lines.are_guessed else ():
+            with suppress(Unconfirmed):
+                return learn_creation(self._sender, found, change)
+        raise Unconfirmed(
+            f"{problem}. Label a request that only creates a key `create:`, and one that changes it `write:`"
+        )
+
+    def _reads_that_show(
+        self, trial: _WriteTrial, key_by_writer: dict[str, str], value: int
+    ) -> Iterator[WorkingRequests]:
+        # A replica that forwards writes may not serve reads.
+        pairs = [
+            (writer, reader) for writer in key_by_writer for reader in dict.fromkeys([writer, *self._sender.replicas])
+        ]
+        for read in self._lines.reads(trial.write):
+            requests = WorkingRequests(trial.write, trial.variation, read)
+            for writer, reader in pairs:
+                if self._seconds > SEARCH_SECONDS and trial.first_read:
+                    return
+                attempt = self._sender.send(reader, requests.section, "read", key_by_writer[writer])
+                trial.first_read = trial.first_read or attempt
+                # A queue may begin with the value of an earlier trial.
+                values = map(int, self._sender.forms.values) if read.example.label == "dequeue" else [value]
+                locations = filter(None, (_locate(attempt.response, sought, trial.write) for sought in values))
+                if attempt.outcome.type == "ok" and (location := next(locations, None)):
+                    yield replace(requests, location=location, writer=writer, reader=reader)
+                    break
+
+    def _is_hopeless(self) -> bool:
+        """Return whether no response suggests a cluster that is still starting."""
+        likeliest = self._trials[0]
+        return likeliest.is_rejected and not any("leader" in str(attempt).lower() for attempt in likeliest.attempts)
+
+    def _describe_failure(self) -> str:
+        trial = next((trial for trial in self._trials if trial.problem), self._trials[0])
+        write = trial.write
+        by_response = {str(attempt).partition(": ")[2]: str(attempt) for attempt in reversed(trial.attempts)}
+        responses = "; ".join(by_response.values())
+        start = (
+            f"`{write.operation['request']}` (line {write.example.line}) on port {self._sender.port} got {responses}"
+        )
+        reads = self._lines.reads(write)
+        if trial.problem:
+            return f"{start}, but {trial.problem}"
+        if reads and trial.first_read and str(trial.first_read).partition(": ")[2] not in by_response:
+            read = reads[0]
+            advice = "Add an example that reads the key, as plain text or JSON"
+            if read.example.label == "dequeue":
+                advice = (
+                    "Check that both lines name the same queue. If it must be declared first, give it a fixed name, "
+                    "and add a `setup:` line"
+                )
+            elif read.example is not write.example:
+                advice = (
+                    f"Check that line {read.example.line} reads such a key. A write that changes only existing keys also "
+                    "needs a `create:` line"
+                )
+            return (
+                f"{start}, but no read shows its value. `{read.operation['request']}` got {trial.first_read}. {advice}"
+            )
+        statuses = {attempt.response.status for attempt in trial.attempts if attempt.response}
+        if statuses & {401, 403} and self._is_hopeless():
+            return (
+                f"{start}. The store needs a login: send a valid token from the environment, as in "
+                '`-H "Authorization: Bearer $API_TOKEN"`, or describe `http.login` by hand'
+            )
+        if self._is_hopeless():
+            return f"{start}. The examples may be for another version or port: correct them, or use --port"
+        return (
+            f"no replica accepted a write within {SEARCH_SECONDS:g} s: {start}. {self._sender.quote_steps()}"
+            "If the replicas have to be joined first, do that in the start commands or in a job of the Compose file"
+            f"{self._sender.advice_on_failure}"
+        )
+
+
+def _locate(response: ObservedResponse | None, value: int, write: Candidate) -> dict[str, Any] | None:
+    """Return the keys of an operation that select a value in a response, or None if the response lacks the value."""
+    if response is None:
+        return None
+    fields = response.fields
+    paths = [path for path, content in fields.items() if str(value) in str(content)]
+    if not paths:
+        encoded = (path for path, content in fields.items() if path and content == base64_of(str(value)))
+        return next(({"result": path, "result_base64": True} for path in encoded), None)
+    path = min(paths, key=lambda path: (str(fields[path]) != str(value), len(path)))
+    if is_of_command(response.status):
+        return _locate_in_output(path, str(fields[path]), str(value), response.key)
+    text = str(fields[path]).replace(str(value), "{value}").replace(response.key, "{key}").strip()
+    needs_text = isinstance(fields[path], str) and not (text == "{value}" and write.needs_strings)
+    return {"result": path, "result_text": text} if needs_text else {"result": path}
+
+
+def _locate_in_output(path: str, output: str, value: str, key: str) -> dict[str, Any]:
+    """Return the keys that select the last line with a value. Its other words with digits, such as times, may vary."""
+    line = next(line for line in reversed(output.split("\n")) if value in line)
+    parts = re.split(r"(\{key\}|\{value\})", line.replace(value, "{value}", 1).replace(key, "{key}"))
+    text = "".join(re.sub(r"\S*\d\S*", WORD, part) for part in parts)
+    return {"result": path} if "." in path and text == "{value}" else {"result": path, "result_text": text}

@@ -1,0 +1,272 @@
+"""Starts the cluster of a draft description, finds its ports, and sends it the operations of trial descriptions."""
+
+from __future__ import annotations
+
+import secrets
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, closing, contextmanager, suppress
+from itertools import count, product
+from typing import Any, NamedTuple
+
+from rashomon.examples.forms import LearnedOperation, StoreForms
+from rashomon.examples.lines import Candidate, LabelledLines, request_of
+from rashomon.faults import timing
+from rashomon.faults.cluster import CLEAR, CLIENT, ClusterError, Condition, Link, Mode, all_links
+from rashomon.faults.parallel import in_parallel
+from rashomon.harness.clusters.kinds import make_cluster
+from rashomon.harness.errors import BadInput
+from rashomon.harness.systems import setup_requests
+from rashomon.harness.systems.client import RequestId
+from rashomon.harness.systems.executables.http_operations import LAST_RESPONSE, base64_of
+from rashomon.harness.systems.external import ExternalSystem
+from rashomon.harness.systems.external_client import ExternalClient
+from rashomon.harness.systems.external_loader import load_external_system
+from rashomon.harness.systems.http.description import HttpDescription
+from rashomon.harness.systems.http.observed import ObservedResponse
+from rashomon.harness.systems.place import Place
+from rashomon.node.protocol import Outcome
+
+TIMEOUT_SECONDS = 2.0
+_PORT_SECONDS = 0.5
+_FIRST_VALUE = 4_711_001
+
+
+class Attempt(NamedTuple):
+    """The result of one operation."""
+
+    replica: str
+    outcome: Outcome
+    response: ObservedResponse | None
+
+    def __str__(self) -> str:
+        return f"{self.replica}: {self.response or self.outcome.error}"
+
+
+class _SystemOfDraft(ExternalSystem):
+    """The change to a draft's system: its port is not known yet."""
+
+    has_port: Callable[[str], bool]
+
+    def is_ready(self, place: Place) -> bool:
+        return self.has_port(place.replica)
+
+
+class ExampleSender:
+    """Sends operations through the client that runs will use, so that a learned description behaves as it did here.
+
+    This class sends HTTP requests, and `CommandExampleSender` runs commands.
+    """
+
+    section_name = "http"
+    advice_on_failure = ""
+    """Ends the message for examples of which none works."""
+    has_telling_errors = True
+    """Whether an error shows if the cluster or the request is at fault."""
+    waits_for_leader = False
+    """Whether `examine_client` has found that requests time out at all replicas but one."""
+    timeout_seconds = TIMEOUT_SECONDS
+
+    def __init__(self, draft: str, likely_ports: Sequence[Sequence[int]], may_use_any_port: bool) -> None:
+        """`likely_ports` has the candidates for each replica, or for all, with the most likely port first."""
+        self._system = type("Draft", (_SystemOfDraft, load_external_system(draft)), {})()
+        self._system.has_port = self._find_port
+        self._system.client_kind.is_guessed = True
+        self._cluster = make_cluster("local", self._system.detached_cluster(None, None)[1], self._system)
+        self.replicas = self._cluster.replicas
+        self._likely_ports = {
+            replica: likely_ports[number % len(likely_ports)] for number, replica in enumerate(self.replicas)
+        }
+        self._may_use_any_port = may_use_any_port
+        self._port_by_replica = {replica: ports[0] for replica, ports in self._likely_ports.items()}
+        self._numbers = count(_FIRST_VALUE)
+        self._run = secrets.token_hex(8)
+        self.is_tls = bool(self._system.http and self._system.http.tls)
+        self._sent: list[str] = []
+        self.forms = StoreForms()
+        self.response_by_request: dict[str, str] = {}
+        """What each `request_of` an operation has got: its last success by status, or else its last error."""
+        self._successful_requests: set[str] = set()
+        self._setup_rounds: setup_requests.SetupRounds | None = None
+        self.setup: list[Candidate] = []
+        """The requests that have prepared the cluster."""
+        self.is_set_up = False
+        """Whether a write has worked, so that the setup must not be repeated."""
+
+    @contextmanager
+    def started(self) -> Iterator[None]:
+        """Start the cluster, and wait until each replica responds to HTTP. Raises `ClusterError`."""
+        with self._cluster:
+            self._cluster.begin_run(self._run, seed=0)
+            yield
+
+    @property
+    def can_inject_faults(self) -> bool:
+        return not self._system.is_attached
+
+    def quote_steps(self) -> str:
+        return self._cluster.scripts.quote_steps()
+
+    def cut_off(self, replicas: Sequence[str], mode: Mode) -> AbstractContextManager[None]:
+        """Cut each of the replicas off from all others, but not from the clients."""
+        links = [link for link in all_links(self.replicas) if link.source != CLIENT and set(link) & set(replicas)]
+        return self._in_condition(links, Condition(mode))
+
+    @contextmanager
+    def _in_condition(self, links: Sequence[Link], condition: Condition) -> Iterator[None]:
+        self._cluster.network.apply(dict.fromkeys(links, condition))
+        yield
+        self._cluster.network.apply(dict.fromkeys(links, CLEAR))
+
+    @contextmanager
+    def killed(self, replica: str) -> Iterator[None]:
+        """Kill a replica, and restart it afterwards without waiting for it."""
+        self._cluster.kill(replica)
+        yield
+        self._system.has_port = lambda _: True
+        with suppress(ClusterError):  # a run will report that the replica cannot start
+            self._cluster.restart(replica)
+
+    @property
+    def sent(self) -> Counter[str]:
+        """How often each request was sent, by its method and path."""
+        return Counter(self._sent)
+
+    @property
+    def port(self) -> int | list[int]:
+        ports = list(self._port_by_replica.values())
+        return ports[0] if len(set(ports)) == 1 else ports
+
+    @property
+    def settings(self) -> dict[str, Any]:
+        """The keys of the section that say how to reach the replicas."""
+        return {"port": self.port, **({"tls": True} if self.is_tls else {})}
+
+    @property
+    def can_poll_role(self) -> bool:
+        """Whether a run can afford to ask each replica for its role twice a second."""
+        return True
+
+    def examine_client(self, section: Mapping[str, Any], writer: str, reader: str) -> bool:
+        """Find out more about the client, once a section has a write and a read that work at these replicas.
+
+        Returns whether responses may look different from now on.
+        """
+        return False
+
+    def examine_fallback(self, section: Mapping[str, Any]) -> None:
+        """Find out whether the client turns to another replica if its own fails. The store may not recover from this."""
+
+    def ignored_outcomes(self, operations: Mapping[str, LearnedOperation]) -> list[str]:
+        """Return the ignored lines without which some response has passed for a result that it may not be."""
+        return []
+
+    def summary(self) -> Iterator[tuple[str, str]]:
+        """Yield the title and the text of a line for each thing that was learned about the client."""
+        yield from ()
+
+    def unlikely_response(self, operation: Mapping[str, Any]) -> dict[str, Any]:
+        """Return a pattern for the list `mismatch` that no success matches."""
+        return {"status": 412}
+
+    def new_key(self) -> str:
+        """Return an unused key of the form that workloads use."""
+        return f"{self._system.key_prefix}k{next(self._numbers) % 100_000}.0"
+
+    def new_value(self, extra_digits: int = 0) -> int:
+        value = str(next(self._numbers)).ljust(len(str(_FIRST_VALUE)) + extra_digits, "0")
+        self.forms.values.append(value)
+        self.forms.names.add(base64_of(value))
+        return int(value)
+
+    def has_value(self, read: Attempt) -> bool:
+        """Return whether a read has returned any value that was written, even an old one."""
+        return str(read.outcome.result) in self.forms.values
+
+    def check_replicas(self) -> str | None:
+        """Look for the ports again, because a replica may open them in any order. Return why a replica has ended, or None."""
+        in_parallel(self._find_port, self.replicas)
+        return next((death.sentence for death in self._cluster.deaths()), None)
+
+    def set_up(self, lines: LabelledLines, seconds: float) -> None:
+        """Send the `setup` lines as a run does. Call this again while no write works.
+
+        Raises `BadInput` if no replica accepts a line of the user within `seconds`. A running cluster gets nothing.
+        """
+        if self.is_set_up or not self.can_inject_faults or not (requests := lines.candidates("setup")):
+            return
+
+        def send(replica: str, index: int) -> Outcome:
+            operation = requests[index].operation
+            section = {"learned": True, "values": "strings", "operations": {"setup": operation}}
+            return self.send(replica, section, "setup").outcome
+
+        rounds = self._setup_rounds = self._setup_rounds or setup_requests.SetupRounds(
+            len(requests), self.replicas, send
+        )
+        deadline = timing.monotonic() + seconds
+        while not rounds.advance() and not lines.are_guessed:
+            if death := self.check_replicas():
+                raise BadInput(death)
+            if timing.monotonic() > deadline:
+                raise BadInput(
+                    f"no replica accepted the setup {requests[rounds.accepted]} within {seconds:g} s: {rounds.error}. "
+                    "Correct that line, or check that the replicas have formed a cluster"
+                )
+            timing.sleep(_PORT_SECONDS)
+        self.setup = requests[: rounds.accepted]
+
+    def send(self, replica: str, section: Mapping[str, Any], f: str, key: str = "", value: Any = None) -> Attempt:
+        """Send the operation `f` of a section, whose `settings` are filled in."""
+        request = request_of(section["operations"][f])
+        self._sent.append(section["operations"][f]["request"])
+        seconds = setup_requests.TIMEOUT_SECONDS if f == "setup" else self.timeout_seconds
+        try:
+            with self._connected(replica, {**section, **self.settings}, seconds) as client:
+                attempt = self._invoke(client, replica, f, key, value)
+        except OSError as error:
+            attempt = Attempt(replica, Outcome.info(str(error)), None)
+        if request not in self._successful_requests or attempt.outcome.type == "ok":
+            self.response_by_request[request] = str(attempt)
+        if attempt.outcome.type == "ok":
+            self._successful_requests.add(request)
+        return attempt
+
+    @contextmanager
+    def _connected(self, replica: str, section: Mapping[str, Any], seconds: float) -> Iterator[ExternalClient]:
+        with closing(self._client(section)) as client:
+            client.open(replica, seconds)
+            yield client
+
+    def _invoke(self, client: ExternalClient, replica: str, f: str, key: str, value: Any) -> Attempt:
+        """Send an operation through an open client. Raises `OSError`."""
+        request = RequestId("examples", next(self._numbers))
+        outcome = client.invoke({"f": f, "key": key, "value": value}, request)
+        response = client.invoke({"f": LAST_RESPONSE, "key": key, "value": None}, request).result
+        return Attempt(replica, outcome, ObservedResponse(replica, **response) if response else None)
+
+    def _find_port(self, replica: str) -> bool:
+        likely = self._likely_ports[replica]
+        listening = self._cluster.host.listening_ports(replica) if self._may_use_any_port else []
+        others = sorted(set(listening) - set(likely), key=lambda port: abs(port - likely[0]))
+        errors = []
+        # A manual may show HTTPS for a server that starts without it. A running cluster gets no credential in the clear.
+        protocols = [True, False] if self._system.http.tls and self.can_inject_faults else [self.is_tls]
+        for port, is_tls in product([*likely, *others], protocols):
+            with closing(self._client({"port": port, "tls": is_tls})) as client:
+                try:
+                    client.open(replica, _PORT_SECONDS)
+                    client.role()
+                except OSError as error:
+                    errors.append(str(error))
+                    continue
+            self._port_by_replica[replica] = port
+            self.is_tls = is_tls
+            return True
+        self._system.last_error = errors[0]
+        return False
+
+    def _client(self, http: Mapping[str, Any]) -> ExternalClient:
+        assert self._system.http and self._system.socket_path
+        options = HttpDescription.model_validate({"tls": self.is_tls, **http}).for_client()
+        return ExternalClient(self._system.socket_path, options=options, run=self._run)

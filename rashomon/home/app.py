@@ -1,0 +1,157 @@
+"""The web application of `rashomon serve`. It adds generated pages to the file server of `report/server.py`.
+
+/                              the home page; `query.py` has its parameters
+/<campaign>/                   the same list for one campaign, with the campaign's state
+/<campaign>/<exploration>/     the cases and saved runs of an exploration
+/<campaign>/<run>/             the report of a run, with links back and the marks of its findings
+/-/compare?pick=A&pick=B       two runs side by side
+/?files                        the files of the results directory
+"""
+
+from __future__ import annotations
+
+import time
+from contextlib import suppress
+from pathlib import Path
+
+from flask import Flask, Response, request
+
+from rashomon.harness.report.comparison.page import comparison_page
+from rashomon.harness.report.comparison.run import read_compared_run
+from rashomon.harness.report.index import COMPARISON
+from rashomon.harness.report.page import report_page
+from rashomon.harness.report.render import scripts, with_navigation
+from rashomon.harness.report.run_directory import is_run_directory, read_run_directory
+from rashomon.harness.report.server import find_path, make_app
+from rashomon.home.catalog import Catalog
+from rashomon.home.entry import ResultEntry
+from rashomon.home.overview import Overview
+from rashomon.home.page import HomePage, home_policy, render_page
+from rashomon.home.query import HomeQuery
+from rashomon.home.times import LocalClock
+
+_SCAN_WAIT_SECONDS = 0.7
+_PAGES_OF_A_DIRECTORY = ("index.html", "report.html")
+
+
+def make_home_app(results: Path, scan_wait_seconds: float | None = _SCAN_WAIT_SECONDS) -> Flask:
+    """Create the application. A page waits `scan_wait_seconds` for a scan of `results`, and then shows its progress."""
+    app = make_app(results)
+    site = _Site(results, scan_wait_seconds)
+    app.before_request(site.generated_page)
+    app.add_url_rule("/-/compare", view_func=site.comparison)
+    return app
+
+
+class _Site:
+    def __init__(self, results: Path, scan_wait_seconds: float | None) -> None:
+        self._name = str(results)
+        self._root = results.resolve()
+        self._catalog = Catalog(self._root)
+        self._scan_wait_seconds = scan_wait_seconds
+
+    def _overview(self) -> Overview:
+        """Return the current entries. While the user types a search, the result of the previous scan is good enough."""
+        if request.headers.get("X-Rashomon-Scan") == "no" and self._catalog.overview.is_complete:
+            return self._catalog.overview
+        return self._catalog.refresh(self._scan_wait_seconds)
+
+    def generated_page(self) -> Response | None:
+        """Return the page for the request's path, or None to leave the request to the file server."""
+        if request.endpoint != "show" or "files" in request.args:
+            return None
+        relative = request.path.lstrip("/")
+        parent, _, name = relative.rpartition("/")
+        if name == COMPARISON:
+            return self._stored_comparison(relative)
+        if name and name not in _PAGES_OF_A_DIRECTORY:
+            return None
+        directory = find_path(self._root, parent) if parent else self._root
+        if directory is None or (parent and not directory.is_dir()):
+            return None
+        return self._directory_page(directory.resolve(), name)
+
+    def _directory_page(self, directory: Path, name: str) -> Response | None:
+        path = "/".join(directory.relative_to(self._root).parts)
+        overview = self._overview()
+        entry = overview.entries_by_path.get(path)
+        if name != "index.html" and is_run_directory(directory):
+            return self._report(directory, overview, entry)
+        if entry is not None and name != "index.html":
+            template = "home_exploration.html" if entry.cases else "home_message.html"
+            return self._page(template, overview, entry=entry, title=entry.case or entry.name, message=entry.headline)
+        if name == "report.html" or (path and path not in overview.campaigns):
+            return None
+        page = HomePage(
+            overview,
+            HomeQuery.parse(request.args),
+            LocalClock(time.time()),
+            self._name,
+            campaign=overview.campaigns[path] if path else None,
+            has_comparison=(directory / COMPARISON).is_file(),
+        )
+        return Response(page.html(), headers={"Content-Security-Policy": home_policy(), "X-Rashomon-Home": "yes"})
+
+    def _report(self, directory: Path, overview: Overview, entry: ResultEntry | None) -> Response:
+        """Serve the stored report if it is complete and has the current script. Otherwise render it without saving it."""
+        page = _read_page(directory / "report.html")
+        if scripts() not in page or not page.rstrip().endswith("</html>"):
+            if entry is not None and entry.status == "running":
+                message = f"{entry.headline}. Its report appears here when it has ended."
+                return self._page("home_message.html", overview, entry=entry, title=entry.case, message=message)
+            try:
+                page = report_page(read_run_directory(directory))[0]
+            except Exception as error:  # the files may contain anything
+                message = (
+                    f"The report cannot be shown, because the files of the run are damaged ({type(error).__name__})."
+                )
+                return self._page("home_message.html", overview, entry=entry, title=directory.name, message=message)
+        return self._with_links(page, overview, entry) if directory != self._root else _html(page)
+
+    def _stored_comparison(self, relative: str) -> Response | None:
+        file = find_path(self._root, relative)
+        page = _read_page(file) if file else ""
+        return self._with_links(page, self._catalog.overview, None, relative.rpartition("/")[0]) if page else None
+
+    def comparison(self) -> Response:
+        overview = self._overview()
+        entries = [overview.entries_by_path.get(path) for path in request.args.getlist("pick")]
+        directories = [self._root / entry.path for entry in entries if entry is not None and entry.is_comparable]
+        message = "Select exactly two finished runs on the home page."
+        if len(entries) == len(directories) == 2:
+            try:
+                runs = read_compared_run(directories[0]), read_compared_run(directories[1])
+                title = " and ".join(dict.fromkeys(run.name for run in runs))
+                return self._with_links(comparison_page(title, runs, self._root / "-"), overview, None)
+            except Exception as error:  # the files may contain anything
+                message = f"The files of one of the runs are damaged ({type(error).__name__})."
+        response = self._page("home_message.html", overview, entry=None, title="Nothing to compare", message=message)
+        response.status_code = 400
+        return response
+
+    def _with_links(self, page: str, overview: Overview, entry: ResultEntry | None, campaign: str = "") -> Response:
+        links = render_page(
+            "home_links.html",
+            overview,
+            LocalClock(time.time()),
+            entry=entry,
+            campaign=entry.campaign if entry else campaign,
+        )
+        return _html(with_navigation(page, links))
+
+    def _page(self, template: str, overview: Overview, entry: ResultEntry | None, title: str, message: str) -> Response:
+        values = {"entry": entry, "campaign": entry.campaign if entry else "", "title": title, "message": message}
+        response = _html(render_page(template, overview, LocalClock(time.time()), **values))
+        if entry is not None and entry.status == "running":
+            response.headers["Refresh"] = "2"
+        return response
+
+
+def _read_page(file: Path) -> str:
+    with suppress(OSError):
+        return file.read_text("utf-8", errors="replace")
+    return ""
+
+
+def _html(page: str) -> Response:
+    return Response(page.encode(errors="replace"), mimetype="text/html")

@@ -1,0 +1,36 @@
+"""The clients of the `broadcast` and `g-set` workloads."""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Mapping
+from typing import ClassVar
+
+from rashomon.node.machine import Operation
+from rashomon.node.protocol import Outcome
+from rashomon.simulation.maelstrom.clients.client import Body, MaelstromClient
+from rashomon.simulation.maelstrom.clients.responses import as_list, call
+from rashomon.simulation.maelstrom.topology import neighbors
+
+
+class BroadcastClient(MaelstromClient):
+    """Sends `topology {topology}` once, and then `broadcast {message}` and `read`, which returns `messages`."""
+
+    workload_options: ClassVar[Mapping[str, str]] = {"function": "broadcast"}
+    sends_topology = True
+
+    def setup_requests(self) -> list[Body]:
+        return [{"type": "topology", "topology": neighbors(self.topology, self.nodes)}]
+
+    def execute(self, operation: Operation) -> Generator[Body, Body, Outcome]:
+        if operation["f"] in ("broadcast", "add"):
+            return call({"type": "broadcast", "message": operation["value"]})
+        return call({"type": "read"}, "messages", as_list)
+
+
+class GrowOnlySetClient(MaelstromClient):
+    """Sends `add {element}` and `read`, which returns the elements as `value`."""
+
+    def execute(self, operation: Operation) -> Generator[Body, Body, Outcome]:
+        if operation["f"] == "add":
+            return call({"type": "add", "element": operation["value"]})
+        return call({"type": "read"}, "value", as_list)

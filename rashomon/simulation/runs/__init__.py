@@ -1,0 +1,1 @@
+"""Executes, saves and replays a single simulated run."""

@@ -1,0 +1,86 @@
+"""Executes a run in the simulator, and saves its history and trace."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Mapping, Sequence
+
+from rashomon.harness.checkers.result import worst
+from rashomon.harness.engine.phases import ProgressDisplay
+from rashomon.harness.report.trace_file import MAX_TRACED_OPERATIONS
+from rashomon.harness.run_result import SurvivingWrite
+from rashomon.harness.runs.results import RunRecord
+from rashomon.harness.spec.run import RunSpec
+from rashomon.simulation.runs.surviving_write import find_surviving_write
+from rashomon.simulation.simulator.run import SimulationResult, simulate, write_result, write_trace
+
+_TRACE_AFTER_NS = 1_000_000_000  # how long the trace continues after the last event of interest
+
+Simulate = Callable[[RunSpec, ProgressDisplay, threading.Event], SimulationResult]
+
+_TOOK = " s of virtual time took "
+
+
+class NoProgress:
+    """A `ProgressDisplay` that shows nothing."""
+
+    def phase(self, name: str) -> None:
+        pass
+
+    def tick(self, outcomes: Mapping[str, int], faults: Sequence[str], seconds_left: float) -> None:
+        pass
+
+
+def is_timing_note(note: str) -> bool:
+    """Return whether a note of a run only says how long the simulation took."""
+    return _TOOK in note
+
+
+def simulate_here(spec: RunSpec, progress: ProgressDisplay, interrupt: threading.Event) -> SimulationResult:
+    return simulate(spec, progress=progress, interrupt=interrupt)
+
+
+class SimulatedRun:
+    """The steps of a run that are specific to a simulated cluster."""
+
+    def __init__(
+        self, record: RunRecord, progress: ProgressDisplay, interrupt: threading.Event, simulate: Simulate
+    ) -> None:
+        self.spec = record.spec
+        self.directory = record.directory
+        self.progress = progress
+        self.interrupt = interrupt
+        self._record = record
+        self._simulate = simulate
+
+    def execute(self) -> None:
+        simulated = self._simulate(self.spec, self.progress, self.interrupt)
+        write_result(self.directory, simulated)
+        self._record_durations(simulated)
+
+    def _record_durations(self, simulated: SimulationResult) -> None:
+        self._record.seconds.update(simulated.seconds)
+        self._record.notes.append(f"{simulated.virtual_seconds:.1f}{_TOOK}{self._record.elapsed():.1f} s")
+
+    def after_checks(self) -> None:
+        """If the run has a finding or is a short scenario, simulate it again with tracing enabled, and save the trace.
+
+        A randomized run is traced until shortly after its first finding. A short scenario is traced completely, and a
+        long scenario until shortly after its last finding. If a scenario is valid, this method
+        also determines which replicas preserved a write (see `rashomon.simulation.runs.surviving_write`).
+        """
+        record, scenario = self._record, self.spec.scenario
+        if self.interrupt.is_set():
+            return
+        ends = [finding.prefix_end for check in record.checks for finding in check.findings]
+        is_short_scenario = scenario is not None and len(scenario.operations) <= MAX_TRACED_OPERATIONS
+        if not ends and not is_short_scenario:
+            return
+        known = [end for end in ends if end is not None]
+        until = min if scenario is None else max
+        until_ns = until(known) + _TRACE_AFTER_NS if known and not is_short_scenario else None
+        trace = simulate(self.spec, trace=True, until_ns=until_ns).trace or []
+        write_trace(self.directory, trace)
+        if scenario is not None and worst(check.verdict for check in record.checks) == "valid":
+            kept = find_surviving_write(self.spec, list(record.saved_history()), trace)
+            record.kept = SurvivingWrite(list(kept.kept_by), kept.sentence) if kept else None

@@ -1,0 +1,236 @@
+"""The disks of replicas in virtual time: slow and failing calls, and the loss of unsynced writes.
+
+The model of a file and the rule for rolling it back are those of a real cluster, which learns of the same calls through strace.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import shutil
+from collections import defaultdict
+from collections.abc import Generator, Iterable, Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+from weakref import WeakKeyDictionary
+
+from rashomon.faults.cluster import DiskState
+from rashomon.faults.partial_writes import NO_PARTIAL_WRITES, PartialWrites
+from rashomon.faults.real_disks import DamagedFile, DiskCalls, FileDamage
+from rashomon.harness.clusters import power
+from rashomon.harness.clusters.disks.damage import damage_file
+from rashomon.harness.clusters.disks.local import LocalDisks
+from rashomon.harness.clusters.disks.survey import FileSurvey, ReplicaSurvey, ValueSearch
+from rashomon.harness.clusters.tracing.activity import FileUse
+from rashomon.harness.clusters.tracing.disk import copy_content, have_same_content, regular_files
+from rashomon.harness.clusters.tracing.files import UNSEEN, File, FileChange
+from rashomon.simulation.simulator.event_loop import MILLISECOND, SECOND
+from rashomon.simulation.simulator.world import BaseWorld
+from rashomon.simulation.virtual_time.descriptors import DescriptorCopy
+from rashomon.simulation.virtual_time.file_view import InodeTable
+from rashomon.simulation.virtual_time.host import CallFailed
+from rashomon.simulation.virtual_time.server.process import ServerProcess
+
+_SLOW_STEP_NS = 50 * MILLISECOND
+"""A delayed sync ends at most this long after its disk is healed."""
+
+
+class ServerDisk:
+    """Implements `HostDisk` for the programs of a replica, and `ReplicaFiles` for faults.
+
+    Changes are recorded only if `tracks_syncs` is set.
+    """
+
+    def __init__(self, world: BaseWorld, directory: Path, inodes: InodeTable, tracks_syncs: bool) -> None:
+        self.calls = DiskCalls()
+        self._world = world
+        self._loop = world.loop
+        self._sync_ns = round(world.settings.sync_ms * MILLISECOND)
+        self._directory = directory
+        self._prefix = bytes(directory) + b"/"
+        self._scratch = directory.with_name(f"{directory.name}.record")
+        self._inodes = inodes
+        self._tracks_syncs = tracks_syncs
+        self._models: dict[int, File] = {}
+        """The files that have changed since the replica started, by their virtual inode."""
+        self._changed_seconds: dict[File, float] = {}
+        self._checked_at: WeakKeyDictionary[DescriptorCopy, int] = WeakKeyDictionary()
+        """For each open file, the step at which it was opened or last reported a failed sync. See `File.sync`."""
+        self._steps = 0
+        self._uses: defaultdict[int, FileUse] = defaultdict(FileUse)
+        """The use of each file on any disk since the replica started, by its virtual inode."""
+        self._changed: set[int] = set()
+        """The virtual inodes of the files that have changed since the workload began, also before a restart."""
+
+    def _step(self) -> int:
+        self._steps += 1
+        return self._steps
+
+    # ---- for the program
+
+    def holds(self, path: bytes) -> bool:
+        return (path + b"/").startswith(self._prefix)
+
+    def needs_results(self) -> bool:
+        return self._tracks_syncs
+
+    def record_open(self, file: DescriptorCopy) -> None:
+        self._checked_at[file] = self._step()
+
+    def count_change(self, file: DescriptorCopy) -> None:
+        if self._world.begun:
+            self._uses[number := self._inodes.number_of(file.identity)].writes += 1
+            self._changed.add(number)
+
+    def note_mappings(self, processes: Iterable[ServerProcess]) -> None:
+        """Note the files that the programs can change without a call. Call this before they are killed."""
+        for process in processes:
+            for path in filter(os.path.isfile, process.mapped_files()):
+                self._uses[number := self._number_of(Path(os.fsdecode(path)))].has_unseen_changes = True
+                self._changed.add(number)
+
+    def _number_of(self, path: Path) -> int:
+        status = path.stat()
+        return self._inodes.number_of((status.st_dev, status.st_ino))
+
+    def before_change(self, file: DescriptorCopy, needs_space: bool) -> None:
+        if needs_space and self.calls.state.full:
+            self.calls = replace(self.calls, rejected_writes=self.calls.rejected_writes + 1)
+            raise CallFailed(errno.ENOSPC)
+        if self._tracks_syncs and (number := self._inodes.of(file.identity).number) not in self._models:
+            self._scratch.mkdir(exist_ok=True)
+            model = self._models[number] = File(synced=self._scratch / str(number), replays_content=True)
+            try:
+                copy_content(Path(f"/proc/self/fd/{file.descriptor}"), self._scratch / str(number))
+                model.size = os.fstat(file.descriptor).st_size
+            except (PermissionError, IsADirectoryError):
+                model.give_up("it cannot be read")
+
+    def record_write(self, file: DescriptorCopy, offset: int, length: int) -> None:
+        if (model := self._model(file)) is not None:
+            try:
+                with Path(f"/proc/self/fd/{file.descriptor}").open("rb", buffering=0) as readable:
+                    self._add(model, FileChange(offset, length, os.pread(readable.fileno(), length, offset)))
+            except PermissionError:
+                model.give_up("it cannot be read")
+
+    def record_size(self, file: DescriptorCopy) -> None:
+        if (model := self._model(file)) is not None:
+            self._add(model, FileChange(os.fstat(file.descriptor).st_size))
+
+    def _model(self, file: DescriptorCopy) -> File | None:
+        return self._models.get(self._inodes.of(file.identity).number)
+
+    def _add(self, model: File, change: FileChange) -> None:
+        change.ended_at, self._changed_seconds[model] = self._step(), self._loop.now / SECOND
+        model.add(change)
+
+    def sync(self, file: DescriptorCopy | None, byte_range: tuple[int, int] | None) -> Generator[int, None, None]:
+        began_at, began_ns = self._step(), self._loop.now
+        models = list(self._models.values()) if file is None else list(filter(None, [self._model(file)]))
+        if file is not None and self._world.begun:
+            self._uses[self._inodes.number_of(file.identity)].syncs += 1
+        if self.calls.state.slow_ms:
+            self.calls = replace(self.calls, delayed_syncs=self.calls.delayed_syncs + 1)
+        while (remaining_ns := began_ns + self.calls.state.slow_ms * MILLISECOND - self._loop.now) > 0:
+            yield min(remaining_ns, _SLOW_STEP_NS)
+        yield self._sync_ns
+        if not self.calls.state.sync_fails:
+            for model in models:
+                model.sync(began_at, byte_range, 0 if file is None else self._checked_at.get(file, 0))
+            return
+        self.calls, ended_at = replace(self.calls, failed_syncs=self.calls.failed_syncs + 1), self._step()
+        for model in models:
+            model.fail_sync(began_at, ended_at)
+        if file is not None:
+            self._checked_at[file] = ended_at
+        raise CallFailed(errno.EIO)
+
+    # ---- while the replica is down
+
+    def location(self) -> Mapping[str, Any]:
+        return {"directory": str(self._directory)}
+
+    def last_calls(self) -> bytes:
+        return b""
+
+    def damage(self, damage: FileDamage) -> DamagedFile:
+        self.discard_trace()
+        return damage_file(self._directory, damage)
+
+    def discard_trace(self) -> None:
+        self._models.clear()
+        self._uses.clear()
+        self._changed_seconds.clear()
+        shutil.rmtree(self._scratch, ignore_errors=True)
+
+    def drop_failed_writes(self) -> power.Loss:
+        return self.roll_back(only_failed=True)
+
+    def crash(
+        self, search: ValueSearch, loses_power: bool, partial: PartialWrites = NO_PARTIAL_WRITES
+    ) -> tuple[power.Loss, ReplicaSurvey]:
+        paths_by_name = self._paths_by_name()
+        number_by_name = {name: number for name, path in paths_by_name.items() if (number := self._number_of(path))}
+        uses = {name: self._uses[number] for name, number in number_by_name.items() if number in self._uses}
+        survey = FileSurvey(paths_by_name, [name for name, number in number_by_name.items() if number in self._changed])
+        if not loses_power:
+            return power.Loss(0, {}), survey.finish(search.tracers, uses, power.Loss(0, {}), has_all_places=True)
+        inside = (name for name in number_by_name if not name.startswith("/"))
+        unseen = [name for name in inside if self._has_unseen_changes(number_by_name[name], paths_by_name[name])]
+        uses |= {name: replace(uses.get(name, FileUse()), has_unseen_changes=True) for name in unseen}
+        loss = self.roll_back(only_failed=False, partial=partial)
+        loss = replace(loss, kept=dict.fromkeys(unseen, UNSEEN) | loss.kept)
+        return loss, survey.finish(search.tracers, uses, loss, has_all_places=True)
+
+    def _has_unseen_changes(self, number: int, path: Path) -> bool:
+        """Return whether a file is mapped, or differs from its model although it has no unsynced changes."""
+        if number in self._uses and self._uses[number].has_unseen_changes:
+            return True
+        model = self._models.get(number)
+        if model is None or model.changes or model.unknown or model.synced is None:
+            return False
+        return not have_same_content(model.synced, path)
+
+    def _paths_by_name(self) -> dict[str, Path]:
+        """Return all files that the programs can change. Those outside the replica's directory have absolute names."""
+        run = self._directory.parent
+        roots = [
+            ("", self._directory),
+            ("/", run / f"{self._directory.name}.tmp"),
+            ("/", run / ".overlay"),
+            ("/rashomon-shared/", run / "shared"),
+        ]
+        paths = {f"{prefix}{path.relative_to(root)}": path for prefix, root in roots for path in regular_files(root)}
+        return dict(sorted(paths.items()))
+
+    def roll_back(self, only_failed: bool, partial: PartialWrites = NO_PARTIAL_WRITES) -> power.Loss:
+        """Discard the unsynced changes, or with `only_failed` those whose sync has failed."""
+        paths_by_file: defaultdict[File, list[Path]] = defaultdict(list)
+        seconds_by_name: dict[str, float] = {}
+        for path in sorted(regular_files(self._directory)) if self._models else ():
+            model = self._models.get(self._number_of(path))
+            if model is not None and (model.changes or model.unknown):
+                paths_by_file[model].append(path)
+                seconds_by_name[str(path.relative_to(self._directory))] = self._changed_seconds.get(model, 0.0)
+        loss = power.roll_back_files(paths_by_file, self._directory, self._scratch, only_failed, partial)
+        self.discard_trace()
+        files = [file._replace(modified_at=seconds_by_name.get(file.name, 0.0)) for file in loss.files]
+        return replace(loss, files=files)
+
+
+class ServerDisks(LocalDisks):
+    """The disks of all replicas. Times are those of the simulation, also in `workload_began_at`."""
+
+    def __init__(self, disks_by_replica: dict[str, ServerDisk]) -> None:
+        super().__init__()
+        self.by_replica = disks_by_replica
+
+    def _change_state(self, replica: str, state: DiskState) -> None:
+        self.by_replica[replica].calls = replace(self.by_replica[replica].calls, state=state)
+        self.calls(replica)
+
+    def calls(self, replica: str) -> DiskCalls:
+        calls = self._disks[replica].calls = self.by_replica[replica].calls
+        return calls

@@ -1,0 +1,226 @@
+"""Runs a `RunSpec` whose replicas are the servers of a system description."""
+
+from __future__ import annotations
+
+import os
+from collections import Counter
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack
+from pathlib import Path
+
+from rashomon.faults import timing
+from rashomon.faults.cluster import CLIENT, ClusterError
+from rashomon.harness.checkers.run.client_observations import requests_sent, shared_state
+from rashomon.harness.clusters.executables.packet_log import PacketLog
+from rashomon.harness.clusters.process_ids import allow_open_files
+from rashomon.harness.clusters.recording import RecordedTraffic
+from rashomon.harness.clusters.records import ClusterRecord
+from rashomon.harness.engine.monitor import Leaders, record_deaths
+from rashomon.harness.engine.nemesis import Nemesis
+from rashomon.harness.engine.watched_triggers import triggered_streams
+from rashomon.harness.errors import RunFailed, ServersDidNotStart
+from rashomon.harness.history.trace import CompactTrace
+from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.death import error_signature, first_error_of
+from rashomon.harness.systems.redact import redact
+from rashomon.harness.systems.system import HARNESS
+from rashomon.harness.workloads.client_process import Task
+from rashomon.simulation.simulator.event_loop import MILLISECOND, EventLoop
+from rashomon.simulation.simulator.programs.clock_choice import NeedsRealTime
+from rashomon.simulation.simulator.recording import InMemoryHistory, WrittenHistory, write_lines
+from rashomon.simulation.simulator.servers.clients import OperationSender, Response
+from rashomon.simulation.simulator.servers.cluster import ServerCluster
+from rashomon.simulation.simulator.servers.host import ServerHost
+from rashomon.simulation.simulator.servers.machine import Site
+from rashomon.simulation.simulator.servers.startup import describe_start
+from rashomon.simulation.simulator.servers.statuses import polled
+from rashomon.simulation.simulator.servers.tcp import TcpSocket
+from rashomon.simulation.simulator.simulation import RunControls, Simulation, SimulationResult
+from rashomon.simulation.simulator.world import BaseWorld
+from rashomon.simulation.virtual_time.affinity import on_one_cpu
+from rashomon.simulation.virtual_time.audit import Audit
+from rashomon.simulation.virtual_time.support import unavailable_reason
+
+AUDIT_VARIABLE = "RASHOMON_AUDIT"
+"""If this environment variable is set, the history ends with the hashes of `simulation/virtual_time/audit.py`. With the
+value `log`, the run directory also gets `audit.log`.
+"""
+
+_WATCH_NS = 100 * MILLISECOND
+_SEARCH_SECONDS = 10.0
+_OPEN_FILES = 4096
+
+
+def simulate_servers(spec: RunSpec, controls: RunControls, directory: Path | None) -> SimulationResult:
+    """Run the spec. See `rashomon.simulation.simulator.run.simulate`. Raises `NeedsRealTime`."""
+    if reason := unavailable_reason():
+        raise NeedsRealTime(reason)
+    try:
+        with ExitStack() as cleanup:
+            allow_open_files(_OPEN_FILES)
+            cleanup.enter_context(on_one_cpu(always_first=bool(os.environ.get(AUDIT_VARIABLE))))
+            simulation = _ServerSimulation(spec, controls, directory, cleanup)
+            simulation.run()
+    except ClusterError as error:
+        raise RunFailed(str(error)) from error
+    return simulation.result()
+
+
+def _open_audit(directory: Path | None, cleanup: ExitStack) -> Audit | None:
+    if not (setting := os.environ.get(AUDIT_VARIABLE)):
+        return None
+    if setting != "log" or directory is None:
+        return Audit()
+    return Audit(cleanup.enter_context((directory / "audit.log").open("w", encoding="utf-8", errors="surrogateescape")))
+
+
+class _ServerSimulation(Simulation):
+    cluster: ServerCluster
+
+    def __init__(self, spec: RunSpec, controls: RunControls, directory: Path | None, cleanup: ExitStack) -> None:
+        system = polled(make_system(spec.system.name, spec.system.options, spec.machine))
+        system.parts = spec.part_by_replica if spec.parts else {}
+        trace = CompactTrace() if controls.trace or directory is not None else None
+        overrides = spec.scenario.messages if spec.scenario else None
+        world = BaseWorld(EventLoop(), spec.part_by_replica, spec.seed, spec.simulation, overrides, trace)
+        history, logs = InMemoryHistory(world), None
+        self.samples = []
+        if directory is not None and trace is not None:
+            history, logs = WrittenHistory(world, directory / "history.jsonl"), directory / "logs"
+            cleanup.callback(history.close)
+            cleanup.callback(trace.save, directory / "trace.jsonl")
+            cleanup.callback(lambda: write_lines(directory / "statuses.jsonl", self.samples))
+            logs.mkdir(exist_ok=True)
+
+        record = ClusterRecord.begin(spec.cluster, title=str(spec.system))
+        cleanup.callback(record.remove)
+        record.data.mkdir(parents=True, exist_ok=True)
+        names, audit = (*spec.replica_names, CLIENT, HARNESS), _open_audit(directory, cleanup)
+        self._site = Site(
+            world,
+            system,
+            names,
+            record.data.resolve(),
+            cleanup,
+            emulation=spec.server_emulation,
+            combines_link_faults=spec.combines_link_faults,
+            audit=audit,
+            interrupt=controls.interrupt,
+        )
+        self._host = ServerHost(self._site, spec.replica_names, logs, spec.needs_sync_tracing, cleanup)
+        self._host.on_output = controls.on_output
+        self._setup_delays_ns: dict[str, int] = {}
+        self._added_delay_ns = 0
+        self._packets = None if trace is None else PacketLog()
+        cluster = ServerCluster(self._site, self._host, system)
+        sender = OperationSender(cluster.clients, spec.clients.timeout_seconds)
+        follows_leader = spec.clients.mode == "leader" and spec.scenario is None and system.leader_role is not None
+        leaders = Leaders(cluster) if follows_leader else None
+        super().__init__(spec, controls, cluster, history, sender.send, leaders=leaders)
+
+    def run(self) -> None:
+        with timing.using_clock(self.runtime.now, lambda seconds: self.runtime.run_loop(seconds, None, every_ms=100)):
+            try:
+                super().run()
+            finally:
+                if self._site.failure is not None:  # whatever else has happened may be a consequence
+                    progress = "" if self.world.begun else f". {describe_start(self.cluster)}"
+                    raise NeedsRealTime(f"{self._site.failure}{progress}")
+        delays_ns = self._delays_ns()
+        self._added_delay_ns = max(delays_ns[name] - self._setup_delays_ns.get(name, 0) for name in delays_ns)
+        if (audit := self._site.audit) is not None:
+            for machine in self._site.machines.values():
+                for process in machine.processes():
+                    process.add_memory_to(audit)
+                audit.add_files(machine.directory)
+            self.history.note(f"audit: {audit}")
+
+    def start_replicas(self) -> None:
+        self._watch()
+        try:
+            self.cluster.start()
+        except ClusterError as error:
+            name = error.replica or self.cluster.replicas[0]
+            line = first_error_of(self._host.end_of_log(name))
+            quoted = f"; the first error in the log of {name}: {line}" if line not in str(error) else ""
+            raise ServersDidNotStart(f"in virtual time, {error}{quoted}. {describe_start(self.cluster)}") from error
+        self._setup_delays_ns = self._delays_ns()
+        for machine in self._site.machines.values():
+            machine.network.log = self._packets
+
+    def _delays_ns(self) -> dict[str, int]:
+        return {
+            name: replica.added_delay_ns + sum(process.added_delay_ns for process in replica.processes())
+            for name, replica in self._host.replicas.items()
+        }
+
+    def _watch(self) -> None:
+        """Write the logs, and end the run if it is interrupted. Repeats until the run ends."""
+        if self._site.interrupt.is_set():
+            self.world.loop.stop()
+        if self.world.begun:
+            for replica in self._host.replicas.values():
+                replica.log.flush()
+        self.world.loop.call_later(_WATCH_NS, self._watch)
+
+    def watching_tasks(self) -> Sequence[Callable[[Nemesis], Task[None]]]:
+        return triggered_streams(self.spec, self.cluster, self.history)
+
+    def after_healing(self) -> None:
+        self.world.network.stop_baseline_faults()
+        self.world.network.drop_overrides()
+
+    def after_phases(self) -> None:
+        record_deaths(self.cluster, self.history)
+        system = self.cluster.system
+        if not system.is_embedded:
+            self.history.append(requests_sent(self._max_requests()))
+        if system.has_own_client:
+            responses: list[Response] = []
+            self.cluster.clients.find_shared_state(_SEARCH_SECONDS, responses.append)
+            self.runtime.run_loop(_SEARCH_SECONDS, lambda: bool(responses), every_ms=10)
+            if names := responses and responses[0].get("ok"):
+                self.history.append(shared_state(names))
+        for note in self._host.notes():
+            self.history.note(note)
+
+    def _max_requests(self) -> dict[str, int]:
+        """Return an upper bound on the number of requests that clients have sent to each replica."""
+        counts = dict.fromkeys(self.cluster.replicas, 0)
+        for sock in self._site.machines[CLIENT].network.sockets.values():
+            for name in [sock.target] if isinstance(sock, TcpSocket) else counts:
+                if name in counts:
+                    counts[name] += sock.writes
+        return counts
+
+    # ---- the result
+
+    def result(self) -> SimulationResult:
+        result = super().result()
+        result.added_delay_ns = self._added_delay_ns
+        if log := self._packets:
+            names = self._site.names_by_address
+            result.recording = RecordedTraffic(b"".join(log.blocks()), names, log.is_complete, self.world.began_ns)
+        paths = map(os.fsdecode, self._site.inodes.used_paths)
+        result.used_paths = [
+            path for path in paths if path.startswith("/") and not path.startswith(str(self._site.root))
+        ]
+        return result
+
+    def crash_signature(self) -> str:
+        crashed = (
+            name for name in self.cluster.replicas if any(not death.by_fault for death in self.cluster.all_deaths(name))
+        )
+        return next((error_signature(self.cluster.all_deaths(name)[0].reason) for name in crashed), "")
+
+    def logs(self) -> dict[str, list[str]]:
+        return {name: list(map(redact, replica.log.lines())) for name, replica in self._host.replicas.items()}
+
+    def replica_counts(self) -> Counter[str]:
+        deaths = [death for name in self.cluster.replicas for death in self.cluster.all_deaths(name)]
+        return Counter(
+            lives=sum(replica.incarnation for replica in self._host.replicas.values()),
+            deaths=sum(not death.by_fault for death in deaths),
+            handled=sum(machine.stop_count for machine in self._site.machines.values()),
+        )
