@@ -66,8 +66,8 @@ update-snapshots: $(VENV)/.dev  ## rewrite the messages that tests expect, after
 	@scripts/update-snapshots
 
 test-soundness: $(VENV)/.dev  ## the checkers against brute force, at length
-	@RASHOMON_SOUNDNESS=$${RASHOMON_SOUNDNESS:-20000} $(BIN)/pytest -q -s --timeout 7200 tests/history/test_jsonl_readers.py \
-		$(patsubst %,tests/checkers/test_%.py,linearizable_soundness linearizable_fast linearizable_linearization \
+	@RASHOMON_SOUNDNESS=$${RASHOMON_SOUNDNESS:-20000} $(BIN)/pytest -q -s --timeout 7200 tests/harness/history/test_jsonl_readers.py \
+		$(patsubst %,tests/harness/checkers/test_%.py,linearizable_soundness linearizable_fast linearizable_linearization \
 		linearizable_hypothesis linearizable_duplicates explain models single_pass every_order isolation_soundness isolation_scale \
 		kafka_soundness lease_soundness rule_models_soundness)
 
@@ -78,14 +78,14 @@ test-mutants: $(VENV)/.mutation  ## how many small changes to the rules behind v
 	@$(BIN)/python scripts/mutation_test.py $(MODULES)
 
 test-false-alarms: $(VENV)/.dev  ## 1,000 runs of each correct protocol with each workload: hours
-	@RASHOMON_FALSE_ALARM_RUNS=$${RASHOMON_FALSE_ALARM_RUNS:-1000} $(BIN)/pytest -q -n auto -rP tests/explore/test_false_alarms.py
+	@RASHOMON_FALSE_ALARM_RUNS=$${RASHOMON_FALSE_ALARM_RUNS:-1000} $(BIN)/pytest -q -n auto -rP tests/simulation/explore/test_false_alarms.py
 
 test-systems: $(VENV)/.dev  ## all built-in system descriptions, as root on Debian or Ubuntu: ten minutes
 	@scripts/install-systems
-	@RASHOMON_ALL_SYSTEMS=1 $(BIN)/pytest -q tests/end_to_end/test_external_systems.py -k "builtin or known"
-	@RASHOMON_ALL_SYSTEMS=1 $(BIN)/pytest -q tests/end_to_end/test_textbook_races.py -k MariaDB
-	@RASHOMON_ALL_SYSTEMS=1 $(BIN)/pytest -q tests/end_to_end/test_database_*.py tests/end_to_end/test_row_checkpoints.py \
-		tests/end_to_end/test_recording_search.py -k mariadb
+	@RASHOMON_ALL_SYSTEMS=1 $(BIN)/pytest -q tests/harness/systems/end_to_end/test_external_systems.py -k "builtin or known"
+	@RASHOMON_ALL_SYSTEMS=1 $(BIN)/pytest -q tests/flows/end_to_end/test_textbook_races.py -k MariaDB
+	@RASHOMON_ALL_SYSTEMS=1 $(BIN)/pytest -q tests/*/end_to_end/test_database_*.py tests/harness/systems/end_to_end/test_database_url.py \
+		tests/flows/end_to_end/test_row_checkpoints.py tests/flows/end_to_end/test_recording_search.py -k mariadb
 
 lint: $(VENV)/.dev docs  ## ruff, mypy, the structure of the source, and the build of the manual
 	@$(BIN)/ruff check .

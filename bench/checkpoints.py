@@ -20,7 +20,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
 from rashomon.flows.checkpoints.rows import RowStore
 from rashomon.flows.checkpoints.store import INITIAL
-from tests.end_to_end.test_database_journals import started
+from tests.flows.end_to_end.test_database_journals import started
 from tests.support.database_services import database_service
 
 SCHEMA = """

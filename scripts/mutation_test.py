@@ -50,7 +50,7 @@ TESTS_BY_MODULE = {
     "call_server/files.py": ["clusters/test_changed_files.py"],
     "call_server/points.py": ["clusters/test_point_watch.py"],
 }
-"""Modules are below `rashomon/harness/`, and test files below `tests/`."""
+"""Modules are below `rashomon/harness/`, and test files below `tests/harness/`."""
 
 _UNIT_TESTS = "not (slow or long or docker or lint)"
 # pytest starts once for each mutant, so it loads only the plugins that the project's configuration needs.
@@ -161,7 +161,7 @@ def prepare(directory: Path, module: str) -> None:
     settings = {
         "source_paths": ["rashomon"],
         "pytest_add_cli_args": [*_PYTEST_OPTIONS, f"--mutated-module={name}", f"--importers={importers}"],
-        "pytest_add_cli_args_test_selection": [f"tests/{file}" for file in TESTS_BY_MODULE[module]],
+        "pytest_add_cli_args_test_selection": [f"tests/harness/{file}" for file in TESTS_BY_MODULE[module]],
         "timeout_constant": _TIMEOUT_CONSTANT,
         "use_git_change_detection": False,
     }

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
-from tests.support import long_sample, parts
+from tests.support import end_to_end, long_sample, parts
 from tests.support.tiers import has_only_slow_tests
 
 # A busy machine may take long for one example, and that proves nothing.
@@ -60,7 +60,7 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     """Save the time for importing test modules whose tests would all be deselected."""
     if not collection_path.match("test_*.py"):
         return None
-    if config.option.containers == "only" and collection_path.parent.name != "end_to_end":
+    if config.option.containers == "only" and not end_to_end.is_end_to_end(collection_path):
         return True
     if config.option.part not in (None, parts.part_of(collection_path)):
         return True
@@ -79,8 +79,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         items[:] = [item for item in items if item in chosen]
     if config.option.containers:
         wanted = config.option.containers == "only"
-        config.hook.pytest_deselected(items=[item for item in items if uses_containers(item) != wanted])
-        items[:] = [item for item in items if uses_containers(item) == wanted]
+        config.hook.pytest_deselected(items=[item for item in items if end_to_end.uses_containers(item) != wanted])
+        items[:] = [item for item in items if end_to_end.uses_containers(item) == wanted]
     if SHUFFLE_SEED:
         items.sort(key=shuffled_position)
 
@@ -91,16 +91,13 @@ def shuffled_position(item: pytest.Item) -> tuple[float, float]:
     return random.Random(SHUFFLE_SEED + file).random(), random.Random(SHUFFLE_SEED + item.nodeid).random()
 
 
-def uses_containers(item: pytest.Item) -> bool:
-    return item.path.parent.name == "end_to_end" and item.get_closest_marker("docker") is not None
-
-
 def pytest_configure(config: pytest.Config) -> None:
     """Undo inherited settings that ignore signals, and keep Rashomon's own plugin from skipping tests.
 
     A shell starts background jobs with Ctrl-C ignored, and nohup ignores hangups. Tests send these signals to this
     process and to its children, which would inherit those settings.
     """
+    config.pluginmanager.register(end_to_end)
     config.option.rashomon_no_skip = True
     os.environ.pop("GITHUB_STEP_SUMMARY", None)  # the commands under test must not write to the real job page
     # pytest imports `readline`, which sets COLUMNS for child processes without updating `os.environ`. Commands would then

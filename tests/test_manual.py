@@ -144,7 +144,7 @@ def has_examples(page: Path) -> bool:
     return bool(re.search(r"^```(sh|console)$", page.read_text("utf-8"), re.MULTILINE))
 
 
-# tests/end_to_end/ runs the tutorial. The other pages need Docker or a database; end-to-end tests use their example files.
+# tests/cli/end_to_end/ runs the tutorial. The other pages need Docker or a database; end-to-end tests use their example files.
 NOT_RUN_HERE = ("tutorial/*", "test-a-*.md", "write-a-client.md")
 EXAMPLE_PAGES = [page for page in MANUAL if has_examples(page) and not any(map(page.match, NOT_RUN_HERE))]
 

@@ -52,7 +52,7 @@ TOO_FEW = {"minimum_operations": 10_000}
 def broken(store: str, **keys: Any) -> dict[str, Any]:
     """Return the keys that test a store which misbehaves after a restart."""
     return {
-        "systems": f"tests.engine.test_recovery_evidence:{store}",
+        "systems": f"tests.harness.engine.test_recovery_evidence:{store}",
         "duration_seconds": 2,
         "recovery_seconds": 10,
         "minimum_operations": 10,

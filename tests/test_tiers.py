@@ -65,7 +65,9 @@ def test_the_parts_of_make_test_have_each_test_once():
 
 
 def test_make_test_has_tests_of_every_package():
-    packages = {path.parent.name for path in (ROOT / "rashomon").rglob("__init__.py")}
-    directories = {path.parent.name for path in ROOT.glob("tests/*/test_*.py")} & packages
+    packages = [path.parent.relative_to(ROOT / "rashomon") for path in (ROOT / "rashomon").rglob("__init__.py")]
+    directories = {f"tests/{package}/" for package in packages if any(ROOT.glob(f"tests/{package}/test_*.py"))}
+    directories = {directory for directory in directories if directory.count("/") in (2, 3)}
     assert len(directories) > 15
-    assert {name.split("/")[1] for name in selected_by("test")} >= directories
+    tests = selected_by("test")
+    assert {directory for directory in directories if not any(test.startswith(directory) for test in tests)} == set()

@@ -16,7 +16,7 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats import open_history
 from rashomon.harness.report.checked_history import checked_file
 from rashomon.harness.report.page import report_page
-from tests.report.test_report import Page
+from tests.harness.report.test_report import Page
 
 STALE = "process,f,value,result,call,return,replica\n0,write,1,,0,1,a\n0,write,2,,2,3,a\n1,read,,1,4,5,b\n"
 JEPSEN = """\

@@ -1,4 +1,4 @@
-"""`rashomon isolation` rejects systems without transactions. `tests/end_to_end/test_isolation.py` tests real databases."""
+"""`rashomon isolation` rejects systems without transactions. `tests/studies/end_to_end/test_isolation.py` tests real databases."""
 
 from __future__ import annotations
 

@@ -23,7 +23,7 @@ from rashomon.cli.main import main
 from rashomon.faults.schedule import plan_injections
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.spec.run import RunSpec
-from tests.simulator.programs.support import needs_tracer, write_program
+from tests.simulation.simulator.programs.support import needs_tracer, write_program
 from tests.support.manual import example
 from tests.support.programs import program
 from tests.support.tiers import first_is_fast

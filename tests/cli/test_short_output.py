@@ -19,7 +19,7 @@ from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.evidence_summary import join_outages
-from tests.simulator.programs.support import needs_tracer
+from tests.simulation.simulator.programs.support import needs_tracer
 from tests.support.programs import program
 from tests.support.wired import require_networks
 

@@ -7,8 +7,8 @@ import shutil
 from pathlib import Path
 from typing import Any
 
-from tests.simulator.programs.support import write_program
-from tests.simulator.servers.support import PYTHON
+from tests.simulation.simulator.programs.support import write_program
+from tests.simulation.simulator.servers.support import PYTHON
 
 _SERVER = {"run": f"exec {PYTHON} -S $HERE/store.py true", "leader_role": "leader"}
 _OPERATIONS = {
@@ -51,7 +51,7 @@ KEYS_BY_SUBJECT: dict[str, dict[str, Any]] = {
 
 def write_campaign(directory: Path, subject: str, **keys: Any) -> Path:
     """Write the files of all subjects, and a campaign for one of them."""
-    shutil.copy(Path(__file__).parents[1] / "simulator/servers/store.py", directory)
+    shutil.copy(Path(__file__).parents[1] / "simulation/simulator/servers/store.py", directory)
     write_program(directory / "node.py")
     (directory / "client.py").write_text(_CLIENT)
     (directory / "class.yaml").write_text(json.dumps({**_SERVER, "client": "client.py:Client"}))

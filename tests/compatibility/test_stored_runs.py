@@ -1,7 +1,7 @@
 """The runs of earlier releases can be checked, reported and replayed, as docs/reference/compatibility.md promises.
 
 Each archive in `runs/` was written by the code of its version. `format-1.tar.xz` is from commit 0e0cac6, and `0.1.0.tar.xz`
-from commit 251f9e2. The runs of recordings need containers to be repeated: see `tests/end_to_end/test_stored_recordings.py`.
+from commit 251f9e2. The runs of recordings need containers to be repeated: see `tests/flows/end_to_end/test_stored_recordings.py`.
 """
 
 from __future__ import annotations

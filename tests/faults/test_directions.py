@@ -1,6 +1,6 @@
 """A fault affects the data from one replica to another whichever side connected.
 
-`tests/simulator/servers/test_network.py` shows the same in virtual time.
+`tests/simulation/simulator/servers/test_network.py` shows the same in virtual time.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ from rashomon.faults.context import FaultContext
 from rashomon.faults.toxiproxy import ProxyAddress, ToxiproxyNetwork
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.fault_catalog import make_fault
-from tests.clusters.test_wire import ADDRESSES, BACK, THERE, WIRE, network
 from tests.faults.test_services import Project
+from tests.harness.clusters.test_wire import ADDRESSES, BACK, THERE, WIRE, network
 from tests.support.fake_cluster import FakeCluster
 from tests.support.ports import free_port
 from tests.support.proxy import accept, address_of, raw_upstream, receive, receives_anything

@@ -21,9 +21,9 @@ from rashomon.faults.toxiproxy import ProxyAddress, ToxiproxyNetwork
 from rashomon.harness.clusters.networks.wire_process import WireNetwork
 from rashomon.harness.fault_catalog import make_fault
 from rashomon.simulation.simulator.event_loop import SECOND
-from tests.clusters.test_wire import ADDRESSES, BACK, THERE, WIRE, network
 from tests.faults.test_directions import cluster_on
-from tests.simulator.test_network import Lab
+from tests.harness.clusters.test_wire import ADDRESSES, BACK, THERE, WIRE, network
+from tests.simulation.simulator.test_network import Lab
 from tests.support.fake_cluster import FakeCluster
 from tests.support.ports import free_port
 from tests.support.proxy import accept, address_of, raw_upstream

@@ -1,0 +1,30 @@
+"""Maintenance tasks on real replicas."""
+
+from __future__ import annotations
+
+import pytest
+
+from rashomon.harness.engine import maintenance
+from rashomon.harness.history.events import SavedHistory
+from tests.harness.systems.end_to_end.test_scripts import execute
+
+pytestmark = pytest.mark.slow
+
+
+def test_a_task_that_fails_or_hangs_is_only_noted(tmp_path, monkeypatch):
+    monkeypatch.setattr(maintenance, "_PAUSE_SECONDS", (0.1, 0.1))
+    tasks = {
+        "command": {"run": ["sh", "-c", "echo $ME >> $HERE/done"]},
+        "request": {"request": "PUT /kv/unused", "body": 1},
+        "broken": {"request": "BREW /"},
+        "hanging": {"run": "sleep 600"},
+        "unselected": {"run": "true"},
+    }
+    selected = list(tasks)[:-1]
+    result = execute(tmp_path, {"maintenance": tasks}, faults="none", maintenance=selected, duration_seconds=5)
+    assert result.verdict == "valid", result.reason
+    assert set((tmp_path / "done").read_text().split()) == {"n1"}
+    events = [event for event in SavedHistory(result.directory / "history.jsonl") if event["f"] == "maintenance"]
+    assert {event["task"] for event in events} == set(selected)
+    notes = sorted(note for note in result.notes if "never succeeded" in note)
+    assert [note.split('"')[1] for note in notes] == ["broken", "hanging"], notes

@@ -1,0 +1,80 @@
+"""The opening runs of a search fill the consistency report, also for a system that takes no writes without its leader."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from rashomon.harness.explore.real import subject as subject_module
+from rashomon.harness.explore.real.consistency import table_of_search
+from rashomon.harness.report.fault_kinds import RESTART, planned_kinds
+from rashomon.harness.report.held_rules import MISSED_WRITES
+from rashomon.harness.run_result import GuaranteeTest, MissedTest, RunGuarantees
+from tests.harness.explore.test_real_search import OPENING, VALID, describe, faults_of, has_strace, play, search_of  # noqa: F401
+from tests.support.staged_runs import RECOVERY
+
+pytestmark = pytest.mark.slow
+
+
+def targets_of(case):
+    return [choice.options.get("target") for _, choice in faults_of(case)]
+
+
+def recovering_only_from(*targets):
+    """Return a system that takes writes only while one of these targets is hit."""
+
+    def system(case):
+        kinds = planned_kinds(case)
+        cell = {"guarantee": RECOVERY, "faults": RESTART if RESTART in kinds else kinds[0]}
+        if targets_of(case)[-1] in targets or not MISSED_WRITES.applies_to(RECOVERY, cell["faults"]):
+            guarantees = RunGuarantees(names=[RECOVERY], tests=[GuaranteeTest(**cell, outcome="held", detail="runs")])
+        else:
+            guarantees = RunGuarantees(names=[RECOVERY], missed=[MissedTest(**cell, reason="missed writes")])
+        return replace(VALID, guarantees=guarantees)
+
+    return system
+
+
+def openings(search, system):
+    return [case for trial, case in play(search, system, OPENING + 5) if trial.is_opening]
+
+
+def recovery_cells(search):
+    (row,) = table_of_search(search.state, 0, "mine").rows
+    return {cell.faults: cell for cell in row.cells if cell.faults != "no fault"}
+
+
+def test_a_system_with_failover_needs_no_further_run(tmp_path):
+    search = search_of(describe(tmp_path))
+    assert len(openings(search, recovering_only_from("leader"))) == OPENING
+    assert {cell.state for cell in recovery_cells(search).values()} == {"held"}
+
+
+def test_without_failover_a_follower_is_hit_by_each_kind_of_fault(tmp_path):
+    search = search_of(describe(tmp_path))
+    added = openings(search, recovering_only_from("follower"))[OPENING:]
+    assert list(map(targets_of, added)) == [["follower"]] * 2 + [["leader", "follower"]]
+    assert {cell.state for cell in recovery_cells(search).values()} == {"held"}
+
+
+def test_without_roles_each_replica_is_hit_in_turn_but_only_once(tmp_path):
+    search = search_of(describe(tmp_path, "read write", leader=""))
+    added = [case for case in openings(search, recovering_only_from()) if "in turn" in case.case]
+    assert list(map(targets_of, added)) == [["n1", "n2", "n3"]] * 4
+
+
+def test_a_column_that_the_search_cannot_fill_says_why(tmp_path, monkeypatch):
+    monkeypatch.setattr(subject_module, "why_no_tracing", lambda: "strace is missing")
+    search = search_of(describe(tmp_path), faults=["pause", {"kill": {"power": True}}, {"kill": {"target": "all"}}])
+    play(search, recovering_only_from("leader"), 1)
+    cells = recovery_cells(search)
+    assert "may not use such a fault" in cells["network"].reason
+    assert "let a search run longer" in cells["crash"].reason
+
+
+def test_a_skipped_kind_of_fault_gives_its_reason(tmp_path, monkeypatch):
+    monkeypatch.setattr(subject_module, "why_no_tracing", lambda: "strace is missing")
+    search = search_of(describe(tmp_path))
+    play(search, recovering_only_from("leader"), 1)
+    assert "strace is missing" in recovery_cells(search)["power loss"].reason

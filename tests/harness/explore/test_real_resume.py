@@ -1,0 +1,260 @@
+"""A search on real replicas resumes in another checkout, and tries earlier findings first. No replicas are started."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from dataclasses import asdict, replace
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+from inline_snapshot import snapshot
+
+from rashomon.cli import explore_real, real_runs
+from rashomon.cli.main import main
+from rashomon.harness.explore.real.candidates import smaller_versions
+from rashomon.harness.explore.real.saved_choices import fit_choice
+from rashomon.harness.explore.real.state import Version
+from rashomon.harness.explore.real.subject import subjects_of
+from rashomon.harness.explore.saved_searches import digest_file, digest_settings
+from rashomon.harness.files import locked
+from tests.harness.explore.test_real_search import LOST, VALID, describe, has_strace, search_of  # noqa: F401
+
+pytestmark = pytest.mark.slow
+
+CAMPAIGN = "systems: mine.yaml\nworkloads: register\nfaults: {%s}\n"
+
+
+@pytest.fixture
+def explore(tmp_path, monkeypatch):
+    """Return a function that searches with the given outcome for every run, and returns the trials, JSON and output."""
+    (tmp_path / "first").mkdir()
+    monkeypatch.chdir(tmp_path / "first")
+    describe(Path())
+    Path("plan.yaml").write_text(CAMPAIGN % "kill: {power: false}")
+    monkeypatch.setattr(explore_real, "check_new_clients", lambda *arguments: (0, {}))
+    monkeypatch.setattr(real_runs.SystemFileUse, "_watch", lambda *arguments: None)
+
+    def invoke(outcome, *arguments):
+        trials = []
+        monkeypatch.setattr(
+            real_runs.SearchRunner, "_execute", lambda self, trial, is_alone: trials.append(trial) or outcome
+        )
+        result = CliRunner().invoke(main, ["explore", "plan.yaml", "--runs", "1", "--json", *arguments])
+        return trials, json.loads(result.stdout), result.stderr
+
+    return invoke
+
+
+def edit_state(edit):
+    (path,) = Path().glob("results/plan/*/explore-real.json")
+    state = json.loads(path.read_text())
+    edit(state)
+    path.write_text(json.dumps(state))
+
+
+@pytest.mark.smoke
+def test_a_finding_is_tried_first_in_a_fresh_checkout_and_after_a_fix(explore, tmp_path, monkeypatch):
+    (failed,), document, _ = explore(LOST)
+    assert (document["exit_code"], document["verdict"]) == (1, "violation")
+    assert "Finding 1: lost write" in Path(document["summary"]).read_text("utf-8")
+    monkeypatch.chdir((tmp_path / "first").rename(tmp_path / "second"))
+    for path in map(Path, ("mine.yaml", "client.py", "serve.sh", "plan.yaml")):
+        path.write_bytes(path.read_bytes().replace(b"\n", b"\r\n"))
+    moved = failed.choice
+    trials, document, output = explore(LOST, "--runs", "7")
+    purposes = [trial.purpose for trial in trials if trial.purpose != "values"]
+    assert purposes == ["regression", "shape", "repetition", *["shape"] * 3, "repetition"]
+    assert trials[0].choice == moved
+    assert document["format"] == 1
+    assert document["findings"][0]["best"]["entry"]["systems"] == str(Path("mine.yaml").resolve())
+    assert "resuming after 1 run" in output
+    assert [finding["sightings"][0]["were_all_down"] for finding in document["findings"]] == [False, True]
+    assert document["sightings"][0]["choice"] == asdict(moved)
+
+    Path("serve.sh").write_text("sleep 600")
+    trials, document, output = explore(VALID, "--runs", "14")
+    assert [trial.purpose for trial in trials if trial.purpose != "values"] == [*["recheck"] * 12, *["shape"] * 2]
+    assert replace(trials[0].choice, seed=moved.seed) == moved
+    assert "serve.sh has changed" in output and output.count("no longer counts") == 2
+    assert (document["exit_code"], document["findings"]) == (0, [])
+    trials, document, output = explore(VALID, "--runs", "4")
+    assert [trial.purpose for trial in trials if trial.purpose != "values"] == [*["regression"] * 3, "shape"]
+    assert "resuming after 14 runs" in output and "Seeds that failed before: 3 valid" in output
+    assert (document["exit_code"], document["findings"]) == (0, [])
+    assert [trial.purpose for trial in explore(VALID, "--seed", "1")[0]] == ["shape"]
+
+
+def test_a_finding_counts_until_enough_repeats_with_effective_faults_are_valid(explore):
+    explore(LOST)
+    Path("serve.sh").write_text("sleep 600")
+    trials, document, output = explore(replace(VALID, faults_took_effect=False), "--runs", "13")
+    assert [trial.purpose for trial in trials if trial.purpose != "values"] == [*["recheck"] * 12, "shape"]
+    assert document["exit_code"] == 1
+    _, document, output = explore(VALID, "--runs", "2")
+    assert document["exit_code"] == 1
+    assert snapshot(
+        "Earlier finding 1 (lost write) still counts: it was absent from 2 conclusive repeats, and needs 4 more. In 12 repeats, a fault did not take effect."
+    ) in " ".join(output.split())
+    Path("serve.sh").write_text("sleep 6000")  # another version has to earn its own repeats
+    assert explore(VALID, "--runs", "5")[1]["exit_code"] == 1
+    _, document, output = explore(VALID)
+    assert document["exit_code"] == 0
+    assert "no longer counts: it was absent from 6 conclusive repeats" in " ".join(output.split())
+    assert "fixed" not in output
+
+
+def test_a_fix_is_confirmed_before_the_remaining_findings_are_repeated(explore):
+    explore(LOST)
+    explore(LOST, "--runs", "7")
+    Path("serve.sh").write_text("sleep 600")
+    _, document, output = explore(LOST, "--runs", "1")
+    assert len(document["findings"]) == 1
+    assert snapshot("Earlier finding 2 (lost write) still counts") in output
+    trials, _, output = explore(VALID, "--runs", "6")
+    assert [trial.purpose for trial in trials if trial.purpose != "values"] == ["recheck"] * 6
+    assert "Earlier finding 2 (lost write) no longer counts" in output
+
+
+def test_a_new_seed_dismisses_the_earlier_findings_for_good(explore):
+    explore(LOST)
+    Path("serve.sh").write_text("sleep 600")
+    _, document, output = explore(replace(VALID, faults_took_effect=False))
+    assert document["exit_code"] == 1 and "--seed N" in " ".join(output.split())
+    assert explore(VALID, "--seed", "1")[1]["exit_code"] == 0
+    assert explore(VALID)[1]["exit_code"] == 0
+    Path("serve.sh").write_text("sleep 6000")
+    assert explore(VALID)[1]["exit_code"] == 0
+
+
+def test_the_end_of_the_budget_repeats_the_findings_even_in_the_first_pass(explore):
+    Path("plan.yaml").write_text("systems: mine.yaml\nworkloads: register\n")
+    stale = replace(LOST, anomalies=["stale read"])
+    trials, document, _ = explore(stale, "--runs", "13")
+    assert [trial.purpose for trial in trials if trial.purpose != "values"][-3:] == ["repetition"] * 3
+    assert document["findings"][0]["best"]["tried"] == 3
+
+
+def test_a_search_of_some_cases_does_not_clear_the_findings_of_the_others(explore):
+    Path("plan.yaml").write_text("systems: mine.yaml\nworkloads: register\nfaults: [partition, pause]\n")
+    explore(LOST)
+    Path("serve.sh").write_text("sleep 600")
+    assert explore(VALID, "--only", "pause")[1]["exit_code"] == 0
+    _, document, output = explore(VALID)
+    assert document["exit_code"] == 1 and "still counts" in output
+
+
+def test_a_finding_that_survives_a_change_is_a_finding_of_the_new_search(explore):
+    explore(LOST)
+    Path("serve.sh").write_text("sleep 600")
+    trials, document, output = explore(LOST, "--runs", "2")
+    assert [trial.purpose for trial in trials if trial.purpose != "values"] == ["recheck", "shape"]
+    assert "Earlier finding 1 (lost write) occurred again, and is now finding 1." in output
+    assert document["exit_code"] == 1
+
+
+@pytest.mark.parametrize(
+    ("name", "files", "changed", "is_noticed"),
+    [
+        ("main.py", ["main.py"], "main.py", True),
+        ("store", ["store/log.py", "store/main.py"], "store/log.py", True),
+        ("store", ["store/log.py", "store/main.py"], "store/tool.sh", False),
+        ("store", ["store/log.py", "store/main.py", "store/tool.sh"], "store/tool.sh", True),
+        ("elsewhere.py", ["main.py"], "main.py", False),
+    ],
+)
+def test_a_search_with_guessed_programs_keeps_its_findings(explore, name, files, changed, is_noticed):
+    Path("store").mkdir()
+    for path in ("main.py", "store/log.py", "store/main.py", "store/tool.sh"):
+        Path(path).write_text(path)
+    explore(LOST)
+    digest = digest_settings([digest_file(Path(file)) for file in files])
+    edit_state(lambda state: (state.pop("loaded_files"), state.update(programs={name: digest})))
+    Path(changed).write_text("second")
+    _, document, output = explore(VALID)
+    assert (f"{name} has changed" if is_noticed else "resuming after 1 run") in " ".join(output.split())
+    assert len(document["earlier_findings" if is_noticed else "findings"]) == 1
+
+
+@pytest.mark.smoke
+def test_a_fault_that_the_campaign_no_longer_allows_is_not_repeated(explore):
+    explore(LOST)
+    Path("plan.yaml").write_text(CAMPAIGN % "pause: {}")
+    trials, _, output = explore(VALID)
+    assert [trial.purpose for trial in trials] == ["shape"]
+    assert "the campaign has changed" in output and "1 earlier finding is not tried again" in output
+
+
+def test_a_search_with_the_old_fingerprint_resumes(explore):
+    explore(VALID)
+    (subject,) = subjects_of(Path("plan.yaml"))
+    cases, script = json.dumps([[subject.entry, [subject.cases[0].case]]]), Path("serve.sh").stat()
+    text = f"{cases}{Path('mine.yaml').read_text()}{Path('client.py').read_text()}{script.st_size} {script.st_mtime_ns}"
+    edit_state(
+        lambda state: (
+            state.pop("digests"),
+            state.update(format=1, fingerprint=hashlib.sha256(text.encode()).hexdigest()),
+        )
+    )
+    assert "resuming after 1 run" in explore(VALID)[2]
+    Path("serve.sh").touch()
+    assert "resuming after 2 runs" in explore(VALID)[2]
+
+
+def test_a_search_that_is_in_use_is_left_alone(explore):
+    directory = Path(explore(VALID)[1]["directory"])
+    before = (directory / "explore-real.json").read_bytes()
+    with locked(directory):
+        _, document, output = explore(VALID)
+    assert "another exploration is using it" in output and document["directory"] != str(directory)
+    assert (directory / "explore-real.json").read_bytes() == before
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        {"system": "foreign:Class"},
+        {"system_options": {"size": "foreign"}},
+        {"workload": "foreign:Class"},
+        {"faults": [{"mix": [{"foreign:Class": {}}]}]},
+        {"faults": [{"kill": None}, {}]},
+        {"faults": [{"kill": {}}], "faults_name": "foreign:Class"},
+        {"checks": {"checkers": ["foreign:Class"]}, "replicas": {"n1": "foreign"}},
+        {"load": None},
+    ],
+)
+def test_a_state_from_someone_else_runs_only_the_own_campaign(explore, change):
+    Path("foreign.py").write_text("open('imported', 'w').close()")
+    explore(LOST)
+    edit_state(lambda state: state["findings"][0]["best"]["choice"].update(change))
+    trials, document, _ = explore(VALID)
+    assert trials and document["error"] is None and not Path("imported").exists()
+    assert all(
+        (trial.choice.system, trial.choice.system_options, trial.choice.replicas) == ("mine", {}, 3) for trial in trials
+    )
+
+
+@pytest.mark.parametrize(
+    "campaign",
+    [
+        {},
+        {
+            "faults": {"all": [{"mix": ["pause", "kill"]}, {"partition": {"block": "refuse"}}]},
+            "workloads": [{"register": {"read": 2}}, "register"],
+            "clients": {"concurrency": 7, "timeout_seconds": 2},
+            "duration_seconds": 12,
+            "explore": {"options": {"size": [3, 4]}},
+            "require": {"failover_seconds": 3},
+        },
+    ],
+)
+def test_rebuilding_does_not_change_the_runs_of_a_search(tmp_path, campaign):
+    search = search_of(describe(tmp_path), **campaign)
+    for choice in (search.patterns.randomized(number).choice for number in range(12)):
+        for version in (choice, *(smaller for _, smaller in smaller_versions(choice))):
+            saved = Version.model_validate_json(Version(choice=version).model_dump_json()).choice
+            rebuilt = fit_choice(saved, search.plans[0].subject)
+            assert search.subjects[0].why_impossible(saved) or search.subjects[0].case(rebuilt) == search.subjects[
+                0
+            ].case(saved)

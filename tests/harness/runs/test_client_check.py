@@ -1,0 +1,175 @@
+"""The client is checked on the whole cluster before a run, and on a single replica after a finding."""
+
+from __future__ import annotations
+
+import json
+import re
+import sys
+import threading
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+from inline_snapshot import snapshot
+
+from rashomon.cli.main import main
+from rashomon.harness.campaign.load import parse_campaign
+from rashomon.harness.errors import NOTICES, RunFailed
+from rashomon.harness.report.parse_results import parse_results
+from rashomon.harness.runs import checked_clients
+from rashomon.harness.runs.client_check import ClientCheck
+from tests.harness.checkers.test_client_errors import DOUBT, checked, found
+from tests.support import styled_store
+from tests.support.snapshots import wording
+from tests.support.wired import require_networks
+
+ENVELOPE = """
+  values: strings
+  operations:
+    read: {request: "GET /kv/{key}", result: data.value, missing: [{body: {error: no such key}}]}
+    write: {request: "PUT /kv/{key}", body: {value: "{value}"}}
+"""
+FIELD = """
+  operations:
+    read: {request: "GET /key/{key}", result: "{key}"}
+    write: {request: POST /key, body: {"{key}": "{value}"}}
+"""
+
+
+@pytest.fixture(autouse=True)
+def _no_earlier_checks(tmp_path, monkeypatch):
+    monkeypatch.setattr(checked_clients, "state_directory", lambda: tmp_path)
+
+
+def describe(directory, arguments, http):
+    path = directory / "store.yaml"
+    path.write_text(f"run: exec {sys.executable} {styled_store.__file__} $ME {arguments}\nhttp:\n  port: 8000{http}")
+    return path
+
+
+def run(directory, **keys):
+    campaign = {"systems": "store.yaml", "replicas": 3, "duration_seconds": 2, "recovery_seconds": 2, **keys}
+    (directory / "test.yaml").write_text(json.dumps({**campaign, "minimum_operations": 1}))
+    done = CliRunner().invoke(main, ["run", str(directory / "test.yaml"), "--results", str(directory / "results")])
+    return done.exit_code, " ".join(done.output.split())
+
+
+@pytest.mark.slow
+def test_a_refusal_with_status_200_is_no_lost_write(tmp_path):
+    require_networks()
+    description = describe(tmp_path, "envelope", ENVELOPE)
+    code, output = run(tmp_path)
+    assert code == 2, output
+    assert (
+        'n2 responded `200 {"ok": false, "error": "not leader", "leader": "n1"}`, whereas n1 responded `200 {"ok": true'
+        in output
+    )
+    assert "refused: [{body: {ok: false}}]" in output and "violation" not in output
+    description.write_text(f"{description.read_text()}  refused: [{{body: {{error: not leader}}}}]\n")
+    code, output = run(tmp_path)
+    assert code == 0, output
+
+
+@pytest.mark.slow
+def test_the_advice_for_a_missing_key_can_be_followed(tmp_path):
+    require_networks()
+    description = describe(tmp_path, "field", FIELD)
+    code, output = run(tmp_path, replicas=1)
+    assert code == 2, output
+    (line,) = re.findall(r"add this to `read`: (.*) The campaign", output)
+    description.write_text(description.read_text().replace('result: "{key}"', f'result: "{{key}}", {line}'))
+    assert run(tmp_path, replicas=1)[0] == 0
+
+
+@pytest.mark.long
+def test_the_check_waits_for_the_first_election(tmp_path):
+    require_networks()
+    describe(tmp_path, "envelope slow-election", ENVELOPE)
+    code, output = run(tmp_path)
+    assert code == 2 and "refused: [{body: {ok: false}}]" in output, output
+
+
+@pytest.mark.long
+def test_a_follower_that_acknowledges_and_drops_writes_is_a_violation(tmp_path):
+    require_networks()
+    describe(tmp_path, "envelope drops", f"{ENVELOPE}  refused: [{{body: {{error: not leader}}}}]\n")
+    code, output = run(tmp_path)
+    assert code == 1 and "acknowledged writes were lost" in output, output
+    assert output.index("were lost") < output.index("The client of store passed its check")
+    assert json.loads((tmp_path / "results/latest/results.json").read_text())["client_checked"]
+
+
+class ScriptedCheck(ClientCheck):
+    """Every run of the check has the same outcome."""
+
+    def __init__(self, directory, outcome):
+        super().__init__(directory, threading.Event())
+        self.outcome = outcome if isinstance(outcome, RunFailed) else parse_results(directory, outcome)
+        self.replicas = []
+
+    def run_case(self, title, case):
+        self.replicas.append(case.replicas)
+        return self.outcome, self.results
+
+
+def cases_of(directory, **keys):
+    return parse_campaign(
+        {"systems": str(describe(directory, "field", FIELD)), "replicas": 3, **keys}, Path("test.yaml")
+    )
+
+
+def test_a_check_without_followers_does_not_count_for_a_campaign_that_meets_them(tmp_path):
+    check = ScriptedCheck(tmp_path, checked())
+    for keys in ({"replicas": 1}, {"replicas": 1}, {"clients": {"mode": "n1"}}, {}, {}, {"replicas": 5}):
+        assert check.check_new(cases_of(tmp_path, **keys)).blocking is None
+    assert check.replicas == [1, 3]
+
+
+def test_a_violation_on_the_whole_cluster_is_not_blamed_on_the_client(tmp_path):
+    checked_clients = ScriptedCheck(tmp_path, found("linearizable", type="ok")).check_new(cases_of(tmp_path))
+    assert (checked_clients.blocking, checked_clients.bug_by_system) == (None, {})
+
+
+def finding_of(directory, cases, **changes):
+    stored = {
+        **found("linearizable", type="ok"),
+        "system": {"name": cases[0].system.name},
+        "question": "does it retry?",
+    }
+    return parse_results(directory, stored | changes)
+
+
+def test_a_finding_is_followed_by_the_thorough_check(tmp_path):
+    cases = cases_of(tmp_path)
+    check = ScriptedCheck(tmp_path, checked(checks=[DOUBT]))
+    unsuspicious = [finding_of(tmp_path, cases, question=""), finding_of(tmp_path, cases, as_expected=True)]
+    assert check.check_after(unsuspicious, cases) == {}
+    runs = [finding_of(tmp_path, cases)]
+    (bug,) = check.check_after(runs, cases).values()
+    assert check.replicas == [1]
+    assert snapshot("client.py:9: KeyError") in wording(bug)
+    assert runs[0].client_bug == json.loads((tmp_path / "results.json").read_text())["client_bug"] == bug
+    assert [*check.check_new(cases).bug_by_system.values()] == [bug]
+
+
+def test_the_check_after_a_finding_raises_no_alarm(tmp_path, caplog):
+    class NoisyCheck(ScriptedCheck):
+        def run_case(self, title, case):
+            NOTICES.warning("`read` has never succeeded")
+            return super().run_case(title, case)
+
+    cases = cases_of(tmp_path)
+    NoisyCheck(tmp_path, RunFailed("no leader")).check_after([finding_of(tmp_path, cases)], cases)
+    assert "never succeeded" not in caplog.text
+    NoisyCheck(tmp_path, RunFailed("no leader")).check(cases[0].system.name)
+    assert "never succeeded" in caplog.text
+
+
+def test_a_store_that_cannot_run_alone_keeps_its_finding_and_is_tried_once(tmp_path):
+    cases = cases_of(tmp_path)
+    check = ScriptedCheck(tmp_path, RunFailed("no replica became leader"))
+    for _ in range(2):
+        runs = [finding_of(tmp_path, cases)]
+        assert check.check_after(runs, cases) == {}
+        assert (runs[0].verdict, runs[0].client_bug) == ("violation", None)
+    assert check.replicas == [1]

@@ -1,0 +1,203 @@
+"""Databases that are named by URL: Rashomon tests them, and leaves behind neither a table nor the password."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import sqlite3
+import subprocess
+import tempfile
+from contextlib import closing
+from pathlib import Path
+
+import psycopg
+import pytest
+from click.testing import CliRunner
+from inline_snapshot import snapshot
+
+from rashomon.cli.main import main
+from rashomon.harness.systems.by_name import make_system
+from tests.studies.end_to_end.test_isolation import assert_published_rows
+from tests.support.external_systems import require_program
+from tests.support.ports import free_port
+from tests.support.snapshots import wording
+from tests.support.trial import Trial, ended
+from tests.support.waiting import wait_for
+
+pytestmark = [pytest.mark.slow, pytest.mark.one_setup]
+
+SECRET = "Zq7secret"
+PASSWORD = f"{SECRET}@/:#?%é{SECRET}"
+
+
+@pytest.fixture(scope="module")
+def postgresql():
+    """An administrator's connection to a server that asks for passwords. Only the user `app` may create tables."""
+    require_program("psql")
+    programs = max(Path("/usr/lib/postgresql").glob("*/bin"), default=None)
+    if programs is None:
+        pytest.skip("needs PostgreSQL")
+    port, user = free_port(), "postgres" if os.getuid() == 0 else None
+    with tempfile.TemporaryDirectory(dir="/tmp") as directory:  # the user `postgres` cannot enter pytest's directories
+        Path(directory).chmod(0o777)
+
+        def run(program, *arguments):
+            command = [programs / program, "--pgdata", "data", *arguments]
+            subprocess.run(command, cwd=directory, user=user, check=True, stdout=subprocess.DEVNULL)
+
+        run(
+            "initdb",
+            "--no-sync",
+            "--username=admin",
+            "--encoding=UTF8",
+            "--auth-local=trust",
+            "--auth-host=scram-sha-256",
+        )
+        run("pg_ctl", "--log=log", "--options", f"-h 127.0.0.1 -p {port} -k {directory} -F", "start")
+        try:
+            with psycopg.connect(host=directory, port=port, user="admin", dbname="postgres", autocommit=True) as admin:
+                admin.execute(
+                    f"CREATE USER app PASSWORD '{PASSWORD}'; CREATE USER reader PASSWORD '{SECRET}';"
+                    "REVOKE CREATE ON SCHEMA public FROM PUBLIC; GRANT CREATE ON SCHEMA public TO app;"
+                    "CREATE TABLE kv (key text)"
+                )
+                yield admin
+        finally:
+            run("pg_ctl", "--mode=immediate", "stop")
+
+
+def tables(admin):
+    return [name for (name,) in admin.execute("SELECT tablename FROM pg_tables WHERE schemaname = 'public'")]
+
+
+def url(admin, credentials=f"app:{PASSWORD}"):
+    return f"postgresql://{credentials}@127.0.0.1:{admin.info.port}/postgres"
+
+
+@pytest.mark.long
+def test_postgresql_prevents_what_is_published(postgresql, tmp_path, monkeypatch):
+    monkeypatch.setenv("PGPASSWORD", PASSWORD)
+    code, output = Trial(tmp_path).run("isolation", url(postgresql, "app"), "--json")
+    assert code == 0, output
+    assert_published_rows("postgresql-plain", output)
+    assert tables(postgresql) == ["kv"]
+
+
+@pytest.mark.long
+def test_a_run_that_is_terminated_during_a_partition_leaves_no_table_and_no_password(postgresql, tmp_path):
+    trial = Trial(tmp_path)
+    campaign = f"""
+        systems: {{"{url(postgresql)}": {{isolation: repeatable read}}}}
+        duration_seconds: 200
+        minimum_operations: 0
+        clients: {{concurrency: 3, rate_per_second: 20}}
+        faults: {{partition: {{shape: clients, at_seconds: [1], for_seconds: 190}}}}
+    """
+    with ended(trial.start(campaign, "-v")) as process:
+        wait_for(lambda: trial.has_happened("nemesis", "partition") or process.poll() is not None, 120)
+        assert len(tables(postgresql)) == 2
+        for running in trial.running():
+            for name in ("cmdline", "environ"):
+                assert SECRET.encode() not in read_if_present(Path(f"/proc/{running.pid}/{name}"))
+        process.send_signal(signal.SIGTERM)
+        output, _ = process.communicate(timeout=120)
+    assert process.returncode == 130, output
+    assert "snapshot-isolation in this database" in " ".join(output.split())
+    assert tables(postgresql) == ["kv"]
+    stored = [*trial.results.rglob("*"), *trial.state.rglob("*")]
+    assert trial.run_directory() / "report.html" in stored
+    assert SECRET not in output + str(stored)
+    assert [path for path in stored if path.is_file() and SECRET.encode() in path.read_bytes()] == []
+
+    code, output = trial.run("replay", str(trial.run_directory()))
+    assert code == 3
+    assert snapshot("supply the correct password with the environment variable PGPASSWORD, or ~/.pgpass") in wording(
+        output
+    )
+
+
+def read_if_present(path):
+    try:
+        return path.read_bytes()
+    except OSError:  # the process has just ended
+        return b""
+
+
+@pytest.mark.parametrize(
+    ("credentials", "message"),
+    [
+        (
+            f"app:{SECRET}",
+            snapshot(
+                'rashomon: cannot log in to postgresql://app@127.0.0.1:PORT/postgres: password authentication failed for user "app"; check the user, the password and the database in the URL, where a literal % must be written as %25\n'
+            ),
+        ),
+        (
+            f"reader:{SECRET}",
+            snapshot(
+                "rashomon: cannot create a table in postgresql://reader@127.0.0.1:PORT/postgres: permission denied for schema public; Rashomon needs the right to create, use and drop a table there\n"
+            ),
+        ),
+    ],
+    ids=["wrong password", "no right to create"],
+)
+def test_a_rejected_user_gets_one_sentence(postgresql, credentials, message):
+    result = CliRunner().invoke(main, ["isolation", url(postgresql, credentials)])
+    assert result.exit_code == 3
+    assert result.output.replace(str(postgresql.info.port), "PORT") == message
+
+
+def test_an_unreachable_server_is_named():
+    address = f"127.0.0.1:{free_port()}"
+    result = CliRunner().invoke(main, ["isolation", f"postgresql://app:{SECRET}@{address}/shop"])
+    assert result.exit_code == 4
+    assert result.output.replace(address, "ADDRESS") == snapshot(
+        "rashomon: cannot connect to postgresql://app@ADDRESS/shop: Connection refused\n"
+    )
+
+
+def test_a_table_that_cannot_be_dropped_is_named(postgresql, capsys):
+    system = make_system(url(postgresql))
+    system.acquire_resources()
+    table = system.client_options["table"]
+    postgresql.execute(f"ALTER TABLE {table} OWNER TO admin")
+    system.release_resources()
+    postgresql.execute(f"DROP TABLE {table}")
+    assert capsys.readouterr().err.replace(table, "TABLE").replace(str(postgresql.info.port), "PORT") == snapshot(
+        "rashomon: the table TABLE remains in postgresql://app@127.0.0.1:PORT/postgres; remove it with `DROP TABLE TABLE`. Dropping it failed: must be owner of table TABLE\n"
+    )
+
+
+def test_a_new_sqlite_file_is_serializable_and_is_removed(tmp_path):
+    trial = Trial(tmp_path)
+    code, output = trial.run("isolation", f"sqlite:///{tmp_path}/new.db", "--json")
+    assert code == 0, output
+    assert [(level["name"], level["literature"]) for level in json.loads(output)] == [("serializable", "serializable")]
+    assert list(tmp_path.glob("new.db*")) == []
+    trial.assert_nothing_left({})
+
+
+def test_an_existing_sqlite_file_is_restored_even_if_rashomon_is_killed(tmp_path):
+    file = tmp_path / "mine.db"
+
+    def query(statement):
+        with closing(sqlite3.connect(file, timeout=30, isolation_level=None)) as connection:
+            return connection.execute(statement).fetchall()
+
+    query("PRAGMA journal_mode = WAL")
+    query("CREATE TABLE kv AS SELECT 'mine' AS key")
+    trial = Trial(tmp_path)
+    with ended(trial.start("systems: sqlite:///mine.db\nduration_seconds: 200")) as process:
+        wait_for(lambda: trial.has_happened('"ok"', "append") or process.poll() is not None, 120)
+        assert len(query("SELECT name FROM sqlite_master WHERE type = 'table'")) == 2
+    wait_for(lambda: not trial.running(), 60)
+    assert query("SELECT name FROM sqlite_master") == [("kv",)]
+    assert (query("SELECT * FROM kv"), query("PRAGMA journal_mode")) == ([("mine",)], [("wal",)])
+
+
+def test_a_file_that_is_not_a_database_is_left_alone(tmp_path):
+    (tmp_path / "notes.txt").write_text("my notes\n" * 100)
+    result = CliRunner().invoke(main, ["isolation", f"sqlite:///{tmp_path}/notes.txt"])
+    assert (result.exit_code, (tmp_path / "notes.txt").read_text()) == (3, "my notes\n" * 100)
+    assert "is not a SQLite database" in result.output
