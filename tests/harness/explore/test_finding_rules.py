@@ -470,6 +470,49 @@ def test_a_finding_of_an_earlier_version_recurs_only_with_its_worst_damage(item,
     assert state.earlier_findings[0].recurred_as == recurred_as
 
 
+def state_with_earlier(*causes):
+    """Return a new search whose earlier findings are stale reads with these causes."""
+    findings = state_after(*(with_cause(STALE, cause) for cause in causes)).findings
+    earlier = [EarlierFinding(finding=finding, number=number) for number, finding in enumerate(findings)]
+    return SearchState(fingerprint="", seed=1, earlier_findings=earlier)
+
+
+def recurrences(state):
+    return {earlier.finding.cause: earlier.recurred_as for earlier in state.earlier_findings}
+
+
+@pytest.mark.parametrize("purpose", ["shape", "recheck"])
+@pytest.mark.parametrize("rechecked", range(3))
+def test_damage_without_a_cause_recurs_only_as_the_cause_of_its_finding(purpose, rechecked):
+    state = state_with_earlier("not received", "restart", "wrong order")
+    record(state, violation(with_cause(STALE, "restart"), STALE), trial_of(purpose=purpose, number=rechecked))
+    assert recurrences(state) == {"not received": None, "restart": 0, "wrong order": None}
+
+
+def test_damage_without_a_cause_does_not_connect_two_earlier_causes():
+    state = state_with_earlier("not received", "restart")
+    for rechecked in (1, 0):
+        record(state, violation(STALE), trial_of(purpose="recheck", number=rechecked))
+    assert recurrences(state) == {"not received": None, "restart": 0}
+
+
+def test_a_recurrence_is_withdrawn_if_the_finding_turns_out_to_have_another_cause():
+    state = state_with_earlier("not received", "restart")
+    record(state, violation(STALE))
+    assert recurrences(state) == {"not received": 0, "restart": None}
+    record(state, violation(with_cause(STALE, "restart")))
+    assert recurrences(state) == {"not received": None, "restart": 0}
+    record(state, violation(with_cause(STALE, "not received")))
+    assert recurrences(state) == {"not received": 1, "restart": 0}
+
+
+def test_a_recurrence_stands_if_its_finding_occurs_under_other_faults():
+    state = state_with_earlier("restart")
+    record(state, violation(STALE))
+    record(state, violation(damage("stale read", "clock")))
+    assert recurrences(state) == {"restart": 0}
+
+
 # ---- What a run need not wait for
 
 WAITS_IN_FULL = KnownDamage(True, False, False)

@@ -280,14 +280,30 @@ def _show_example(state: SearchState, finding: RealFinding, latest: RunOutcome) 
 
 
 def _note_recurrence(state: SearchState, trial: Trial, sighting: DamageSighting, number: int) -> None:
-    for index, earlier in enumerate(state.earlier_findings):
-        finding = earlier.finding
-        if sighting.damage.guarantee != finding.guarantee:
-            continue
-        is_repeated = (trial.purpose, trial.number) == ("recheck", index) and _may_be_same(finding, sighting.damage)
-        settled = _settled_sightings(finding, index)
-        if is_repeated or (settled and find_group([settled], [sighting])):
+    """Mark the one earlier finding that a sighting would join. Without a cause, the sighting has that of its finding."""
+    recurred = [earlier for earlier in state.earlier_findings if earlier.recurred_as == number]
+    causes = [sighting.damage.cause, state.findings[number].cause, *(earlier.finding.cause for earlier in recurred)]
+    damage = replace(sighting.damage, cause=next(filter(None, causes), ""))
+    explained = sighting.model_copy(update={"key": key_of(trial.subject, trial.choice, damage), "damage": damage})
+    group_by_index = {
+        index: _settled_sightings(earlier.finding, index)
+        for index, earlier in enumerate(state.earlier_findings)
+        if earlier.finding.guarantee == damage.guarantee
+    }
+    joined = find_group([*filter(None, group_by_index.values())], [explained])
+    is_recheck = trial.purpose == "recheck" and trial.number in group_by_index
+    if is_recheck and _may_be_same(state.earlier_findings[trial.number].finding, damage):
+        joined = group_by_index[trial.number]  # as in a repetition, the faults do not matter
+    for index, members in group_by_index.items():
+        earlier = state.earlier_findings[index]
+        if members is joined:
             earlier.recurred_as = number
+        elif earlier.recurred_as == number and _has_other_cause(earlier.finding, damage):
+            earlier.recurred_as = None
+
+
+def _has_other_cause(finding: RealFinding, damage: Damage) -> bool:
+    return bool(finding.cause) and damage.cause not in ("", finding.cause)
 
 
 def _may_be_same(finding: RealFinding, damage: Damage) -> bool:
@@ -295,7 +311,7 @@ def _may_be_same(finding: RealFinding, damage: Damage) -> bool:
     if finding.isolation is not None:
         return damage.anomaly in finding.anomalies
     has_kind = any(kind_of(sighting) == kind_of(damage) for sighting in finding.sightings)
-    return has_kind and (not finding.cause or damage.cause in ("", finding.cause))
+    return has_kind and not _has_other_cause(finding, damage)
 
 
 def _is_same_loss(finding: RealFinding, trial: Trial, damage: Damage) -> bool:
