@@ -29,6 +29,7 @@ ALONE, ALONE_POWER, ONE, ALL, ALL_POWER, STOPS, TORN, HOLES, *_ = POINT_RUNS
 VALID = RunOutcome("valid", "fine", "run", faults_took_effect=True)
 FAILED = RunOutcome("failed", "n1 did not start\nits log is empty", "run")
 LOSS = damage("lost write", "crash", were_all_down=True)
+STALE = damage("stale read", "crash")
 LOST = violation(LOSS, faults_took_effect=True)
 A, B, C = (HeldCall("n1", f"write {name}", f"write {name}", "start") for name in "abc")
 
@@ -139,6 +140,26 @@ def test_a_kind_of_run_ends_when_it_only_repeats_a_finding():
     assert (ended(state), state.point_runs[f"0 {ALL}"].is_promising) == ([], False)
     record(search, ALL, LOST, tried=[A])
     assert ended(state) == [ALL]
+
+
+@pytest.mark.parametrize(
+    ("items", "replicas", "is_promising"), [([STALE], 3, True), ([STALE, LOSS], 3, False), ([STALE], 1, False)]
+)
+def test_stale_reads_of_a_cluster_do_not_postpone_its_points(items, replicas, is_promising):
+    search, state = search_of()
+    trial = Trial("points", 0, choice_of(replicas=replicas), ALL)
+    outcome = violation(*items, points=PointCoverage.of([], [A]))
+    search.record(trial, outcome)
+    assert state.point_runs[f"0 {ALL}"].is_promising == is_promising
+    search.record(trial, outcome)
+    assert ended(state) == ([] if is_promising else [ALL])
+
+
+def test_stale_reads_of_a_cluster_are_not_blamed_on_partly_written_files():
+    search, state = search_of()
+    only(state, ALL_POWER)
+    search.record(next(search.trials()), violation(STALE, points=PointCoverage.of([], [A])))
+    assert next(search.promising_trials()).choice.has_partial_writes
 
 
 @pytest.mark.parametrize(("name", "next_name"), [(ALONE, ONE), (ONE, ALONE)])

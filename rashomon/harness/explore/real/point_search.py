@@ -9,6 +9,7 @@ from rashomon.faults.randomness import rng_for
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.explore.real.ballast_runs import mib_between_crashes, works_alone
 from rashomon.harness.explore.real.choice import RunChoice
+from rashomon.harness.explore.real.pattern_search import has_only_stale_reads
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import POINT_RUNS
 from rashomon.harness.explore.real.point_runs import RUN_SECONDS, point_run, with_long_writes, with_partial_writes
@@ -133,29 +134,28 @@ class PointSearch:
         progress = self._state.point_runs.setdefault(trial.pattern_key, PointProgress())
         progress.runs += 1
         progress.has_passed |= outcome.verdict == "valid"
+        if trial.choice.replicas != 1 and has_only_stale_reads(trial, outcome):  # a single replica cannot lag
+            outcome = replace(outcome, verdict="valid")
         if POINT_RUNS[trial.words].has_ballast:
             self._record_with_ballast(trial, outcome, progress)
             return
-        if (
-            outcome.verdict == "violation"
-            and trial.choice.has_partial_writes
-            and not progress.fails_with_partial_writes
-        ):
+        has_finding = outcome.verdict == "violation"
+        if has_finding and trial.choice.has_partial_writes and not progress.fails_with_partial_writes:
             progress.fails_with_partial_writes = True
             progress.is_over = POINT_RUNS[trial.words].state is not None
             progress.coverage += outcome.points
             return
         has_new_points = not set(outcome.points.tried).issubset(progress.coverage.tried)
-        progress.is_promising = has_new_points and outcome.verdict != "violation"
+        progress.is_promising = has_new_points and not has_finding
         progress.coverage += outcome.points
-        repeats_finding = outcome.verdict == "violation" and not has_new_points
+        repeats_finding = has_finding and not has_new_points
         progress.failures = progress.failures + 1 if outcome.verdict == "failed" else 0
         progress.why_no_points = "" if outcome.points.seen else first_line(outcome.reason)
         is_alone = POINT_RUNS[trial.words].is_alone  # many systems fail to start alone
         may_be_bad_luck = 0 < progress.failures < _TRIES and not is_alone
         progress.is_over = repeats_finding or not (progress.coverage.seen or may_be_bad_luck)
         runs_alone = [name for name, run in POINT_RUNS.items() if run.is_alone]
-        if is_alone and outcome.verdict == "violation":  # the other runs of a single replica would show it again
+        if is_alone and has_finding:  # the other runs of a single replica would show it again
             for other in self._stored_progress(trial.subject, runs_alone):
                 other.is_promising = False
         seen = progress.coverage.seen if is_alone else self.coverage(trial.subject).seen

@@ -176,7 +176,7 @@ class PointProgress(BaseModel):
 
     coverage: PointCoverage = PointCoverage()
     is_promising: bool = True
-    """Whether the latest run has tried a point for the first time, and had no finding."""
+    """Whether the latest run has tried a point for the first time, and had no finding worse than a stale read."""
     runs: int = 0
     fails_with_partial_writes: bool = False
     """Whether a run with partly written files had a finding. Later runs have none, because it could hide other bugs."""
