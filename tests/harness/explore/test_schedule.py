@@ -14,7 +14,7 @@ from rashomon.harness.history.ballast import BallastRecord
 from tests.harness.explore.test_real_points import store
 from tests.harness.explore.test_real_search import describe, play, search_of
 from tests.support import ROOT
-from tests.support.search_runs import capable_machine  # noqa: F401
+from tests.support.search_runs import capable_machine, damage, violation  # noqa: F401
 
 pytestmark = pytest.mark.slow
 
@@ -64,6 +64,19 @@ def test_further_clusters_begin_with_failovers_and_points_unless_the_budget_is_s
     for _ in range(4):
         running.append(search.next_trial(running, fits_opening=fits_opening))
     assert [trial.words for trial in running] == ["all are restarted", *further]
+
+
+@pytest.mark.parametrize(("has_patterns", "phase"), [(True, "long search"), (False, "no patterns left")])
+def test_a_milder_finding_is_reduced_after_the_worst(tmp_path, has_patterns, phase):
+    search = search_of(describe(tmp_path), faults={"own": ["pause"]}, explore={"triggers": {}})
+    outcome = violation(damage("lost write", "pause"), damage("stale read", "pause"), faults_took_effect=True)
+    play(search, lambda case: outcome, 1)
+    if not has_patterns:
+        search.state.shapes_with_findings = [f"0 {name}" for name in search.plans[0].pattern_names]
+    done = play(search, lambda case: outcome, 80)
+    assert all(finding.is_reduced and finding.changes for finding in search.state.findings)
+    assert {trial.phase for trial, _ in done if (trial.purpose, trial.number) == ("reduction", 1)} == {phase}
+    assert (search.next_trial() is not None) == has_patterns
 
 
 def test_a_dry_run_tries_the_remaining_patterns_near_the_end_of_its_runs(tmp_path):

@@ -14,7 +14,7 @@ from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.schedule import Scheduler, is_ending
 from rashomon.harness.explore.real.state import Learned, Run, SearchState
 from rashomon.harness.explore.real.subject import Entry, Subject
-from rashomon.harness.explore.real.trials import RunOutcome, Trial
+from rashomon.harness.explore.real.trials import RunOutcome, TargetedSearch, Trial
 from rashomon.harness.outcome import CommandOutcome, conclude, settings_of
 from rashomon.harness.spec.run import RunSpec
 
@@ -93,8 +93,10 @@ class Search(Scheduler):
 
     def _count(self, trial: Trial, outcome: RunOutcome) -> None:
         """Count a run toward its purpose."""
-        if source := self.source_of(trial):
-            source.record(trial, outcome)
+        source: TargetedSearch
+        for source in (self.rechecks, self.repeats, self.races, self.steps, self.points, self.patterns, self.triggers):
+            if trial.purpose in source.purposes:
+                source.record(trial, outcome)
         if trial.purpose == "shape":
             self.triggers.learn(trial, outcome)
 

@@ -56,6 +56,8 @@ class Trial:
     """How often that run has then been repeated, including this time."""
     needs_machine: bool = False
     """Whether the load of other clusters would make the outcome meaningless."""
+    phase: str = field(default="", compare=False)
+    """The phase of `schedule.py` that has chosen the run."""
 
     @property
     def may_share_machine(self) -> bool:

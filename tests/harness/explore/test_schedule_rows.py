@@ -1,0 +1,277 @@
+"""Each row of the scheduler's table: when it applies, its share, and its priority. The sources of runs are scripted."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import cache
+
+import pytest
+
+from rashomon.harness.explore.real.plan import Plan
+from rashomon.harness.explore.real.schedule import Scheduler, is_ending
+from rashomon.harness.explore.real.state import (
+    EarlierFinding,
+    RealFinding,
+    Reduction,
+    Run,
+    SearchState,
+    SuspectedStep,
+    Version,
+)
+from rashomon.harness.explore.real.trials import Trial
+from tests.support.search_runs import (
+    LOST_RESPONSE,
+    capable_machine,  # noqa: F401
+    choice_of,
+    subject_of,
+)
+
+PURPOSE_BY_SOURCE = {
+    "confirmations.pending": "confirmation",
+    "rechecks.trials": "recheck",
+    "repeats.regressions": "regression",
+    "races.trials": "flow",
+    "repeats.isolations": "isolation",
+    "steps.trials": "step",
+    "patterns.repeated_failovers": "shape",
+    "patterns.openings_unless_long_outage_is_next": "shape",
+    "patterns.openings": "shape",
+    "patterns.first_tries": "first try",
+    "patterns.value_tests": "values",
+    "repeats.of_worst_finding": "repetition",
+    "patterns.of_untried_patterns": "shape",
+    "points.promising_trials": "points",
+    "patterns.first_pass": "shape",
+    "repeats.trials": "repetition",
+    "patterns.with_ballast": "shape",
+    "repeats.reductions": "reduction",
+    "points.trials": "points",
+    "triggers.trials": "moment",
+    "patterns.trials": "shape",
+}
+PROMISING = "points.promising_trials"
+LONG_AGO = ["points", "moment", *["shape"] * 10]
+PATTERN = Trial("shape", 0, choice_of(), "a running pattern")
+FIRST_TRY = Trial("first try", 0, choice_of(), "set")
+
+
+@cache
+def plan_of(**keys):
+    return Plan(subject_of(**keys), seed=1)
+
+
+def state_of(purposes=(), **fields):
+    runs = [Run(subject=0, purpose=purpose, case="", verdict="valid", reason="", folder="") for purpose in purposes]
+    return SearchState(fingerprint="", seed=1, runs=runs, **fields)
+
+
+def trial_of(source, **fields):
+    return Trial(PURPOSE_BY_SOURCE[source], 0, choice_of(), source, **fields)
+
+
+def scheduler_with(trials, after=LONG_AGO, replicas=3):
+    """Return a scheduler whose sources have only these runs. `after` are the purposes of the recorded runs."""
+    scheduler = Scheduler([plan_of(replicas=replicas)], state_of(after), ())
+    scheduler.repeats.findings_of = lambda trial: []
+    for source in PURPOSE_BY_SOURCE:
+        owner, name = source.split(".")
+        own = [trial for trial in trials if trial.words == source]
+        setattr(getattr(scheduler, owner), name, own if name in ("pending", "regressions") else own.copy)
+    return scheduler
+
+
+def chosen(*sources, after=LONG_AGO, replicas=3, running=(), **budget):
+    """Return the source and the phase of the next run, if only these sources have one."""
+    trial = scheduler_with([*map(trial_of, sources)], after, replicas).next_trial(running, **budget)
+    return trial and (trial.words, trial.phase)
+
+
+def order_of(**situation):
+    """Return what is chosen while the sources are used up one by one."""
+    sources = list(PURPOSE_BY_SOURCE)
+    order = []
+    while choice := chosen(*sources, **situation):
+        order.append(choice)
+        sources.remove(choice[0])
+    return order
+
+
+def test_the_priority_and_the_phase_of_each_source():
+    assert order_of() == [
+        ("confirmations.pending", "earlier results"),
+        ("rechecks.trials", "earlier results"),
+        ("repeats.regressions", "earlier results"),
+        ("races.trials", "targeted"),
+        ("repeats.isolations", "targeted"),
+        ("steps.trials", "targeted"),
+        ("patterns.openings_unless_long_outage_is_next", "opening"),
+        ("patterns.openings", "opening"),
+        ("patterns.first_tries", "first pass"),
+        ("patterns.value_tests", "first pass"),
+        ("repeats.of_worst_finding", "first pass"),
+        (PROMISING, "first pass"),
+        ("patterns.first_pass", "first pass"),
+        ("repeats.trials", "long search"),
+        ("patterns.with_ballast", "long search"),
+        ("repeats.reductions", "long search"),
+        ("points.trials", "long search"),
+        ("triggers.trials", "long search"),
+        ("patterns.trials", "long search"),
+    ]
+
+
+def test_the_end_of_the_budget_goes_to_repetitions_and_untried_patterns():
+    first_pass = [source for source, phase in order_of(is_budget_ending=True) if phase == "first pass"]
+    assert first_pass == [
+        "repeats.trials",
+        "patterns.first_tries",
+        "patterns.value_tests",
+        "repeats.of_worst_finding",
+        "patterns.of_untried_patterns",
+        PROMISING,
+        "patterns.first_pass",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("used", "limit", "expected"), [(7.9, 10, False), (8, 10, True), (11, 10, True), (1000, None, False)]
+)
+def test_the_budget_ends_with_its_last_fifth(used, limit, expected):
+    assert is_ending(used, limit) == expected
+
+
+@pytest.mark.parametrize(
+    ("source", "other", "situation", "every"),
+    [
+        (PROMISING, "patterns.openings", {"running": [PATTERN], "fits_opening": True}, 4),  # and the running one
+        (PROMISING, "patterns.first_pass", {"replicas": 1}, 2),
+        ("repeats.of_worst_finding", "patterns.first_pass", {}, 4),
+        (PROMISING, "patterns.first_pass", {}, 3),
+        ("repeats.of_worst_finding", "patterns.trials", {}, 1),
+        ("repeats.reductions", "patterns.trials", {}, 2),
+        ("repeats.reductions", "patterns.trials", {"is_budget_ending": True}, 1),
+        ("points.trials", "patterns.trials", {}, 10),
+        ("triggers.trials", "patterns.trials", {}, 2),
+    ],
+)
+def test_the_share_of_a_source(source, other, situation, every):
+    histories = ([*LONG_AGO, PURPOSE_BY_SOURCE[source], *["shape"] * between] for between in range(every))
+    sources = [chosen(source, other, after=history, **situation)[0] for history in histories]
+    assert sources == [*[other] * (every - 1), source]
+
+
+@pytest.mark.parametrize("source", [PROMISING, "triggers.trials", "repeats.reductions"])
+def test_a_source_exceeds_its_share_if_no_pattern_is_left(source):
+    after = [*LONG_AGO, PURPOSE_BY_SOURCE[source]]
+    assert chosen(source, after=after) == (source, "no patterns left")
+    assert chosen(source, "patterns.trials", after=after) == ("patterns.trials", "long search")
+
+
+def test_the_first_run_at_points_precedes_the_long_outage():
+    sources = [PROMISING, "patterns.openings"]
+    early = "patterns.openings_unless_long_outage_is_next"
+    assert chosen(early, *sources, after=[]) == (early, "opening")
+    assert chosen(*sources, after=[]) == (PROMISING, "opening")
+    assert chosen(*sources) == ("patterns.openings", "opening")
+
+
+@pytest.mark.parametrize(
+    ("purpose", "source"),
+    [("shape", "triggers.trials"), ("points", "patterns.first_pass"), ("moment", "patterns.first_pass")],
+)
+def test_the_first_pass_has_one_trigger_unless_it_has_had_crash_points(purpose, source):
+    assert chosen("triggers.trials", "patterns.first_pass", after=[purpose]) == (source, "first pass")
+
+
+@pytest.mark.parametrize(
+    ("situation", "is_first"),
+    [
+        ({"running": [PATTERN], "fits_opening": True}, True),
+        ({"running": [PATTERN]}, False),
+        ({"fits_opening": True}, False),
+    ],
+)
+@pytest.mark.parametrize("source", ["patterns.repeated_failovers", PROMISING])
+def test_only_further_clusters_with_enough_budget_begin_with_failovers_and_points(source, situation, is_first):
+    assert chosen(source, "patterns.openings", **situation) == (source if is_first else "patterns.openings", "opening")
+
+
+def test_after_the_opening_further_clusters_repeat_a_finding_before_they_try_points():
+    choice = chosen(PROMISING, "repeats.of_worst_finding", running=[PATTERN], fits_opening=True)
+    assert choice == ("repeats.of_worst_finding", "first pass")
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        *("patterns.value_tests", "patterns.of_untried_patterns", "patterns.first_pass", "patterns.trials"),
+        *("repeats.trials", "repeats.of_worst_finding", "triggers.trials", "repeats.reductions"),
+    ],
+)
+def test_a_source_waits_while_a_workload_has_its_first_try(source):
+    situation = {"after": [*LONG_AGO, "repetition"], "is_budget_ending": source == "patterns.of_untried_patterns"}
+    # The latest run uses up the share of a source that also has a row which does not wait.
+    latest = replace(PATTERN, purpose=PURPOSE_BY_SOURCE[source], number=9)
+    assert chosen(source, running=[PATTERN, latest], **situation)[0] == source
+    assert chosen(source, running=[FIRST_TRY, latest], **situation) is None
+
+
+def test_triggers_wait_for_a_first_try_even_within_their_share():
+    assert chosen("triggers.trials", running=[FIRST_TRY]) is None
+
+
+def test_a_run_waits_for_the_previous_run_of_its_series():
+    first, second = (trial_of("repeats.trials", number=number) for number in range(2))
+    assert scheduler_with([first, second]).next_trial([first]) == second
+
+
+def test_a_source_that_has_used_up_its_share_offers_no_other_run():
+    repetition = trial_of("repeats.of_worst_finding")
+    trials = [repetition, replace(repetition, purpose="reduction"), trial_of("patterns.first_pass")]
+    assert scheduler_with(trials, [*LONG_AGO, "repetition"]).next_trial() == trials[-1]
+
+
+@pytest.mark.parametrize(
+    ("source", "running", "is_skipped"),
+    [("repeats.reductions", [PATTERN], True), ("repeats.reductions", [], False), ("repeats.trials", [PATTERN], False)],
+)
+def test_a_run_with_a_share_does_not_stop_other_clusters(source, running, is_skipped):
+    alone, other = trial_of(source, needs_machine=True), trial_of("patterns.trials")
+    assert scheduler_with([alone, other]).next_trial(running) == (other if is_skipped else alone)
+
+
+# ---- With the real sources
+
+
+def finding_at_step(stage):
+    return RealFinding(
+        subject=0,
+        anomalies=["lost write"],
+        sentence="",
+        folder="",
+        best=Version(choice=choice_of(LOST_RESPONSE)),
+        isolation=SuspectedStep(),
+        reduction=Reduction(stage=stage),
+    )
+
+
+def test_a_new_search_begins_with_the_opening_and_later_has_randomized_runs():
+    scheduler = Scheduler([plan_of()], state_of(), ())
+    first = scheduler.next_trial()
+    assert (first.words, first.phase) == ("the leader is isolated", "opening")
+    assert next(scheduler.patterns.trials()).purpose == "shape"
+    assert not [*scheduler.points.trials(), *scheduler.triggers.trials()]  # no run has shown a file yet
+
+
+def test_an_earlier_finding_is_rechecked_first():
+    state = state_of(earlier_findings=[EarlierFinding(finding=finding_at_step("finished"), number=0)])
+    assert Scheduler([plan_of()], state, ()).next_trial().purpose == "recheck"
+
+
+def test_a_repeat_knows_which_anomalies_need_its_faults_but_a_confirmation_is_unchanged():
+    finding = finding_at_step("finished")
+    regression = Trial("regression", 0, finding.best.choice)
+    scheduler = Scheduler([plan_of()], state_of(findings=[finding]), [regression])
+    assert scheduler.next_trial() == replace(regression, absent_without_faults=("lost write",))
+    scheduler.confirmations.add(regression)
+    assert scheduler.next_trial() == replace(regression, needs_machine=True)
