@@ -93,7 +93,9 @@ def _is_title(lines: list[str], position: int) -> bool:
 def _paragraph(lines: list[str]) -> str:
     if any(re.search(r"\S  +\S", re.sub(r"`[^`]*`", "x", line)) for line in lines):  # aligned columns
         return code_block(lines)
-    text = escape("\n".join(lines)).removesuffix("::") + ":" * lines[-1].endswith("::")
+    text = escape("\n".join(lines))
+    if text.endswith("::"):
+        text = text.removesuffix(":")
     if re.match(r"[-*] |1\. ", text):
         return text
     return re.sub(r"\n(?=[-*] |1\. )", "\n\n", text, count=1)  # a list needs a blank line before it

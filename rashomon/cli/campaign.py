@@ -182,7 +182,8 @@ def _print_table(out: Console, results: Sequence[RunResult]) -> None:
         "ops ok": [f"{result.operations.ok:,}" for result in results],
         "faults verified": [_format_verified_faults(result.faults) for result in results],
     }
-    numbers = [f"{number:>{len(str(len(results)))}}  " * (len(results) > 1) for number in range(1, len(results) + 1)]
+    digits = len(str(len(results)))
+    numbers = [f"{number:>{digits}}  " if len(results) > 1 else "" for number in range(1, len(results) + 1)]
     names = [result.case for result in results]
 
     def room(columns: dict[str, list[str]]) -> int:

@@ -159,7 +159,7 @@ def shrink_and_print(
         progress = (
             f"{counted(size.operations, 'operation')}, {counted(size.faults, 'fault')}, "
             f"{counted(size.messages, 'message fault')}, {counted(size.replicas, 'replica')}, "
-            f"{size.seconds:g} second{'s' * (size.seconds != 1)}, {counted(attempts, 'run')} tried"
+            f"{size.seconds:g} second{'' if size.seconds == 1 else 's'}, {counted(attempts, 'run')} tried"
         )
 
     def is_cancelled() -> bool:

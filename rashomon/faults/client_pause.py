@@ -70,7 +70,7 @@ class PauseClient(Fault):
         writes = holder.overtaking_writes
         detail = (
             f"{holder.client} was paused for {paused:.3f} s and resumed {_relative_to_lease(left)}; "
-            f"its write {fate}, after {writes} write{'s' * (writes != 1)} by other holders"
+            f"its write {fate}, after {writes} write{'' if writes == 1 else 's'} by other holders"
         )
         measured = {"paused_seconds": paused, "lease_left_seconds": left, "overtaking_writes": writes}
         return Evidence(True, detail, [{"client": holder.client, **measured, "write_accepted": holder.write_accepted}])

@@ -183,7 +183,7 @@ def _describe(replica: str, file: dict[str, Any]) -> str:
     if after != before:
         return f"{name} was truncated from {before:,} to {after:,} bytes"
     bits = len(file["flipped_offsets"])
-    return f"{name} has {bits:,} flipped bit{'s' * (bits != 1)} in {before:,} bytes"
+    return f"{name} has {bits:,} flipped bit{'' if bits == 1 else 's'} in {before:,} bytes"
 
 
 def _wipe(context: FaultContext, number: int, replica: str) -> Iterator[float]:

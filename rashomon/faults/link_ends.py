@@ -92,9 +92,9 @@ def ends_problem(fault: str, options: LinkEnds, run: RunContext) -> str | None:
     if options.source == CLIENT:
         advice = "clients connect only to the services in `replicas`"
     else:
-        advice = "choose two different ends" + " that share a network in the compose file" * bool(
-            run.services.instances
-        )
+        advice = "choose two different ends"
+        if run.services.instances:
+            advice += " that share a network in the compose file"
     return f"{fault}: there is no link {options.ends}: {advice}"
 
 

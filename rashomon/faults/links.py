@@ -366,7 +366,7 @@ def select_links(
     if options.has_ends:
         links = links_between_ends(options, cluster, rng)
         ends = [link.target if options.to or link.source == CLIENT else link.source for link in links]
-        return with_roles(cluster, ends), links, f"on {len(links)} link{'s' * (len(links) != 1)} {options.ends}"
+        return with_roles(cluster, ends), links, f"on {len(links)} link{'' if len(links) == 1 else 's'} {options.ends}"
     chosen = choose_targets(options.target, cluster, rng, context.avoided_states)
     services = services_of(cluster) if named_containers(options.target, services_of(cluster)) else NO_SERVICES
     links = links_of(chosen.replicas, cluster.replicas, options.links, services)

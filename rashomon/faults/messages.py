@@ -71,6 +71,7 @@ class MessageFault(Fault):
     def unsupported_reason(self, run: RunContext) -> str | None:
         if not run.cluster_kind.controls_messages:
             has_packets = run.cluster_kind.has_local_processes and run.hits_packets
+            simulation = "`cluster: simulated`, or " if run.can_be_simulated else ""
             packet_fault = f"{_PACKET_FAULTS[self.kind]}, " if has_packets else ""
             if run.cluster_kind.runs_servers:
                 return (
@@ -78,7 +79,7 @@ class MessageFault(Fault):
                 )
             return (
                 f"{self.name}: only a simulated cluster can affect single messages, and this is a {run.cluster} cluster: "
-                f"use {'`cluster: simulated`, or ' * run.can_be_simulated}the fault {packet_fault}partition, latency or reset"
+                f"use {simulation}the fault {packet_fault}partition, latency or reset"
             )
         return links_problem(self.name, self.options, run)
 

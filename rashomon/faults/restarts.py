@@ -135,7 +135,9 @@ class Restart(ProcessFault):
         chosen = choose_targets(self.options.target, context.cluster, random, context.avoided_states)
         if self.options.rolling:
             chosen = replace(chosen, replicas=tuple(random.sample(chosen.replicas, len(chosen.replicas))))
-        description = self._describe(chosen.description) + ", rolling" * self.options.rolling
+        description = self._describe(chosen.description)
+        if self.options.rolling:
+            description += ", rolling"
         # `steps` has the measurements of each stopped replica, and `skipped` the reason why a replica has none.
         details: dict[str, Any] = {"steps": {}, "skipped": {}, "rolled": 0}
         injection = Injection(self.name, number, chosen.replicas, description, roles=chosen.roles, details=details)
@@ -225,7 +227,8 @@ class Restart(ProcessFault):
 
     def _effect(self, steps: Sequence[Mapping[str, Any]]) -> str:
         signals = " or ".join(sorted({step["signal"] for step in steps}))
-        return f"{{}} replicas exited after {signals}" + " and became ready again" * self.options.rolling
+        recovery = " and became ready again" if self.options.rolling else ""
+        return f"{{}} replicas exited after {signals}{recovery}"
 
     def _remarks(self, steps: Sequence[Mapping[str, Any]]) -> str:
         """Describe the shutdowns that were unusual, to append to the evidence."""
@@ -324,7 +327,8 @@ class Upgrade(Restart):
 
     def _remarks(self, steps: Sequence[Mapping[str, Any]]) -> str:
         is_same = bool(steps) and all(step["old_command"] == step.get("new_command") for step in steps)
-        return "; their command lines did not change" * is_same + super()._remarks(steps)
+        remark = "; their command lines did not change" if is_same else ""
+        return remark + super()._remarks(steps)
 
 
 def signal_number(name: str) -> int:

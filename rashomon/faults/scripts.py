@@ -183,7 +183,7 @@ class ScriptFault(Fault):
                 problem = f"`{option}` on {replica} {result}"
                 if not result.is_interrupted and failures.get(number) is _UNFINISHED:
                     limit = f", with `timeout_seconds: {self.options.timeout_seconds:g}`"
-                    failures[number] = problem + limit * (result.exit_code is None)
+                    failures[number] = problem + limit if result.exit_code is None else problem
                 raise ClusterError(problem)
 
     def _measure(self, context: FaultContext, injection: Injection, expected_code: int) -> Evidence:

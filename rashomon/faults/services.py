@@ -43,7 +43,7 @@ class ServiceMap:
     @property
     def targets(self) -> list[str]:
         """The target that selects each service."""
-        return [SERVICE_PREFIX * (service in self.reserved) + service for service in self.instances]
+        return [SERVICE_PREFIX + service if service in self.reserved else service for service in self.instances]
 
 
 NO_SERVICES = ServiceMap()

@@ -73,7 +73,7 @@ def trigger_problem(name: str, events: Collection[str]) -> str | None:
     traits = recorded_fault_traits(name)
     if traits.trigger_seconds is None:
         triggerable = [other for other in FAULTS.paths if fault_traits(other).trigger_seconds is not None]
-        advice = ": set `trigger_seconds` in the traits of its class" * (":" in name)
+        advice = ": set `trigger_seconds` in the traits of its class" if ":" in name else ""
         return f"{name!r} can't be triggered by events (only {', '.join(triggerable)} can){advice}"
     if ISOLATE_LEADER in events and traits.isolation is None:
         return "`isolate-leader` is a kind of partition: write `partition: [isolate-leader]`"

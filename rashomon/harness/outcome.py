@@ -176,7 +176,8 @@ class Tally:
         return None if self.runs else "no run was completed"
 
     def _describe_unproved(self, setting: str) -> str:
-        (count, last), scope = self._unproved[setting], f" with {setting}" * bool(setting)
+        count, last = self._unproved[setting]
+        scope = f" with {setting}" if setting else ""
         if count == 1:
             return f"the only run{scope} proved nothing; {last.label}: {first_line(last.reason)}"
         return f"none of {count} runs{scope} proved anything; {last.label}: {first_line(last.reason)}"

@@ -134,13 +134,13 @@ class Login:
         password = self.password_in_shell
         if self.client == "postgresql":
             login = shlex.join(["-U", self.user, "-d", self.database])
-            return (
-                f"{f'PGPASSWORD={password} ' * bool(self.source)}psql -h {hosts} {login} -Atc {shlex.quote(statement)}"
-            )
+            variable = f"PGPASSWORD={password} " if self.source else ""
+            return f"{variable}psql -h {hosts} {login} -Atc {shlex.quote(statement)}"
         if self.client in _TABLES:
             login = shlex.join(["-u", self.user, *filter(None, [self.database])])
             program = "$(command -v mariadb || echo mysql)"
-            return f"{f'MYSQL_PWD={password} ' * bool(self.source)}{program} -h 127.0.0.1 {login} -Ne {shlex.quote(statement)}"
+            variable = f"MYSQL_PWD={password} " if self.source else ""
+            return f"{variable}{program} -h 127.0.0.1 {login} -Ne {shlex.quote(statement)}"
         return None
 
     @property

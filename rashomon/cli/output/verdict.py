@@ -263,7 +263,8 @@ def _print_notes(out: Console, result: RunResult, verbose: bool) -> None:
         if note not in result.reason and note not in announced and (verbose or not is_timing_note(note)):
             notes_by_kind.setdefault(re.sub(r"\d+", "", note), []).append(note)
     for first, *others in notes_by_kind.values():
-        _print_line(out, f"note: {first}" + f" (and {counted(len(others), 'similar note')})" * bool(others))
+        similar = f" (and {counted(len(others), 'similar note')})" if others else ""
+        _print_line(out, f"note: {first}{similar}")
 
 
 def _first_of_each_anomaly(findings: list[Finding]) -> list[Finding]:

@@ -53,6 +53,7 @@ from rashomon.harness.spec.run import (
     SystemSpec,
 )
 from rashomon.harness.systems.system import System
+from rashomon.harness.text import counted
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.yaml_document import validation_error
 from rashomon.node.machine import Machine
@@ -264,6 +265,6 @@ def _count_replicas(entry: CampaignEntry, named: SystemSpec, system: System, *ke
         return entry.replicas
     if "replicas" in entry.model_fields_set and entry.replicas != number:
         raise validation_error(
-            f"{short_name(named.name)} has {number} replica{'s' * (number != 1)}, not {entry.replicas}", *key_path
+            f"{short_name(named.name)} has {counted(number, 'replica')}, not {entry.replicas}", *key_path
         )
     return number

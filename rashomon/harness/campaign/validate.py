@@ -394,7 +394,7 @@ def _check_machine(case: RunSpec, system: System, *key_path: str | int) -> None:
             raise validation_error("a client has no operation `broadcast`: remove the option `function`", *key_path)
         if system.needs_state_machine:
             methods = [f"`{function}`" for function in WORKLOADS[case.workload.name].client_functions]
-            programs = ", or a program that speaks Maelstrom's protocol" * (case.workload.name in CLIENTS)
+            programs = ", or a program that speaks Maelstrom's protocol" if case.workload.name in CLIENTS else ""
             sentence = (
                 f"{short_name(case.system.name)} cannot run the workload {case.workload.name!r}, which has no state machine: "
                 f"this workload needs an external system whose client has {join_names(methods) or '`transaction(steps)`'}"

@@ -53,8 +53,9 @@ class ClusterScripts:
         programs = replace(self._programs(place, self._replicas.system.cluster_scripts["setup"]), folder=place.shared)
         result = run_steps(self._run("setup", place, programs, self._replicas.ready_seconds))
         if result.exit_code != 0 and not result.is_interrupted:
-            advice = ", or raise `ready_seconds`" * (result.exit_code is None)
-            advice += f". If it needs a program that the runner container lacks, {install_advice()}" * is_in_runner()
+            advice = ", or raise `ready_seconds`" if result.exit_code is None else ""
+            if is_in_runner():
+                advice += f". If it needs a program that the runner container lacks, {install_advice()}"
             raise ClusterError(f"`setup` of {self._replicas.system.title_for_people} {result}: fix the script{advice}")
 
     def wait_until_ready(self) -> None:

@@ -202,7 +202,7 @@ class Supervisor:
         """Schedule the restart of a container that has exited. Returns what to report, or None to report nothing."""
         name = death.replica
         instance, container = self._host.instances[name], self._host.container(name)
-        death = death._replace(service=instance.service * (name in self._replicas.names))
+        death = death._replace(service=instance.service if name in self._replicas.names else "")
         self._due.pop(name, None)
         if death.by_fault:
             return death
@@ -221,7 +221,10 @@ class Supervisor:
         if not self._is_running:
             self._early_exits[name] = death
             return None
-        if cause := self._fault_of_dependency(name) or "normally" * (container.exit_code == 0):
+        cause = self._fault_of_dependency(name)
+        if not cause and container.exit_code == 0:
+            cause = "normally"
+        if cause:
             death = death._replace(by_fault=True, circumstance=f"{cause}, and its restart policy restarts it")
         if death.by_fault and self._reported.get(name):
             return None  # one note covers a series of restarts

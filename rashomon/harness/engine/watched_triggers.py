@@ -252,7 +252,10 @@ class _WatchingStream(TriggeredStream):
             return f"{sentence}: {problem}"
         if self._unused:
             reasons = ["too close to the end of the run"]
-            reasons += ["not on the leader"] * (trigger.of == "leader") + ["skipped by `share`"] * (trigger.share < 1)
+            if trigger.of == "leader":
+                reasons.append("not on the leader")
+            if trigger.share < 1:
+                reasons.append("skipped by `share`")
             times = counted(self._unused, "time")
             return f"{sentence}: the event occurred {times}, but was {' or '.join(reasons)}"
         if trigger.log and self._is_line_in_any_log():

@@ -104,7 +104,10 @@ def warning_sentences(warnings: Iterable[LogWarning]) -> list[str]:
     for kind in warnings:
         count, faults = kind.count, as_sentences(kind.faults)
         times = "once" if count == 1 else f"{count:,} times"
-        times += " or more" * kind.may_be_more + (", first" if count != 1 else "")
+        if kind.may_be_more:
+            times += " or more"
+        if count != 1:
+            times += ", first"
         after = f"after {' and '.join(faults)}" if faults else "before any fault"
         sentences.append(
             f"{', '.join(as_sentences(kind.replicas))} logged {times} at "

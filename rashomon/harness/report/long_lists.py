@@ -37,7 +37,8 @@ def abbreviate_result(read: Mapping[str, Any], proof: Sequence[Mapping[str, Any]
     # A written value may be a part of an element, such as the message in a pair of offset and message.
     is_flat = not any(text.startswith(("[", "{")) for text in (*elements, *written))
     absent = [text for text in dict.fromkeys(written) if is_flat and text not in elements][:_MAX_SHOWN]
-    return f"[{', '.join(parts)}]" + f" without {', '.join(absent)}" * bool(absent)
+    shortened = f"[{', '.join(parts)}]"
+    return f"{shortened} without {', '.join(absent)}" if absent else shortened
 
 
 def _important_positions(elements: Sequence[str], written: Sequence[str], lists: Sequence[Sequence[str]]) -> set[int]:

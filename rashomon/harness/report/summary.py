@@ -136,7 +136,8 @@ def failover_time(result: RunResult, at_least: str = "≥", digits: int = 2) -> 
     """Return the longest failover time, such as `1.14 s`. Empty if there was none, or if nothing can fail over."""
     if result.failover is None or result.failover_seconds is None:
         return ""
-    return f"{at_least} " * is_failover_unfinished(result) + f"{result.failover_seconds:.{digits}f} s"
+    seconds = f"{result.failover_seconds:.{digits}f} s"
+    return f"{at_least} {seconds}" if is_failover_unfinished(result) else seconds
 
 
 def is_failover_unfinished(result: RunResult) -> bool:

@@ -55,7 +55,7 @@ def summarize_evidence(
     during = sum(bisect_right(successes, end) - bisect_left(successes, begin) for begin, end in _windows(verified))
     counts = Counter(injection.fault for injection in verified)
     kinds = ", ".join(f"{count} {fault}" for fault, count in counts.most_common())
-    number = f"{len(verified)} fault{'s' * (len(verified) != 1)}"
+    number = counted(len(verified), "fault")
     effective = f"{number} took effect ({kinds})" if kinds else "no fault had a measurable effect"
     possible = [injection for injection in injections if not injection.had_no_effect]
     untested = [category for category in _untested_categories(possible, leader_role) if category not in also_tested]
@@ -80,7 +80,7 @@ def caveats(history: Sequence[Event]) -> list[str]:
             if not fault["succeeded"] and fault["busy_seconds"] >= _SHORT_FAULT_SECONDS
         ]
         if outages:
-            number = f"{len(outages)} of {len(faults)} fault{'s' * (len(faults) != 1)}"
+            number = f"{len(outages)} of {counted(len(faults), 'fault')}"
             more = f" and {len(outages) - _MAX_LISTED} more" if len(outages) > _MAX_LISTED else ""
             listed = ", ".join(outages[:_MAX_LISTED])
             warnings.append(f"no operation succeeded during {number}, until healing began: {listed}{more}")

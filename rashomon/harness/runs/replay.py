@@ -42,7 +42,7 @@ from rashomon.harness.runs.known_commands import (
 from rashomon.harness.sources import hash_command, source_of
 from rashomon.harness.spec.run import FORMAT, CodeFile, RunSpec
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
-from rashomon.harness.text import list_first
+from rashomon.harness.text import counted, list_first
 from rashomon.harness.workloads import make_workload
 from rashomon.harness.workloads.pacing import client_of
 from rashomon.harness.workloads.workload import keys_of, operation_of
@@ -337,7 +337,7 @@ def _compare_faults(comparison: Comparison, specs: Specs, histories: Histories) 
         elif same_names and not _hits_roles(planned, specs[0]) and None not in hits and hits[0] != hits[1]:
             comparison.differ(f"{_describe(planned)} hit {hits[0]} in the first run and {hits[1]} in the second")
     if both or plans[0]:
-        faults = f"{len(plans[0])} fault{'s' * (len(plans[0]) != 1)}"
+        faults = counted(len(plans[0]), "fault")
         comparison.agree(f"the same schedule of {faults}, of which both runs injected {len(both)}")
     elif any(stream.trigger is not None for stream in specs[0].nemesis.streams):
         comparison.agree("the same fault triggers")

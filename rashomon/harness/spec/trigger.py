@@ -225,9 +225,8 @@ class Trigger(_ProtocolEvent, _StepEvent, _CallEvent, _FileEvent, _LogEvent):
         elif self.is_ and not self.file:
             problem = 'the key `is` describes a change to a file: name the file, as in `file: "*.dump"`'
         elif not self.watches_real_replicas:
-            problem = "the trigger has no event: set `log` to part of a log line, or `file` to a file name" * bool(
-                given & _REAL_TRIGGER_KEYS
-            )
+            no_event = "the trigger has no event: set `log` to part of a log line, or `file` to a file name"
+            problem = no_event if given & _REAL_TRIGGER_KEYS else ""
         elif given & {"event", "kind"} or self.hits == "peer":
             problem = "`event`, `kind` and `hits: peer` apply only to simulated replicas: remove them"
         elif simulated := [key for key in _OPTIONAL_SIMULATED_KEYS if getattr(self, key)]:

@@ -85,7 +85,8 @@ class Death(NamedTuple):
     @property
     def sentence(self) -> str:
         event = f"exited {self.circumstance}" if self.doubt or self.by_fault else "crashed"
-        return f"{self.replica}{f' ({self.service})' * bool(self.service)} {event}: {self.reason}"
+        name = f"{self.replica} ({self.service})" if self.service else self.replica
+        return f"{name} {event}: {self.reason}"
 
 
 def describe_death(replica: str, exit_code: int | None, log: str, harmless: Mapping[int, str], lines: int = 1) -> Death:

@@ -32,7 +32,7 @@ def problem_of_changes(options: type[BaseModel], changes: Mapping[str, Any], sys
         options.model_validate(changes)
     except ValidationError as error:
         first = error.errors()[0]
-        advice = ": write it in quotes" * (first["type"] == "string_type")
+        advice = ": write it in quotes" if first["type"] == "string_type" else ""
         return f"option {first['loc'][0]!r} in `to`: {first['msg']}, and not {first['input']!r}{advice}"
     return None
 

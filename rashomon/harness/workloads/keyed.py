@@ -174,7 +174,7 @@ class KeyedWorkload(Workload):
 
     def key_name(self, group: int, index: int, is_resting: bool) -> str:
         """Return the name of a group's busy or resting key with this index."""
-        return f"{self.key_prefix}{group}.{'r' * is_resting}{index}"
+        return f"{self.key_prefix}{group}.{'r' if is_resting else ''}{index}"
 
     def is_resting(self, key: str) -> bool:
         """Return whether the key is a resting key, which clients visit only briefly."""

@@ -171,8 +171,10 @@ class CaseResult:
             return f"{mismatch}seed {first.seed}: {first_line(first.sentence)}"
         if doubt := self.tally.doubt:
             return doubt
-        scope = "; the limits were checked only for odd seeds, which run the case as written" * bool(self.spec.require)
-        return f"no finding in {self.runs:,} runs, {self.virtual_seconds:,.0f} simulated seconds{scope}"
+        text = f"no finding in {self.runs:,} runs, {self.virtual_seconds:,.0f} simulated seconds"
+        if self.spec.require:
+            text += "; the limits were checked only for odd seeds, which run the case as written"
+        return text
 
     def add(self, seed: int, result: ExploredRun | BaseException) -> list[DistinctFinding]:
         """Record the result of a run, or the exception that ended it. Return the findings whose kind is new for this case."""

@@ -127,4 +127,5 @@ def describe_program_search(case: RunSpec) -> str:
         return "virtual time, without faults: remove `faults` from the campaign to get the default faults"
     allowed = case.explore or ExploreSpec()
     types = allowed.message_types if allowed.triggers is None else []
-    return f"virtual time, with {', '.join(faults)}" + f"; triggers on the messages {', '.join(types)}" * bool(types)
+    triggers = f"; triggers on the messages {', '.join(types)}" if types else ""
+    return f"virtual time, with {', '.join(faults)}{triggers}"

@@ -64,7 +64,7 @@ class FileOverlay:
 
         Raises `OSError` if the user could not make the change to the real file.
         """
-        ending = b"/" * path.endswith((b"/", b"/."))
+        ending = b"/" if path.endswith((b"/", b"/.")) else b""
         location, is_redirected = self._resolve(path, tid, follows_link or bool(ending))
         if change is not None and self.is_real(location):
             return self._prepare(location, change) + ending

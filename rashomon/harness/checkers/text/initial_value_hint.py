@@ -16,7 +16,8 @@ _HINT = re.compile(rf"^{re.escape(_OPENING)}.*(\n{re.escape(_FOR_CLIENTS)})?", r
 
 def initial_value_hint(value: str, mentions_runs: bool = False) -> str:
     """Return the lines that suggest `value`, which is JSON, as the initial value."""
-    return f"{_OPENING}use `rashomon check --initial {shlex.quote(value)}`." + f"\n{_FOR_CLIENTS}" * mentions_runs
+    hint = f"{_OPENING}use `rashomon check --initial {shlex.quote(value)}`."
+    return f"{hint}\n{_FOR_CLIENTS}" if mentions_runs else hint
 
 
 def with_hints_for_programs(result: CheckResult) -> CheckResult:

@@ -132,7 +132,7 @@ class Interceptors:
     def notes(self) -> list[str]:
         names = ", ".join(sorted(self._without_volumes))
         note = f"the power loss was only a kill for {names}, which has no volume of its own: {_USE_A_VOLUME}"
-        return [note] * bool(names) + self.disks.notes()
+        return [note, *self.disks.notes()] if names else self.disks.notes()
 
     def close(self) -> None:
         for connection in self._connections.values():

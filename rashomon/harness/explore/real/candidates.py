@@ -159,7 +159,8 @@ def _only_once(item: FaultItem) -> FaultItem:
 
 def _describe(item: FaultItem) -> str:
     """Return a short name for a fault, such as `kill` or `triggered kill`."""
-    return "triggered " * ("trigger" in schedule_of(item)) + next(iter(item))
+    name = next(iter(item))
+    return f"triggered {name}" if "trigger" in schedule_of(item) else name
 
 
 def _halved(value: Any, is_time: bool = False) -> Any:

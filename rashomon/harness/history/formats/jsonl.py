@@ -175,7 +175,7 @@ def _items_in_any_lines(path: Path) -> Iterator[tuple[int, Any]]:
                     text, position = text[position:] + more, 0
                     continue
                 rest = text[start:].strip()
-                if rest == "]" * is_list:
+                if rest == ("]" if is_list else ""):
                     return
                 error_position = min(getattr(error, "pos", start), len(text.rstrip()))
                 problem = getattr(error, "msg", str(error)) if rest else "the list has no end"

@@ -55,7 +55,9 @@ def read_compared_run(directory: Path) -> ComparedRun:
     """Read a run directory for a comparison. Raises `BadInput` if the directory contains symbolic links."""
     run = read_run_directory(directory)
     result, causes, system = for_display(run.results), read_causes(run), run.results.system
-    warnings = [*run.problems, *["The run was interrupted."] * result.interrupted]
+    warnings = list(run.problems)
+    if result.interrupted:
+        warnings.append("The run was interrupted.")
     operations = read_completed_operations(run.events)
     shows_messages = len(operations) <= _MAX_TRACED_OPERATIONS and not run.has_servers
     steps = list(islice(stream_steps(directory), _MAX_STEPS)) if shows_messages else []

@@ -225,7 +225,7 @@ def undelivered_before(traffic: Traffic, node: str, read_ns: int) -> TracedCause
     ]
     if not missed:
         return None
-    count = f"{len(missed):,} message{'s' * (len(missed) > 1)}"
+    count = counted(len(missed), "message")
     summary = (
         f"{node} never received {count} that {_names(message.source for message in missed)} sent {_when(missed)}: "
         f"{_describe_fates(traffic, missed)}. An update is missing for good unless a later message makes up for it."

@@ -287,7 +287,8 @@ class ProgramNarrator(Narrator):
         if is_transaction(value):
             return super()._operation(operation)
         # Programs see only numeric keys. Any other key is the history's name for the only set or counter.
-        words = str(operation["f"]), "" if value is None else describe_json(value), f"(key {key})" * key.isdecimal()
+        shown_key = f"(key {key})" if key.isdecimal() else ""
+        words = str(operation["f"]), "" if value is None else describe_json(value), shown_key
         return " ".join(filter(None, words))
 
     def _outcome(self, operation: Fields, outcome: Fields) -> str:

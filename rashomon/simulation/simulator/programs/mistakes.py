@@ -26,7 +26,8 @@ def printable(text: str) -> str:
 
 def quote(line: bytes) -> str:
     """Return the start of a program's line, as printable text."""
-    return printable(line[:_MAX_QUOTED_BYTES].decode("utf-8", "replace")) + " ..." * (len(line) > _MAX_QUOTED_BYTES)
+    start = printable(line[:_MAX_QUOTED_BYTES].decode("utf-8", "replace"))
+    return f"{start} ..." if len(line) > _MAX_QUOTED_BYTES else start
 
 
 def _with_line(sentence: str, line: bytes) -> ProgramMistake:

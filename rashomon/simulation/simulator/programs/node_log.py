@@ -53,7 +53,8 @@ class NodeLog:
 
     def start_incarnation(self, incarnation: int) -> None:
         if incarnation > 1 and not self._omitted_bytes:
-            self.add(b"\n" * (not self._is_at_line_start) + b"starting (incarnation %d)\n" % incarnation)
+            line_break = b"" if self._is_at_line_start else b"\n"
+            self.add(line_break + b"starting (incarnation %d)\n" % incarnation)
             self._tail.clear()
 
     @property

@@ -103,4 +103,6 @@ def _excerpt(data: bytes, offset: int) -> str:
     """Quote the bytes around an offset."""
     start, end = max(0, offset - _CONTEXT_BYTES), max(offset, _CONTEXT_BYTES) + _CONTEXT_BYTES
     text = printable(data[start:end].decode("utf-8", "replace").removesuffix("\n"))
-    return f"`{'...' * (start > 0)}{text}{'...' * (end < len(data))}`"
+    before = "..." if start > 0 else ""
+    after = "..." if end < len(data) else ""
+    return f"`{before}{text}{after}`"

@@ -129,7 +129,9 @@ class ClientRunner:
         """Return whether the process accepts sessions. Raises `ClusterError` if it has exited."""
         if (exit_code := self._program.exit_code) is not None:
             reason = last_line(redact(self._output.decode("utf-8", "replace"))) or "the client class cannot be started"
-            raise ClusterError(reason + self._system.how_to_install * (exit_code == _EXIT_NOT_FOUND))
+            if exit_code == _EXIT_NOT_FOUND:
+                reason += self._system.how_to_install
+            raise ClusterError(reason)
         try:
             ClientSession(self._machine).close()
         except OSError:

@@ -22,6 +22,7 @@ from rashomon.harness.checkers.models.shared.wording import during, fact, format
 from rashomon.harness.checkers.text.describe import called, via, who
 from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show, single_line
+from rashomon.harness.text import counted
 
 _REVISION_SKIPPED = "The store skipped a revision."
 
@@ -291,9 +292,7 @@ def _describe(operation: HistoryOperation, key: str | None = None) -> str:
     if f == "txn":
         return f"{who(operation)} expected revision {value[0]} of {name}, and found {_content(*result[1:3])}{at}"
     if f == "range" and key is None:
-        return (
-            f"{who(operation)} read {len(result[0])} key{'s' * (len(result[0]) != 1)} starting at {operation.key!r}{at}"
-        )
+        return f"{who(operation)} read {counted(len(result[0]), 'key')} starting at {operation.key!r}{at}"
     key = key or operation.key
     content = result[0].get(key, (None, 0)) if f == "range" else result[:2]
     return f"{who(operation)} read {single_line(key)} = {_content(*content)}{at}"

@@ -75,9 +75,11 @@ def assess_success_rate(run: ObservedRun, limit: RequiredLimit) -> Assessment:
     lines = [
         f"Only {share}, but the limit is {100 * limit.value:g}%.",
         f"{len(failures):,} of {len(calls):,} {noun}s did not succeed. {most_common_error(failures)}".strip(),
-        "Each client is pinned to one replica. If only the leader serves requests, use `clients: {mode: leader}`."
-        * (run.options.clients_are_pinned and run.leader_role is not None),
     ]
+    if run.options.clients_are_pinned and run.leader_role is not None:
+        lines.append(
+            "Each client is pinned to one replica. If only the leader serves requests, use `clients: {mode: leader}`."
+        )
     return run.violation(LOW_SUCCESS_RATE, lines, [blamed[0], blamed[-1]], None, measured)
 
 

@@ -71,7 +71,8 @@ def _assess_responding(run: ObservedRun, calls: Sequence[ClientCall], event: Eve
 
 
 def _only_responding(replicas: Sequence[str]) -> str:
-    return f"{' and '.join(replicas)} respond{'s' * (len(replicas) == 1)}, but served no operation after the faults"
+    verb = "responds" if len(replicas) == 1 else "respond"
+    return f"{' and '.join(replicas)} {verb}, but served no operation after the faults"
 
 
 def _doubt(run: ObservedRun, since: int, time: int) -> str | None:

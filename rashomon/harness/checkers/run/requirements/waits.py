@@ -175,7 +175,8 @@ class _Waits:
 
     def _length(self, period: Downtime) -> str:
         digits = next((digits for digits in (2, 3) if round(period.length / 1e9, digits) != self._limit.value), 6)
-        return f"{'at least ' * (period.success is None)}{period.length / 1e9:.{digits}f} s"
+        length = f"{period.length / 1e9:.{digits}f} s"
+        return f"at least {length}" if period.success is None else length
 
     def _describe(self, period: Downtime) -> str:
         if period.fault is None:
@@ -199,7 +200,7 @@ class _Waits:
             self._describe_failures(failures),
             self._describe_end(period),
             self._timeout_hint(period, calls),
-            f"{count:,} {'failovers' if period.fault else 'outages'} were longer than the limit." * (count > 1),
+            f"{count:,} {'failovers' if period.fault else 'outages'} were longer than the limit." if count > 1 else "",
         ]
         longest = max(calls, key=lambda call: min(call.ended, period.end) - max(call.called, period.begin))
         proof = [*(failures[:1] or [longest]), *failures[-1:], *([period.success] if period.success else [])]

@@ -115,8 +115,10 @@ def name_volumes(key: str, service: Service, image: Mapping[str, Any], volumes: 
             source, target = volume.split(":")[:2] if ":" in volume else ("", volume)
         else:
             source, target = volume.get("source") or volume["type"] != "volume", volume["target"]
-        mounts += [volume] * bool(source)
-        anonymous += [(target, volume)] * (not source)
+        if source:
+            mounts.append(volume)
+        else:
+            anonymous.append((target, volume))
         taken.add(PurePosixPath(target))
     temporary = service.get("tmpfs") or []
     taken |= {
@@ -220,7 +222,7 @@ def _with_copies(volume: Any, service: str, file: ComposeFile, volumes: dict[str
     name = f"copy-{[seed.source for seed in seeds].index(path)}"
     volumes[name] = {}
     # A bind mount hides the image's files at its target, so Docker must not copy them into the volume.
-    return f"{name}:{target}" + ":nocopy" * exists(path)
+    return f"{name}:{target}:nocopy" if exists(path) else f"{name}:{target}"
 
 
 def exists(path: Path) -> bool:
