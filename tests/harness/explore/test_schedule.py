@@ -68,12 +68,13 @@ def test_further_clusters_begin_with_failovers_and_points_unless_the_budget_is_s
 
 @pytest.mark.parametrize(("has_patterns", "phase"), [(True, "long search"), (False, "no patterns left")])
 def test_a_milder_finding_is_reduced_after_the_worst(tmp_path, has_patterns, phase):
-    search = search_of(describe(tmp_path), faults={"own": ["pause"]}, explore={"triggers": {}})
+    small = {"clients": {"concurrency": 2}, "duration_seconds": 7, "explore": {"triggers": {}}}
+    search = search_of(describe(tmp_path), faults={"own": ["pause"]}, **small)
     outcome = violation(damage("lost write", "pause"), damage("stale read", "pause"), faults_took_effect=True)
     play(search, lambda case: outcome, 1)
     if not has_patterns:
         search.state.shapes_with_findings = [f"0 {name}" for name in search.plans[0].pattern_names]
-    done = play(search, lambda case: outcome, 80)
+    done = play(search, lambda case: outcome, 30)
     assert all(finding.is_reduced and finding.changes for finding in search.state.findings)
     assert {trial.phase for trial, _ in done if (trial.purpose, trial.number) == ("reduction", 1)} == {phase}
     assert (search.next_trial() is not None) == has_patterns
