@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import socket
+from dataclasses import replace
 
 from rashomon.harness.checkers.check import check
 from rashomon.harness.clusters.executables.packet_log import ACK, DELIVERED, SENT, PacketLog, tcp_packet
@@ -177,9 +178,11 @@ class ScriptedCluster:
                 )
         return samples
 
-    def checks(self, model="register", max_bytes=1 << 30):
+    def checks(self, model="register", max_bytes=1 << 30, anomaly=None):
         history = self.history()
         result = check(history, model)
+        if anomaly:
+            result = replace(result, findings=[replace(finding, anomaly=anomaly) for finding in result.findings])
         self.message(20_000, "n1", "n2", {"term": 1}, "/heartbeat", is_lost=True)  # the recording outlasts the proof
         cluster = RecordedCluster(
             self.wire.recording(max_bytes), "", self.statuses(), dict.fromkeys(REPLICAS, "server")

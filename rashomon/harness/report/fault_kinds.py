@@ -55,6 +55,11 @@ def in_order(kinds: Iterable[str]) -> list[str]:
     return [kind for kind in FAULT_KINDS if kind in present]
 
 
+def stops_all(fault: RecordedInjection, replicas: Iterable[str]) -> bool:
+    is_down = recorded_fault_traits(fault.fault).target_state == "down" or fault.is_plain_restart
+    return is_down and set(fault.targets).issuperset(replicas)
+
+
 def faults_behind(injections: Sequence[RecordedInjection], first_ns: float, last_ns: float) -> list[RecordedInjection]:
     """Return the faults that can explain what happened between two times.
 

@@ -22,10 +22,9 @@ from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.run.conditions import WAITED_FOR_DATA, Conditions
 from rashomon.harness.checkers.run.liveness import CRASHED
 from rashomon.harness.checkers.run.loss_effects import is_lost_in_the_end
-from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.explanation.path_cause import ELECTION, NOT_RECEIVED, TOO_FEW_COPIES
-from rashomon.harness.report.fault_kinds import NETWORK, faults_behind, in_order, kinds_of_injections
+from rashomon.harness.report.fault_kinds import NETWORK, faults_behind, in_order, kinds_of_injections, stops_all
 from rashomon.harness.run_result import Damage
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS
@@ -61,6 +60,7 @@ def find_damage(
     proves_loss = any(item.anomaly in (*LOSSES, MISSING_WRITE) and not item.is_on_lost_key for item in classified)
     conditions = [finding for check in checks if check.checker == Conditions.name for finding in check.findings]
     stale_reads = [item for item in classified if item.guarantee == READS_CURRENT and not item.finding.caused_by]
+    has_local_stale_reads = any(_misses_own_operation(read.finding) and not read.is_on_lost_key for read in stale_reads)
     constant_kinds = [NETWORK] if spec.simulation.is_unreliable else []
     damage_by_key: dict[tuple[object, ...], Damage] = {}
     for item in classified:
@@ -71,18 +71,17 @@ def find_damage(
         first_ns, last_ns = _period_of_proof(item)
         faults = faults_behind(injections, first_ns, last_ns)
         cause = _cause_kind(item)
-        if item.is_on_lost_key or _may_be_stale_at_first(item, stale_reads, bool(faults)):
+        may_lag = bool(stale_reads) or not faults
+        if item.is_on_lost_key or _may_be_stale_at_first(item, may_lag, has_local_stale_reads):
             possible = faults_behind(injections, first_ns, math.inf)
             cause = cause if possible == faults and not item.is_on_lost_key else ""
             faults = possible
-        if cause == TOO_FEW_COPIES and _only_restart_equal_replicas(faults, spec):
-            cause = ""
         needs_wait = guarantee in (WRITES_KEPT, DELETES_KEPT) or item.finding in conditions
         damage = Damage(
             guarantee=guarantee,
             anomaly=item.anomaly,
             faults=in_order([*kinds_of_injections(faults), *constant_kinds]),
-            were_all_down=any(_stops_all(fault, spec) for fault in faults),
+            were_all_down=any(stops_all(fault, spec.replica_names) for fault in faults),
             cause=cause,
             finding=item.number,
             is_confirmed=not (has_stopped_waiting and needs_wait),
@@ -120,15 +119,11 @@ def _period_of_proof(item: _ClassifiedFinding) -> tuple[float, float]:
     return min(calls), max(*calls, *returns)
 
 
-def _may_be_stale_at_first(
-    item: _ClassifiedFinding, stale_reads: Sequence[_ClassifiedFinding], has_faults: bool
-) -> bool:
+def _may_be_stale_at_first(item: _ClassifiedFinding, may_lag: bool, has_local_stale_reads: bool) -> bool:
     """Return whether the proof of a loss ends with a read that may only have been stale. A later fault can be the cause."""
     if not _is_lasting(item) or not item.finding.operations:
         return False
-    if _misses_own_operation(item.finding):
-        return any(_misses_own_operation(read.finding) and not read.is_on_lost_key for read in stale_reads)
-    return bool(stale_reads) or not has_faults
+    return has_local_stale_reads if _misses_own_operation(item.finding) else may_lag
 
 
 def _misses_own_operation(finding: Finding) -> bool:
@@ -140,16 +135,6 @@ def _misses_own_operation(finding: Finding) -> bool:
 
 def _is_lasting(item: _ClassifiedFinding) -> bool:
     return item.anomaly in (*LOSSES, MISSING_WRITE) or item.guarantee == DELETES_KEPT
-
-
-def _stops_all(fault: RecordedInjection, spec: RunSpec) -> bool:
-    is_down = recorded_fault_traits(fault.fault).target_state == "down" or fault.is_plain_restart
-    return is_down and set(fault.targets).issuperset(spec.replica_names)
-
-
-def _only_restart_equal_replicas(faults: Sequence[RecordedInjection], spec: RunSpec) -> bool:
-    """Return whether each fault stops all replicas, and none has a role. More copies of a write might be lost as well."""
-    return bool(faults) and all(_stops_all(fault, spec) and not fault.roles for fault in faults)
 
 
 def _cause_kind(item: _ClassifiedFinding) -> str:

@@ -7,7 +7,7 @@ import pytest
 from rashomon.harness.checkers.check import check
 from rashomon.harness.history.operations import pair_events
 from rashomon.harness.report.explanation.written_values import WrittenValues
-from tests.support.recorded_traffic import ScriptedCluster
+from tests.support.recorded_traffic import MILLISECOND, ScriptedCluster, http_request
 
 OLD = 1_000_020
 NEW = 1_000_025
@@ -128,6 +128,22 @@ def test_more_copies_would_not_have_survived_a_restart_of_all_replicas(run):
     assert run.lines()[0] == "n1 had received the write, restarted, and then lacked it"
 
 
+@pytest.mark.parametrize(
+    ("has_leader", "targets", "kind"),
+    [(False, ["n1", "n2", "n3"], ""), (True, ["n1", "n2", "n3"], "too few copies"), (False, ["n1"], "too few copies")],
+)
+@pytest.mark.parametrize("anomaly", ["lost write", "missing write"])
+def test_too_few_copies_explain_a_loss_after_a_restart_of_all_only_with_a_leader(
+    run, has_leader, targets, kind, anomaly
+):
+    run.leaders = run.leaders if has_leader else []
+    run.write(3000, "n1", NEW)
+    run.fault("kill", 3020, 5500, *targets)
+    run.final_reads(8000, "n3", OLD)
+    explanation = run.explanation(anomaly=anomaly)
+    assert (explanation.cause, explanation.cause_kind) == (EARLY, kind)
+
+
 def test_a_quorum_read_after_all_replicas_have_restarted(run):
     run.replicated_write(3000, NEW)
     run.fault("kill", 5000, 5500, "n1", "n2", "n3")
@@ -135,6 +151,61 @@ def test_a_quorum_read_after_all_replicas_have_restarted(run):
     for peer in ("n1", "n2"):
         run.message(8002, "n3", peer, {}, "/copy/k0.0", response={"value": OLD})
     assert run.lines()[0] == "n1, n2 and n3 had received the write, and it was missing after a restart"
+
+
+def read_with_timeout(run, at, result, key="k0.0"):
+    """n3 forwards a read to n1, and gives up waiting. Meanwhile it gets a response about another key."""
+    run.read(at, "n3", result, key)
+    request, _ = run.wire.connect("n3", "n1")
+    request.send((at + 2) * MILLISECOND, http_request(f"/get/{key}", {}))
+    run.message(at + 4, "n3", "n1", {}, "/get/k5.0", response={"value": None})
+
+
+@pytest.mark.parametrize(
+    ("key", "result", "cause"),
+    [("k0.0", OLD, ""), ("k1.0", None, "n3 answered from its own copy without waiting for a response")],
+)
+@pytest.mark.parametrize("restarts", [True, False])
+def test_a_replica_that_responded_only_to_other_requests_is_not_blamed(run, key, result, cause, restarts):
+    run.write(3000, "n1", NEW, key)
+    run.append(3002, "n1", "n2", NEW, key)
+    if restarts:
+        run.fault("kill", 5000, 5500, "n1", "n2", "n3")
+    read_with_timeout(run, 8000, result, key)
+    run.write(8500, "n1", NEW + 1, key)
+    run.read(8600, "n1", NEW + 1, key)
+    assert run.lines()[0] == cause
+
+
+def test_a_response_with_a_value_is_not_the_source_of_an_empty_result(run):
+    run.replicated_write(3000, NEW, "k1.0")
+    run.write(7990, "n1", NEW + 1, "k1.0", end=9000)
+    read_with_timeout(run, 8000, None, "k1.0")
+    run.message(8005, "n3", "n1", {}, "/get/k1.0", response={"value": NEW + 1})
+    assert not run.lines()[0].startswith("n1")
+
+
+def test_an_empty_response_is_the_source_of_an_empty_result(run):
+    run.replicated_write(3000, NEW, "k1.0")
+    run.read(8000, "n3", None, "k1.0")
+    run.message(8002, "n3", "n1", {}, "/get/k1.0", response={"value": None})
+    assert run.lines()[0] == "n1 had already received the write, but answered from an older state"
+
+
+@pytest.mark.parametrize(
+    ("anomaly", "cause"),
+    [
+        ("missing write", "n1 and n2 had received the write and restarted, and it never reached n3"),
+        ("stale read", "n3 answered before the write had reached it"),
+    ],
+)
+def test_restarts_of_other_replicas_explain_only_a_write_that_is_gone(run, anomaly, cause):
+    run.write(3000, "n1", NEW)
+    run.append(3002, "n1", "n2", NEW)
+    run.fault("kill", 5000, 5500, "n1", "n2")
+    run.message(8002, "n1", "n3", {}, "/ping")
+    run.read(8000, "n3", OLD)
+    assert run.lines(anomaly=anomaly)[0] == cause
 
 
 @pytest.mark.parametrize(

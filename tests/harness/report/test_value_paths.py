@@ -498,7 +498,7 @@ def test_all_replicas_with_the_write_have_restarted(run):
     run.append(3002, "n1", "n2", NEW)
     run.fault("kill", 3500, 3900, "n1", "n2")
     run.message(5003, "n1", "n3", {"term": 2}, "/heartbeat")
-    run.read(5000, "n3", OLD)
+    run.final_reads(5000, "n3", OLD)
     assert run.lines()[0] == snapshot("n1 and n2 had received the write and restarted, and it never reached n3")
 
 

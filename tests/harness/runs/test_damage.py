@@ -131,14 +131,6 @@ def test_a_later_fault_may_have_caused_a_loss_whose_read_may_only_have_been_stal
     assert (damage.faults, damage.cause) == (kinds, cause)
 
 
-@pytest.mark.parametrize("anomaly", ["lost write", "missing write"])
-@pytest.mark.parametrize(("roles", "cause"), [({}, ""), ({"n1": "leader"}, TOO_FEW_COPIES)])
-def test_too_few_copies_explain_a_loss_after_a_restart_of_all_only_if_there_is_a_leader(anomaly, roles, cause):
-    restart = replace(fault("kill", 30, ALL), roles=roles)
-    (damage,) = damage_in(violation(finding(anomaly, 29, 36, cause=TOO_FEW_COPIES)), faults=[restart])
-    assert damage.cause == cause
-
-
 def test_the_effects_of_a_loss_are_part_of_it():
     effects = [finding("stale read", 31), finding("resurrected key", 31, key="y", caused_by="lost write")]
     check = violation(*effects, finding("lost write", 31, key="z"), **GONE)

@@ -22,6 +22,7 @@ from rashomon.harness.report.explanation.repeated_writes import forwarded_twice
 from rashomon.harness.report.explanation.stored_value import StoredValue
 from rashomon.harness.report.explanation.traffic import Stop, seconds
 from rashomon.harness.report.explanation.write_path import JUST_RESUMED_NS, WritePath, name_replicas
+from rashomon.harness.report.fault_kinds import faults_behind, stops_all
 from rashomon.harness.report.fault_timeline import has_no_majority
 
 _END_NS = sys.maxsize
@@ -65,7 +66,16 @@ def _too_few_copies(path: WritePath) -> PathCause | None:
         return None
     verb = "acknowledged" if path.missed.witness is path.missed.write else "exposed"
     when = "before any other replica had it" if len(holders) == 1 else f"when only {name_replicas(holders)} had it"
-    return PathCause(f"{path.origin} {verb} the write {when}{_describe_successor(path)}", kind=TOO_FEW_COPIES)
+    kind = "" if path.is_gone and _only_restart_equal_replicas(path) else TOO_FEW_COPIES
+    return PathCause(f"{path.origin} {verb} the write {when}{_describe_successor(path)}", kind=kind)
+
+
+def _only_restart_equal_replicas(path: WritePath) -> bool:
+    """Return whether each fault stops all replicas, and none has a role. More copies of the write might be lost as well."""
+    faults = faults_behind(path.value.traffic.faults, path.missed.write.call_ns, path.read_end_ns)
+    return (
+        bool(faults) and not path.run.states.has_roles and all(stops_all(fault, path.run.replicas) for fault in faults)
+    )
 
 
 def _describe_successor(path: WritePath) -> str:
@@ -141,9 +151,9 @@ def _election(path: WritePath) -> PathCause | None:
 
 
 def _lost_by_all(path: WritePath) -> PathCause | None:
-    """Every node with the write has restarted, and none has passed it on to the source, which it could reach."""
+    """The write is gone. Every node with it has restarted, and none has passed it on to the source, which it could reach."""
     holders = path.holders(path.read_end_ns)
-    if path.source in path.since_by_holder or not holders.keys() & {*path.heard}:
+    if not path.is_gone or path.source in path.since_by_holder or not holders.keys() & {*path.heard}:
         return None
     if len(_restarted(path, path.read.call_ns)) < len(holders):
         return None
@@ -167,9 +177,9 @@ def _backlog(path: WritePath) -> PathCause | None:
 
 
 def _missing_after_restarts(path: WritePath) -> PathCause | None:
-    """Every node with the write has restarted since the write was last seen, so the source of the result does not matter."""
+    """All nodes with the write have restarted since it was last seen. It is gone, or one of them responded without it."""
     holders = path.holders(path.read_end_ns)
-    if not (path.is_lost or holders.keys() & {*path.consulted} & {*path.heard}):
+    if not (path.is_gone or any(path.has_responded(node) for node in path.consulted if node in holders)):
         return None
     sent = (message.time_ns for message in path.value.messages if message.time_ns <= path.read_end_ns)
     seen_ns = max([path.origin_ns, *sent, *(read.call_ns for read in path.earlier_reads)])

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any
 
+from rashomon.harness.checkers.guarantees import MISSING_WRITE
 from rashomon.harness.checkers.result import Finding, MessageExplanation, is_lasting_damage
 from rashomon.harness.clusters.recording import RecordedTraffic
 from rashomon.harness.history.events import Event
@@ -102,18 +103,17 @@ class RecordingExplainer:
             return _no_path("the proof has no missed write whose value can be recognized in the traffic")
         if missed is None:
             return None
-        may_lag = finding.checker in ALLOW_LAG
         is_lost = is_lasting_damage(finding)
         last_misses = self._values.missed_in_the_end(missed) if is_lost or is_on_lost_key else []
         if last_misses and any(
             read.call_ns > missed.observer.call_ns for read in self._values.reads_of(missed.tracer, math.inf)
         ):
             missed = last_misses[0]  # the write still existed after the proof's read
-        explanation = self._explain_missed(missed, may_lag, is_lost or bool(last_misses))
+        explanation = self._explain_missed(finding, missed, is_lost or bool(last_misses))
         if explanation.cause:
             return explanation
         # The proof's read may only have been stale. Later reads then show why the write is gone.
-        alternatives = (self._explain_missed(later, may_lag, is_lost=True) for later in last_misses)
+        alternatives = (self._explain_missed(finding, later, is_lost=True) for later in last_misses)
         return next((alternative for alternative in alternatives if alternative.cause), explanation)
 
     def _without_recording(self) -> MessageExplanation:
@@ -128,7 +128,7 @@ class RecordingExplainer:
         explanation = explain_missed_delete(run, missed, value)
         return explanation and self._with_addresses(explanation)
 
-    def _explain_missed(self, missed: MissedWrite, may_lag: bool, is_lost: bool) -> MessageExplanation:
+    def _explain_missed(self, finding: Finding, missed: MissedWrite, is_lost: bool) -> MessageExplanation:
         if (run := self._run) is None:
             return self._without_recording()
         if missed.write.call_ns <= run.complete_from_ns:
@@ -143,7 +143,9 @@ class RecordingExplainer:
         is_visible = run.visibility.encodings if run.visibility.has_samples else value.messages
         if not (is_visible or is_alone or run.visibility.is_plain):
             return _no_path(_describe_invisible(run))
-        explanation = explain_missed_write(WritePath(run, missed, value, reader, may_lag, is_lost))
+        may_lag = finding.checker in ALLOW_LAG
+        is_missing = finding.anomaly == MISSING_WRITE
+        explanation = explain_missed_write(WritePath(run, missed, value, reader, may_lag, is_lost, is_missing))
         served = {operation: run.clients.served(operation) for operation in (missed.write, missed.observer)}
         responses = [
             f"{node} to p{operation.process}'s {operation.f}: {response}"

@@ -34,8 +34,11 @@ class WritePath:
     """Whether the system is allowed to acknowledge a write before it is replicated, so that this is no cause."""
     is_lost: bool
     """Whether the finding is that the write is gone, and not only that the read has missed it."""
+    is_missing: bool = False
+    """Whether the write would be lost, except that the run has stopped waiting for it."""
 
     def __post_init__(self) -> None:
+        self.is_gone = self.is_lost or self.is_missing
         self.read = self.missed.observer
         self.read_end_ns = end_ns(self.read)
         self.proved_ns = end_ns(self.missed.witness)
@@ -43,12 +46,12 @@ class WritePath:
         self.origin = self.forward.target if self.forward else self.value.entry
         self.origin_ns = round(self.forward.arrival_ns) if self.forward else self.missed.write.call_ns
         self.consulted = self.run.receivers_of_key(self.read, self.reader)
-        self._is_forwarded = len(self.consulted) == 1 and self._has_responded(self.consulted[0])
+        self._is_forwarded = len(self.consulted) == 1 and self.has_responded(self.consulted[0])
         self.source = self.consulted[0] if self._is_forwarded else self.reader
         """The node whose state the read shows, unless the reader has consulted several nodes."""
 
-    def _has_responded(self, node: str) -> bool:
-        """Return whether a node sent something to the reader during the read, which includes the result if that is visible."""
+    def has_responded(self, node: str) -> bool:
+        """Return whether a node responded to the reader during the read, and with the read's result if that is visible."""
         first_ns, last_ns = self.read.call_ns, self.read_end_ns
         sent = (
             message
@@ -57,8 +60,11 @@ class WritePath:
         )
         if self.read.value is None and any(first_ns <= message.time_ns <= last_ns + LATE_REPLY_NS for message in sent):
             return False  # the node may have responded with the write, so the result came from elsewhere
-        if self.older is None or self.read.value is not None:
+        if self.read.value is not None:
             return node in self.run.senders(self.reader, first_ns, last_ns)
+        if self.older is None:
+            has_other_result = self.read.result is None and self.run.has_got_value(self.read, self.reader, node)
+            return node in self.run.responders(self.read, self.reader) and not has_other_result
         messages = (message for message in self.older.traffic.messages if first_ns <= message.arrival_ns <= last_ns)
         return any((message.source, message.target) == (node, self.reader) for message in messages)
 

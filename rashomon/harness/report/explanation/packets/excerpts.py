@@ -159,6 +159,10 @@ def host_names(segments: Iterable[Segment]) -> set[str]:
     return {header[1].decode() for header in headers if header}
 
 
+def is_http_request(segment: Segment) -> bool:
+    return _REQUEST_LINE.match(segment.stream.data) is not None
+
+
 def is_http_response(segment: Segment) -> bool:
     return _STATUS_LINE.match(segment.stream.data) is not None
 

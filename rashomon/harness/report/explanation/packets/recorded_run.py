@@ -12,7 +12,13 @@ from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.report.explanation.packets.carriers import SightedValue
 from rashomon.harness.report.explanation.packets.clients import ClientTraffic
-from rashomon.harness.report.explanation.packets.excerpts import Excerpts, host_names, is_http_response, response_to
+from rashomon.harness.report.explanation.packets.excerpts import (
+    Excerpts,
+    host_names,
+    is_http_request,
+    is_http_response,
+    response_to,
+)
 from rashomon.harness.report.explanation.packets.search import SegmentIndex
 from rashomon.harness.report.explanation.packets.segments import Segment, read_segments
 from rashomon.harness.report.explanation.packets.visibility import ValueVisibility
@@ -122,13 +128,25 @@ class RecordedRun:
     def responders(self, read: HistoryOperation, reader: str) -> list[str]:
         """Return the nodes whose response to a request with the key may have reached a reader during its operation."""
         requests = self._requests_for(read, reader)
-        arrived = (request for request in requests if request.arrival_ns is not None)
-        nodes = (
-            request.stream.target
-            for request in arrived
-            if request.stream.target in self.senders(reader, request.time_ns, end_ns(read))
-        )
-        return list(dict.fromkeys(nodes))
+        return list(dict.fromkeys(request.stream.target for request in requests if self._is_answered(request, read)))
+
+    def has_got_value(self, read: HistoryOperation, reader: str, node: str) -> bool:
+        """Return whether a node's HTTP response to a request with the key had any written value."""
+        requests = (request for request in self._requests_for(read, reader) if request.stream.target == node)
+        responses = (segment for request in requests for segment in self._http_response(request, read))
+        return any(self.visibility.shows_any_value(segment.data) for segment in responses)
+
+    def _is_answered(self, request: Segment, read: HistoryOperation) -> bool:
+        """Other protocols than HTTP may respond on another connection, so any data from the receiver counts."""
+        if is_http_request(request):
+            return bool(self._http_response(request, read))
+        senders = self.senders(request.stream.source, request.time_ns, end_ns(read))
+        return request.arrival_ns is not None and request.stream.target in senders
+
+    def _http_response(self, request: Segment, read: HistoryOperation) -> list[Segment]:
+        """Return the part of the response to an HTTP request that arrived during an operation."""
+        response = response_to(request) if is_http_request(request) else []
+        return [segment for segment in response if segment.time_ns <= end_ns(read) + self.uncertainty_ns]
 
     def _requests_for(self, read: HistoryOperation, reader: str) -> list[Segment]:
         return [
