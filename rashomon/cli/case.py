@@ -18,10 +18,11 @@ from rashomon.cli.options import is_verbose
 from rashomon.cli.output.early_findings import EarlyFindings
 from rashomon.cli.output.terminal import LiveDisplay, abbreviate_case, print_plain, wraps_lines
 from rashomon.cli.output.verdict import print_verdict
-from rashomon.flows.checkers.finding_keys import FindingKey, keyed_findings
+from rashomon.flows.checkers.finding_keys import keyed_findings
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.errors import RashomonError
 from rashomon.harness.fault_catalog import builtin_faults
+from rashomon.harness.history.flow_trials import FindingKey
 from rashomon.harness.report.narration.story import read_story
 from rashomon.harness.report.run_directory import read_run_directory
 from rashomon.harness.run_result import RunResult

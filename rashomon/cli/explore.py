@@ -53,6 +53,7 @@ from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.load import Overrides, campaign_entries, load_campaign, names_external_system
 from rashomon.harness.checkers.text.finding_lines import describe_kind, split_finding
 from rashomon.harness.errors import RunFailed
+from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.files import locked
 from rashomon.harness.runs.directories import make_results_directory
 from rashomon.harness.sources import source_of
@@ -60,7 +61,7 @@ from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.text import counted
 from rashomon.simulation.explore.coverage import Coverage
-from rashomon.simulation.explore.exploration import CaseResult, DistinctFinding, Exploration, ExplorationBudget
+from rashomon.simulation.explore.exploration import CaseResult, DistinctFinding, Exploration
 from rashomon.simulation.explore.resume import find_starts
 from rashomon.simulation.explore.save import SAVE_SECONDS, at_most_every, replay_command, save_run, shrink_command
 from rashomon.simulation.explore.subject_kinds import subject_kind

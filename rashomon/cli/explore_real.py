@@ -34,6 +34,7 @@ from rashomon.harness.campaign.consistency import suggest_eventual_consistency
 from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.checkers.guarantees import READS_CURRENT
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, BadInput
+from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.explore.real.ballast_runs import describe_ballast
 from rashomon.harness.explore.real.consistency import table_of_search
 from rashomon.harness.explore.real.coverage import describe_changed_values, describe_unused_faults
@@ -52,7 +53,6 @@ from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.runs.directories import campaign_directory, make_results_directory
 from rashomon.harness.sources import short_name, source_of
 from rashomon.harness.text import counted, join_names
-from rashomon.simulation.explore.exploration import ExplorationBudget
 
 MINUTES = 10.0
 _PLANNED_RUNS = 8  # the number of runs that --dry-run prints by default

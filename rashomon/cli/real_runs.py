@@ -36,6 +36,7 @@ from rashomon.cli.real_machines import ClusterMachines, LocalMachine, RemoteMach
 from rashomon.flows.phases import FlowPhases
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.errors import BadInput, RunFailed
+from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.explore.capacity import Capacity
 from rashomon.harness.explore.executor import Caller, RemoteCallFailed, RemoteExecutor, WorkersLost, as_rashomon_error
 from rashomon.harness.explore.real.execution import RunRequest, execute
@@ -49,7 +50,6 @@ from rashomon.harness.explore.real.subject import load_entry
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.worker_processes import WorkerProcesses
 from rashomon.harness.runs.directories import make_results_directory, make_run_directory
-from rashomon.simulation.explore.exploration import ExplorationBudget
 
 _MAX_CONSECUTIVE_FAILURES = 3
 _MAX_CLUSTERS_PER_CORE = 4

@@ -36,10 +36,11 @@ from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
 from rashomon.harness.checkers.text.finding_lines import describe_kind, split_finding
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.errors import RunFailed
+from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.files import locked
 from rashomon.harness.runs.directories import make_results_directory
 from rashomon.harness.text import counted
-from rashomon.simulation.explore.exploration import CaseResult, DistinctFinding, ExplorationBudget
+from rashomon.simulation.explore.exploration import CaseResult, DistinctFinding
 from rashomon.simulation.explore.save import SAVE_SECONDS, at_most_every, replay_command, save_run, shrink_command
 from rashomon.simulation.selftest.attribution import Attribution
 from rashomon.simulation.selftest.cases import CASE_CATEGORIES, Case, cases, focus_faults

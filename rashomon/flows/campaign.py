@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from rashomon.flows.workload import STEP_FAULTS, FlowsOptions
+from rashomon.flows.workload import FlowsOptions
+from rashomon.harness.history.flow_trials import STEP_FAULTS
 from rashomon.harness.sources import short_name
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.assertion import problem_of_place

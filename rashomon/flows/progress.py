@@ -7,10 +7,11 @@ from collections import deque
 from typing import Protocol, runtime_checkable
 
 from rashomon.flows.checkers.checker import finding_of
-from rashomon.flows.checkers.finding_keys import FindingKey
+from rashomon.flows.checkers.finding_keys import key_of_race
 from rashomon.flows.checkers.harm import Harm
 from rashomon.flows.checkers.merging import MergedCause, merge_causes
 from rashomon.flows.checkers.serial import SerialModel
+from rashomon.harness.history.flow_trials import FindingKey
 from rashomon.harness.text import counted
 
 _log = logging.getLogger(__name__)
@@ -54,7 +55,7 @@ class FlowProgress:
             if merged.model is not model or (model.plan.recording and merged.harm > Harm.REPEATED_DATA):
                 continue
             finding, details = finding_of(merged)
-            if (key := FindingKey.of(finding, details)) not in self._known:
+            if (key := key_of_race(finding, details)) not in self._known:
                 self._known.add(key)
                 self._unshown.append((key, finding.sentence))
 

@@ -13,13 +13,13 @@ from rashomon.flows.checkers.causes import find_causes
 from rashomon.flows.checkers.checker import FlowsChecker
 from rashomon.flows.checkers.details import details_of
 from rashomon.flows.checkers.evidence import problems_of_flow
-from rashomon.flows.checkers.finding_keys import FindingKey, keyed_findings
+from rashomon.flows.checkers.finding_keys import keyed_findings
 from rashomon.flows.checkers.serial import SerialModel
 from rashomon.harness.checkers.run.conditions import OPERATIONS_WORKED, causes_first
 from rashomon.harness.explore.real.state import Purpose, RealFinding, Run, SearchState, Version
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.explore.real.trials import FlowFinding, RunOutcome, Trial, UnfinishedFlow
-from rashomon.harness.history.flow_trials import RecordedFlow, Schedule, UnfinishedRecording
+from rashomon.harness.history.flow_trials import FindingKey, RecordedFlow, Schedule, UnfinishedRecording
 from rashomon.harness.run_result import RunResult
 
 _MAX_SECONDS = 3600

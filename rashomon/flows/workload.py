@@ -6,12 +6,9 @@ from typing import Any
 
 from pydantic import Field
 
-from rashomon.harness.history.flow_trials import TRIAL
+from rashomon.harness.history.flow_trials import FLOWS, TRIAL
 from rashomon.harness.workloads.workload import Workload, WorkloadOptions
 from rashomon.node.machine import Operation
-
-STEP_FAULTS = ("reset", "lose-response", "kill")
-"""The faults that a case can inject at the steps of its actions."""
 
 
 class FlowsOptions(WorkloadOptions):
@@ -45,7 +42,7 @@ class FlowsWorkload(Workload):
     The run ends when all schedules have been tried, or after `duration_seconds`, which defaults to ten minutes.
     """
 
-    name = "flows"
+    name = FLOWS
     summary = "Pairs of HTTP requests overlap, and must leave behind what they leave behind one at a time."
     machine = ""
     client_functions = (TRIAL,)

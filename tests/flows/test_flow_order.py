@@ -12,8 +12,8 @@ from rashomon.flows.checkers.causes import MAX_CHANCE, find_causes
 from rashomon.flows.checkers.serial import SerialModel
 from rashomon.flows.fault_selection import RequestProfile, first_pass
 from rashomon.flows.quiet_period import QuietPeriod
-from rashomon.flows.workload import STEP_FAULTS
 from rashomon.harness.history.flow_trials import (
+    STEP_FAULTS,
     ActionResponse,
     FlowEnd,
     FlowPlan,

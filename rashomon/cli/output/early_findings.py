@@ -8,11 +8,10 @@ from rich.console import Console
 from rich.markup import escape
 
 from rashomon.cli.output.terminal import print_finding, print_indented
-from rashomon.flows.checkers.checker import FlowsChecker
-from rashomon.flows.checkers.finding_keys import FindingKey
 from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.harness.history.flow_trials import FLOWS, FindingKey
 
 
 class EarlyFindings:
@@ -24,7 +23,7 @@ class EarlyFindings:
 
     def announce(self, key: FindingKey, sentence: str) -> None:
         self.sentence_by_key[key] = sentence
-        lines = split_finding(FlowsChecker.name, key.anomaly, sentence)
+        lines = split_finding(FLOWS, key.anomaly, sentence)
         print_finding(self._out, f"[red]{escape(lines.label)}[/]", lines, "  ")
 
     def complete(self, final: Mapping[FindingKey, Finding]) -> list[Finding]:

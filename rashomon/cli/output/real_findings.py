@@ -12,13 +12,13 @@ from rich.markup import escape
 from rashomon.cli.output.early_findings import EarlyFindings
 from rashomon.cli.output.real_progress import describe_finding, print_cause
 from rashomon.cli.output.terminal import print_indented, print_plain
-from rashomon.flows.checkers.finding_keys import FindingKey
 from rashomon.flows.checkers.notes import listed
 from rashomon.flows.search_runs import key_of, number_of_finding
 from rashomon.harness.explore.real.resume import campaign_path
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import RealFinding
 from rashomon.harness.explore.real.trials import ISOLATING, RunOutcome, Trial
+from rashomon.harness.history.flow_trials import FindingKey
 from rashomon.harness.sources import source_of
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.text import counted

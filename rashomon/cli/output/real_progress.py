@@ -15,6 +15,7 @@ from rashomon.harness.checkers.guarantees import LOSSES, READS_CURRENT, WRITES_K
 from rashomon.harness.checkers.result import CheckResult, MessageExplanation
 from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.explore.real.estimate import estimate_first_pass
 from rashomon.harness.explore.real.findings import damage_of
 from rashomon.harness.explore.real.plan import Plan
@@ -27,7 +28,6 @@ from rashomon.harness.report.explanation.path_cause import NOT_RECEIVED
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.text import counted, join_names
-from rashomon.simulation.explore.exploration import ExplorationBudget
 
 
 class Diagnosis(NamedTuple):

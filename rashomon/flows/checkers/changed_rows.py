@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
-from rashomon.flows.checkers.fields import CHANGE
+from rashomon.harness.history.flow_values import CHANGE
 
 ABSENT = "absent"
 

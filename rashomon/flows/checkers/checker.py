@@ -31,7 +31,7 @@ from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.run.conditions import OPERATIONS_WORKED
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.history.events import Event
-from rashomon.harness.history.flow_trials import RecordedFlow, as_json, find_flows
+from rashomon.harness.history.flow_trials import FLOWS, RecordedFlow, as_json, find_flows
 
 
 class FlowsChecker(Checker):
@@ -42,7 +42,7 @@ class FlowsChecker(Checker):
     request must have happened once if it succeeded, not at all if its status is in `not_done`, and otherwise either.
     """
 
-    name = "flows"
+    name = FLOWS
     question = "Did concurrent requests leave behind what they leave behind one at a time?"
     traits = CheckerTraits(needs_one_of=("flow",))
 

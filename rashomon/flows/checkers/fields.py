@@ -15,7 +15,7 @@ from functools import lru_cache
 from typing import Any, TypeVar
 
 from rashomon.flows.checkers.amounts import FORMATTED_NUMBER
-from rashomon.flows.checkers.times import TIME_PATTERN
+from rashomon.harness.history.flow_values import CHANGE, TIME_PATTERN
 
 FieldPath = tuple[str, ...]
 Fields = dict[FieldPath, list[Any]]
@@ -31,8 +31,6 @@ EQUAL_TO = "(equal to)"
 LINKED_ROWS = "(linked rows)"
 EQUALITIES = (DUPLICATES, EQUAL_TO, LINKED_ROWS)
 _PROPERTIES = (STATUS, LOCATION, LENGTH, KEY, ROWS, *EQUALITIES)
-CHANGE = "(change)"
-"""Follows the name of a database's column in the name of an additional column that says how the value has changed."""
 
 UNIQUE = "{unique}"
 _EARLIER = "{earlier}"

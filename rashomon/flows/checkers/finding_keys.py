@@ -3,28 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import NamedTuple
 
 from rashomon.flows.checkers.details import RaceDetails, details_of
 from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.history.flow_trials import FindingKey
 
 
-class FindingKey(NamedTuple):
-    """Identifies a finding of a flow, although its text may still grow."""
-
-    flow: str
-    pair: tuple[str, ...]
-    hold: str
-    anomaly: str
-    checkpoint: str = ""
-
-    @classmethod
-    def of(cls, finding: Finding, details: RaceDetails) -> FindingKey:
-        return cls(details.flow, tuple(details.pair), details.hold, finding.anomaly, details.checkpoint)
+def key_of_race(finding: Finding, details: RaceDetails) -> FindingKey:
+    return FindingKey(details.flow, tuple(details.pair), details.hold, finding.anomaly, details.checkpoint)
 
 
 def keyed_findings(checks: Sequence[CheckResult]) -> Iterator[tuple[FindingKey, Finding]]:
     """Yield the races and half-done requests among the findings of a run."""
     for finding in (finding for check in checks for finding in check.findings):
         if details := details_of(finding, checks):
-            yield FindingKey.of(finding, details), finding
+            yield key_of_race(finding, details), finding

@@ -24,8 +24,9 @@ from rashomon.flows.checkers.fields import (
     varies,
     words_of,
 )
-from rashomon.flows.checkers.times import TIME_PATTERN, TrialSpan
+from rashomon.flows.checkers.times import TrialSpan
 from rashomon.harness.history.flow_trials import FlowPlan
+from rashomon.harness.history.flow_values import TIME_PATTERN
 
 _PHRASE = re.compile(r"\s|^/[a-z]+/|://|\||^[a-z_]+:\w")
 _TIME = re.compile(TIME_PATTERN)

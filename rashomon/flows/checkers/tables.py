@@ -12,7 +12,6 @@ from typing import Any, NamedTuple
 from rashomon.flows.checkers.changed_rows import ABSENT, differing_rows
 from rashomon.flows.checkers.details import ComparedField
 from rashomon.flows.checkers.fields import (
-    CHANGE,
     EQUAL_TO,
     EQUALITIES,
     LENGTH,
@@ -26,6 +25,7 @@ from rashomon.flows.checkers.fields import (
 from rashomon.flows.checkers.harm import harm_of_field
 from rashomon.flows.checkers.serial import Deviation, SerialModel
 from rashomon.harness.history.flow_trials import FlowTrial
+from rashomon.harness.history.flow_values import CHANGE
 from rashomon.harness.history.values import single_line
 from rashomon.harness.text import shorten
 

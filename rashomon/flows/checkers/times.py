@@ -10,21 +10,11 @@ from email.utils import parsedate_to_datetime
 from functools import lru_cache
 from typing import Any, NamedTuple
 
+from rashomon.harness.history.flow_values import MONTHS, TIME_PATTERN
+
 _MINUTE = 60
 _HOUR = 3600
 _DAY = 86400
-_ZONE = r"(?:Z| ?[+-]\d\d(?::?\d\d)?)?(?: UTC)?"
-_MONTHS = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
-_MONTH = rf"(?:{'|'.join(_MONTHS)})[a-z]{{0,6}}\.?"
-_DAY_OF_MONTH = r"\d\d?(?:st|nd|rd|th)?"
-TIME_PATTERN = (
-    rf"\b(?P<date>\d{{4}}[-/]\d\d[-/]\d\d)(?:[T ](?P<minutes>\d\d:\d\d)(?P<seconds>:\d\d(?:[.,]\d+)?)?{_ZONE})?"
-    r"|(?P<mail>\b[A-Z][a-z]{2}, \d\d? [A-Z][a-z]{2} \d{4} \d\d:\d\d:\d\d (?:GMT|UTC|[+-]\d{4}))"
-    rf"|\b(?P<written>(?:{_MONTH} {_DAY_OF_MONTH},? |{_DAY_OF_MONTH} {_MONTH},? |\d\d\.\d\d\.)\d{{4}})\b"
-    r"(?:,?(?: at)? (?P<hour>\d\d?):(?P<minute>\d\d)(?::(?P<second>\d\d))?(?: ?(?P<half>[AaPp])\.?[Mm]\b\.?)?)?"
-    rf"|\b(?P<clock>\d\d?:\d\d:\d\d)(?:[.,]\d+)?{_ZONE}"
-    r"|(?P<recently>\b(?:\d+|an?) (?:second|minute)s? ago|\bjust now)"
-)
 _TIME = re.compile(TIME_PATTERN)
 _UNIX_SECONDS = (1.5e9, 5e9)
 _SLACK_SECONDS = 1.0
@@ -149,7 +139,7 @@ def _parse_text(match: re.Match[str], now: float) -> _ParsedTime:
 def _parse_written(match: re.Match[str]) -> _ParsedTime:
     """Read a date such as `March 29, 2027, 1:05 PM` or `29.03.2027`."""
     numbers = list(map(int, re.findall(r"\d+", match["written"])))
-    month = next((number for number, name in enumerate(_MONTHS, 1) if name in match["written"]), numbers[1])
+    month = next((number for number, name in enumerate(MONTHS, 1) if name in match["written"]), numbers[1])
     midnight = datetime(numbers[-1], month, numbers[0], tzinfo=UTC).timestamp()
     if not match["hour"]:
         return _ParsedTime(midnight, _DAY)

@@ -12,13 +12,13 @@ from typing import Any, TypeVar
 
 from pydantic import BaseModel, ValidationError
 
-from rashomon.flows.workload import FlowsWorkload
 from rashomon.harness.campaign.checks import can_check_deletes, checker_names, default_checkers
 from rashomon.harness.campaign.consistency import with_promised_checkers, workload_for_promise
 from rashomon.harness.campaign.promises import with_system_promises
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.anomalies import RESURRECTED_KEY
 from rashomon.harness.fault_catalog import FAULTS, with_implied_options
+from rashomon.harness.history.flow_trials import FLOWS
 from rashomon.harness.history.functions import DELETE
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.spec.run import ChecksSpec, ClientsSpec, FaultChoice, FaultStream, Named, RunSpec
@@ -109,7 +109,7 @@ def default_workload(system: System, machine: str | None) -> Named:
     If an external system's client lacks the methods for that workload, return the workload that best fits the client.
     """
     if system.http is not None and system.http.flow_names and system.http.operations.keys() <= {"role"}:
-        return Named(name=FlowsWorkload.name)
+        return Named(name=FLOWS)
     names = [name for name in default_candidates() if WORKLOADS[name].machine == machine] if machine else []
     default = names[0] if names else system.default_workload
     methods = getattr(system, "methods", None)

@@ -1,5 +1,6 @@
 """The search in real systems (`real/`), and the parts that it shares with simulated searches.
 
+    budget                                       limits the runs and the time of a search
     capacity                                     decides how many clusters fit on the machine
     executor, worker_processes, dask_executor    execute runs in other processes and on other machines
     saved_searches                               reads earlier searches, and recognizes them by the content of their files

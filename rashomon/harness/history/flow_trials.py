@@ -22,6 +22,10 @@ from msgspec import Struct
 from rashomon.harness.history.events import HARNESS, Event
 from rashomon.harness.history.request_steps import Exchange, describe_step, name_of
 
+FLOWS = "flows"
+"""The name of the workload, and of its checker."""
+STEP_FAULTS = ("reset", "lose-response", "kill")
+"""The faults that a case can inject at the steps of its actions."""
 TRIAL = "trial"
 READING_METHODS = ("GET", "HEAD", "OPTIONS")
 PAGE_BODY = "(a page)"
@@ -34,6 +38,16 @@ Overlap = Literal["ran", "blocked", "never started", "missed", "abandoned", "lea
 hold does not count: the message was not sent (`missed`), its sender did not wait for it (`abandoned`), or a lease expired.
 A fault has `interrupted` the request, or its measurement showed `no effect`.
 """
+
+
+class FindingKey(NamedTuple):
+    """Identifies a finding of a flow, although its text may still grow."""
+
+    flow: str
+    pair: tuple[str, ...]
+    hold: str
+    anomaly: str
+    checkpoint: str = ""
 
 
 class PlannedRequest(Struct, frozen=True, order=True):

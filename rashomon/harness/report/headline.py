@@ -16,7 +16,6 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from rashomon.faults.traits import FaultTraits
-from rashomon.flows.checkers.checker import FlowsChecker
 from rashomon.harness.checkers.anomalies import RESURRECTED_KEY
 from rashomon.harness.checkers.run.conditions import Conditions
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
@@ -25,6 +24,7 @@ from rashomon.harness.checkers.text.finding_lines import is_invariant
 from rashomon.harness.checkers.text.other_keys import OTHER_KEY
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection, find_injections
+from rashomon.harness.history.flow_trials import FLOWS
 from rashomon.harness.history.functions import DELETE, OVERWRITES
 from rashomon.harness.report.explanation.path_cause import ALLOW_LAG
 from rashomon.harness.report.fault_timeline import RoleInterval, has_no_majority, read_roles, replica_order
@@ -274,7 +274,7 @@ def headline(result: RunResult, causes: Causes, point: CheckedPoint | None = Non
     if cause := causes.describe_cause(first):
         return cause
     first_line = first.lines.headline.rstrip(".")
-    if causes.has_steps or first.checker == FlowsChecker.name:
+    if causes.has_steps or first.checker == FLOWS:
         return Headline(first_line)
     if result.gone and first.anomaly != RESURRECTED_KEY:
         return Headline(_first_clause(result.gone))

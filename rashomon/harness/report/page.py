@@ -10,7 +10,6 @@ from itertools import groupby
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from rashomon.flows.checkers.checker import FlowsChecker
 from rashomon.flows.summary import read_flows
 from rashomon.harness.checkers.run.client_errors import ClientErrors
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
@@ -21,6 +20,7 @@ from rashomon.harness.checkers.text.client_advice import (
     question_of_client,
 )
 from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.history.flow_trials import FLOWS
 from rashomon.harness.history.operations import OperationCounts
 from rashomon.harness.report.fault_timeline import read_notes, replica_order
 from rashomon.harness.report.headline import Causes, headline, read_causes, why_lost
@@ -204,7 +204,7 @@ def client_advice(result: RunResult, followers: Sequence[str] = ()) -> str:
     """
     system = Path(result.system.name)
     # Times need no advice, and a race does not depend on what a status means.
-    findings = [finding for finding in result.findings if finding.checker not in (REQUIREMENTS, FlowsChecker.name)]
+    findings = [finding for finding in result.findings if finding.checker not in (REQUIREMENTS, FLOWS)]
     is_user_system = is_description_path(system.name) and system.parent.resolve() != BUILTIN_SYSTEMS_DIRECTORY.resolve()
     if result.verdict != "violation" or not findings or not is_user_system:
         return ""
@@ -239,7 +239,7 @@ def advice_for(system: str) -> ClientAdvice:
 
 def notes_on_client(result: RunResult, with_flows: bool = True) -> list[str]:
     """Return the notes that the `client` and `flows` checkers recorded in addition to their verdicts."""
-    checkers = [ClientErrors.name, FlowsChecker.name] if with_flows else [ClientErrors.name]
+    checkers = [ClientErrors.name, FLOWS] if with_flows else [ClientErrors.name]
     return [note for checker in checkers for note in as_sentences(result.statistics(checker).get("note"))]
 
 

@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Any, Literal
 
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
-from rashomon.flows.checkers.checker import FlowsChecker
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.checkers.text.finding_lines import is_same_sentence
 from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.harness.history.flow_trials import FLOWS
 from rashomon.harness.report.run_directory import read_results, read_spec
 from rashomon.harness.report.text import as_dictionaries, as_number, as_sentences, name_with_options, plain_text
 from rashomon.harness.run_result import RunResult, describe_disqualification
@@ -82,7 +82,7 @@ def for_display(result: RunResult) -> RunResult:
 
 def flow_notes(result: RunResult, statistic: str = "note") -> list[str]:
     """Return what the `flows` checker has ignored, inferred or accepted, and what else it has noticed."""
-    return as_sentences(result.statistics(FlowsChecker.name).get(statistic))
+    return as_sentences(result.statistics(FLOWS).get(statistic))
 
 
 def status_of(result: RunResult) -> Status:

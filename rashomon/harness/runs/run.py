@@ -24,7 +24,7 @@ from __future__ import annotations
 import logging
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from contextvars import copy_context
 from dataclasses import replace
@@ -61,12 +61,21 @@ from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import UnknownName
 from rashomon.simulation.runs.programs import ProgramRun
 from rashomon.simulation.runs.servers import ServerRun
-from rashomon.simulation.runs.simulated import NoProgress as NoProgress
 from rashomon.simulation.runs.simulated import Simulate, SimulatedRun, simulate_here
 
 _log = logging.getLogger(__name__)
 
 _SIGNAL_SECONDS = 0.5  # the maximum delay before Ctrl-C is noticed
+
+
+class NoProgress:
+    """A `ProgressDisplay` that shows nothing."""
+
+    def phase(self, name: str) -> None:
+        pass
+
+    def tick(self, outcomes: Mapping[str, int], faults: Sequence[str], seconds_left: float) -> None:
+        pass
 
 
 def run(

@@ -9,8 +9,7 @@ import re
 from contextlib import suppress
 from typing import Any
 
-from rashomon.flows.checkers.fields import CHANGE
-from rashomon.flows.checkers.times import TIME_PATTERN
+from rashomon.harness.history.flow_values import CHANGE, TIME_PATTERN
 from rashomon.harness.systems.redact import MIN_SECRET_LENGTH, is_secret_name, redact
 
 _HASH_KEY = os.urandom(32)

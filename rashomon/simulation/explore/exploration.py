@@ -24,6 +24,7 @@ from rashomon.harness.campaign.expectation import Expectation, anomaly_name
 from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.errors import EXIT_RUN_FAILED, BadInput, RunFailed
+from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.explore.executor import (
     POLL_SECONDS,
     RemoteExecutor,
@@ -52,18 +53,6 @@ MAX_DEATHS_IN_A_ROW = 3  # this many dead worker processes in a row point to the
 
 RunFunction = Callable[[RunSpec, int], ExploredRun]
 """A function that takes a case and a seed, and generates, executes and checks the corresponding run."""
-
-
-@dataclass(frozen=True)
-class ExplorationBudget:
-    """The limits at which an exploration stops. At least one of `runs` and `minutes` must be given."""
-
-    runs: int | None = None
-    """The maximum number of runs per case, not counting regression seeds."""
-    minutes: float | None = None
-    """The time limit for all cases together, in minutes."""
-    keep_going: bool = False
-    """Whether to keep exploring a case after a run of it has produced a finding."""
 
 
 class CaseStart(NamedTuple):

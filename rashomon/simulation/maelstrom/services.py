@@ -18,11 +18,9 @@ from random import Random
 from typing import Any, Final, NamedTuple
 
 from rashomon.faults.randomness import rng_for
+from rashomon.harness.history.maelstrom_messages import ErrorCode, error_body
 from rashomon.harness.history.values import canonical, show
 from rashomon.simulation.maelstrom.clients.client import Body
-from rashomon.simulation.maelstrom.errors import ErrorCode, error_body
-
-SERVICE_NAMES: Final = ("lin-kv", "seq-kv", "lww-kv", "lin-tso")
 
 _MISSING: Final = object()
 """The value of a key that does not exist. It differs from null, which is an ordinary value."""

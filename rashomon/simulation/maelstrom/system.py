@@ -10,13 +10,13 @@ from pydantic import BeforeValidator, Field, field_validator
 
 from rashomon.faults.traits import FaultTraits
 from rashomon.harness.errors import BadInput
+from rashomon.harness.history.maelstrom_messages import SERVICE_NAMES
 from rashomon.harness.spec.run import MAX_PROGRAM_REPLICAS, RunSpec
 from rashomon.harness.systems.client import Client
 from rashomon.harness.systems.system import Place, System, SystemOptions
 from rashomon.node.registry import unknown_name
 from rashomon.simulation.maelstrom.clients import CLIENTS
 from rashomon.simulation.maelstrom.program import program_problem
-from rashomon.simulation.maelstrom.services import SERVICE_NAMES
 from rashomon.simulation.maelstrom.topology import TOPOLOGIES
 
 _RATE_PER_SECOND = 100.0

@@ -134,8 +134,8 @@ def _failures_in_real_time(spec: RunSpec, interrupt: threading.Event) -> set[str
     from rashomon.harness.campaign.requirements import check_requirements
     from rashomon.harness.runs.real import RealRun, create_cluster
     from rashomon.harness.runs.results import RunRecord
+    from rashomon.harness.runs.run import NoProgress
     from rashomon.simulation.runs.ordering_from_simulation import adapt_to_cluster
-    from rashomon.simulation.runs.simulated import NoProgress
 
     real = adapt_to_cluster(spec, "local").model_copy(update={"until_violation": False})
     check_requirements([real])

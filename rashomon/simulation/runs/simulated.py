@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable
 
 from rashomon.harness.checkers.result import worst
 from rashomon.harness.engine.phases import ProgressDisplay
@@ -19,16 +19,6 @@ _TRACE_AFTER_NS = 1_000_000_000  # how long the trace continues after the last e
 Simulate = Callable[[RunSpec, ProgressDisplay, threading.Event], SimulationResult]
 
 _TOOK = " s of virtual time took "
-
-
-class NoProgress:
-    """A `ProgressDisplay` that shows nothing."""
-
-    def phase(self, name: str) -> None:
-        pass
-
-    def tick(self, outcomes: Mapping[str, int], faults: Sequence[str], seconds_left: float) -> None:
-        pass
 
 
 def is_timing_note(note: str) -> bool:

@@ -8,15 +8,10 @@ import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import FIRST_COMPLETED, Executor, wait
 
+from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.explore.executor import POLL_SECONDS, executor_or_local
 from rashomon.harness.spec.run import RunSpec
-from rashomon.simulation.explore.exploration import (
-    CaseResult,
-    DistinctFinding,
-    Exploration,
-    ExplorationBudget,
-    RunFunction,
-)
+from rashomon.simulation.explore.exploration import CaseResult, DistinctFinding, Exploration, RunFunction
 from rashomon.simulation.explore.simulate_and_check import ExploredRun, explore_run
 from rashomon.simulation.selftest.attribution import Attribution, attribute_finding
 from rashomon.simulation.selftest.cases import Case, focus_faults

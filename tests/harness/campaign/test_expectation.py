@@ -19,6 +19,7 @@ from rashomon.harness.campaign.expectation import anomalies_of, anomaly_name
 from rashomon.harness.campaign.load import load_campaign, parse_campaign
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.errors import BadInput
+from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.subject import subjects_of
@@ -30,7 +31,7 @@ from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.runs.results import RunRecord, write_results
 from rashomon.harness.spec.run import RunSpec
 from rashomon.home.explorations import read_exploration
-from rashomon.simulation.explore.exploration import Exploration, ExplorationBudget
+from rashomon.simulation.explore.exploration import Exploration
 from rashomon.simulation.explore.simulate_and_check import ExploredRun, FindingKind, RunFinding, explore_run
 from tests.support.snapshots import wording
 

@@ -10,6 +10,7 @@ import pytest
 from rich.console import Console
 
 from rashomon.cli.output.real_progress import print_estimate
+from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.explore.real.estimate import estimate_first_pass
 from rashomon.harness.explore.real.playbook import PATTERNS
 from rashomon.harness.explore.real.resume import STATE, find_resumption
@@ -17,7 +18,6 @@ from rashomon.harness.explore.real.saved_choices import fit_choice
 from rashomon.harness.explore.real.subject import subjects_of
 from rashomon.harness.report.fault_kinds import planned_kinds
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
-from rashomon.simulation.explore.exploration import ExplorationBudget
 from tests.harness.explore.test_real_search import (  # noqa: F401
     DUMP,
     LOST,

@@ -11,6 +11,7 @@ from inline_snapshot import snapshot
 from rashomon.harness.checkers.result import Finding
 from rashomon.harness.clusters import capabilities
 from rashomon.harness.crash_points import HeldCall, is_selected
+from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.explore.real import subject
 from rashomon.harness.explore.real.estimate import estimate_first_pass
 from rashomon.harness.explore.real.playbook import POINT_RUNS
@@ -19,7 +20,6 @@ from rashomon.harness.explore.real.saved_choices import fit_choice
 from rashomon.harness.explore.real.state import EarlierFinding, SearchState
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.point_coverage import PointCoverage
-from rashomon.simulation.explore.exploration import ExplorationBudget
 from tests.harness.explore.test_real_search import DUMP, LOST, VALID, describe, play, search_of
 from tests.support.wired import require_networks
 

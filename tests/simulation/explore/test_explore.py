@@ -12,14 +12,9 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.errors import BadInput
+from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.spec.run import RunSpec
-from rashomon.simulation.explore.exploration import (
-    CaseResult,
-    DistinctFinding,
-    Exploration,
-    ExplorationBudget,
-    RunFunction,
-)
+from rashomon.simulation.explore.exploration import CaseResult, DistinctFinding, Exploration, RunFunction
 from rashomon.simulation.explore.simulate_and_check import FindingKind
 from rashomon.simulation.explore.summary import as_json
 from tests.support import fake_runs

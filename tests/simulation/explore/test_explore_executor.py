@@ -16,8 +16,9 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.clusters.process_ids import identify, is_alive
 from rashomon.harness.errors import RunFailed
+from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.explore.executor import LocalExecutor, describe_error
-from rashomon.simulation.explore.exploration import Exploration, ExplorationBudget
+from rashomon.simulation.explore.exploration import Exploration
 from tests.support import fake_runs, tasks
 from tests.support.snapshots import message_contains, wording
 from tests.support.specs import spec_of

@@ -10,8 +10,9 @@ from rich.console import Console
 
 from rashomon.cli.explore import describe_coverage, format_progress, live_view, print_summary
 from rashomon.cli.output.terminal import LiveDisplay
+from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.simulation.explore.coverage import Coverage
-from rashomon.simulation.explore.exploration import Exploration, ExplorationBudget
+from rashomon.simulation.explore.exploration import Exploration
 from tests.support import fake_runs
 from tests.support.fake_runs import NEVER, ShuffledExecutor
 from tests.support.snapshots import wording

@@ -12,8 +12,9 @@ from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.sequential import Sequential
 from rashomon.harness.history.events import Event
+from rashomon.harness.history.maelstrom_messages import SERVICE_NAMES
 from rashomon.simulation.maelstrom.clients import CLIENTS
-from rashomon.simulation.maelstrom.services import SERVICE_NAMES, make_services
+from rashomon.simulation.maelstrom.services import make_services
 
 STORES = ["lin-kv", "seq-kv", "lww-kv"]
 

@@ -17,10 +17,11 @@ from rashomon.cli.catalog import describe_protocol
 from rashomon.cli.main import main
 from rashomon.cli.selftest import make_rows, selftest_simulated
 from rashomon.harness.errors import BadInput, RunFailed
+from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.spec.run import ScenarioSpec
 from rashomon.node.bugs import all_bugs, bugs_of
 from rashomon.node.protocols import PROTOCOLS
-from rashomon.simulation.explore.exploration import DistinctFinding, ExplorationBudget, RunFunction
+from rashomon.simulation.explore.exploration import DistinctFinding, RunFunction
 from rashomon.simulation.explore.simulate_and_check import FindingKind
 from rashomon.simulation.generate.run import generate_run
 from rashomon.simulation.selftest import attribution as attribution_module

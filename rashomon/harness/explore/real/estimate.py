@@ -7,6 +7,7 @@ from dataclasses import replace
 from statistics import median
 from typing import NamedTuple
 
+from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.explore.real.choice import RunChoice, schedule_of
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import SearchState
@@ -14,7 +15,6 @@ from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.real.values import SHARES_FOR_LEARNING
 from rashomon.harness.history.ballast import BallastRecord
 from rashomon.harness.history.point_coverage import PointCoverage
-from rashomon.simulation.explore.exploration import ExplorationBudget
 
 _ASSUMED_OVERHEAD_SECONDS = 4.0
 _SECONDS_PER_INJECTION = 6.0

@@ -10,7 +10,6 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from rashomon.flows.checkers.finding_keys import FindingKey
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.engine.phase_inputs import KnownDamage
 from rashomon.harness.engine.phases import Phases, ProgressDisplay
@@ -19,6 +18,7 @@ from rashomon.harness.explore.executor import Caller
 from rashomon.harness.explore.real.outcomes import outcome_of
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.real.trigger_events import TriggerEventCounter
+from rashomon.harness.history.flow_trials import FindingKey
 from rashomon.harness.runs.kept_data import keeping_data, keeps_data
 from rashomon.harness.runs.real import MakePhases
 from rashomon.harness.runs.run import NoProgress, run

@@ -6,7 +6,6 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 
-from rashomon.flows.checkers.finding_keys import FindingKey
 from rashomon.flows.search_runs import flow_findings, unfinished_flow, unfinished_recording
 from rashomon.harness.campaign.expectation import anomalies_of
 from rashomon.harness.checkers.guarantees import LOSSES
@@ -24,7 +23,7 @@ from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.real.values import learn_acceptance
 from rashomon.harness.history.ballast import BallastRecord, is_ballast_key
 from rashomon.harness.history.events import SavedHistory
-from rashomon.harness.history.flow_trials import find_flows
+from rashomon.harness.history.flow_trials import FindingKey, find_flows
 from rashomon.harness.history.operations import pair_events
 from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.history.request_steps import find_steps

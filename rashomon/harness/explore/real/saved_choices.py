@@ -10,12 +10,12 @@ import json
 from dataclasses import replace
 from typing import Any
 
-from rashomon.flows.workload import FlowsWorkload
 from rashomon.harness.explore.real.choice import BALLAST_MIB, PARTIAL_WRITES, FaultItem, RunChoice, split_named
 from rashomon.harness.explore.real.plan import KEY_OPTIONS, VALUE_OPTIONS
 from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS, OPTIONAL_PATTERNS
 from rashomon.harness.explore.real.point_runs import MANY_SINGLE_WRITES
 from rashomon.harness.explore.real.subject import SINGLE_WRITE, Subject
+from rashomon.harness.history.flow_trials import FLOWS
 from rashomon.harness.history.functions import DELETE
 
 _ADDED_OPTIONS = {DELETE: 1, SINGLE_WRITE: 1}
@@ -37,7 +37,7 @@ def fit_choice(saved: RunChoice, subject: Subject, has_campaign_changed: bool = 
 
 
 def _fit(saved: RunChoice, subject: Subject, has_campaign_changed: bool) -> RunChoice:
-    if saved.workload == FlowsWorkload.name:  # its options only select what the user wrote
+    if saved.workload == FLOWS:  # its options only select what the user wrote
         faults = subject.step_faults(saved.workload_options) if saved.faults else []
         if saved.faults and not faults:
             raise ValueError("the campaign does not allow faults at the steps of a flow")

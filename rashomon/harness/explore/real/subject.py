@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.faults.fault import RunContext
-from rashomon.flows.workload import STEP_FAULTS, FlowsWorkload
 from rashomon.harness.campaign.defaults import distinct_workloads, functions_of, options_for_search
 from rashomon.harness.campaign.load import campaign_entries, parse_generated_json
 from rashomon.harness.campaign.requirements import check_upgrades
@@ -23,6 +22,7 @@ from rashomon.harness.errors import BadInput, MissingAbility
 from rashomon.harness.explore.real.choice import FaultItem, Load, RunChoice
 from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS
 from rashomon.harness.fault_catalog import FAULTS, fault_traits, ignored_options
+from rashomon.harness.history.flow_trials import FLOWS, STEP_FAULTS
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.report.fault_kinds import RESTART
 from rashomon.harness.sources import short_name, source_of
@@ -90,7 +90,7 @@ class Subject:
             self.workloads = {name: [{}] for name in distinct_workloads(self.system)}
         for case in cases if "workloads" in entry else ():
             self.workloads.setdefault(case.workload.name, []).append(stated_options(case.workload))
-        stated_flows = self.workloads.pop(FlowsWorkload.name, [] if "workloads" in entry else [{}])
+        stated_flows = self.workloads.pop(FLOWS, [] if "workloads" in entry else [{}])
         flows = self.system.http.flow_names if self.system.http else []
         self.flow_options: list[dict[str, Any]] = [
             {**options, "flow": name}
@@ -216,7 +216,7 @@ class Subject:
 
     def with_flow(self, options: Mapping[str, Any], seed: int, faults: Sequence[FaultItem] = ()) -> RunChoice:
         """Return a run of the workload `flows` with these options."""
-        return self.new_choice(FlowsWorkload.name, options, seed).with_faults("at each step", faults)
+        return self.new_choice(FLOWS, options, seed).with_faults("at each step", faults)
 
     def is_recording(self, flow_options: Mapping[str, Any]) -> bool:
         return self.system.http is not None and flow_options["flow"] not in self.system.http.flows

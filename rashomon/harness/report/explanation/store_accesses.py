@@ -9,11 +9,10 @@ from collections import defaultdict, deque
 from collections.abc import Collection, Hashable, Iterator, Sequence
 from typing import Any, NamedTuple
 
+from rashomon.harness.history.maelstrom_messages import SERVICE_NAMES, ErrorCode, error_code
 from rashomon.harness.history.values import canonical
 from rashomon.harness.report.explanation.traffic import SentMessage, TracedCause, Traffic, seconds
 from rashomon.harness.report.narration.bodies import describe_json, words_in
-from rashomon.simulation.maelstrom.errors import ErrorCode, error_code
-from rashomon.simulation.maelstrom.services import SERVICE_NAMES
 
 _SEQUENTIAL_STORE, _EVENTUAL_STORE = "seq-kv", "lww-kv"
 _RECENT_VALUES = 128  # well above the number of old states that this store keeps

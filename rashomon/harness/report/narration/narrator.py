@@ -16,12 +16,12 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Literal, NamedTuple, TypeGuard
 
 from rashomon.harness.history.functions import DELETE
+from rashomon.harness.history.maelstrom_messages import describe_error
 from rashomon.harness.history.values import show
 from rashomon.harness.report.narration.bodies import MAX_ENTRIES, describe_body, describe_json
 from rashomon.harness.text import counted
 from rashomon.node.describe import describe_message, describe_operation, describe_value
 from rashomon.node.protocol import Protocol
-from rashomon.simulation.maelstrom.errors import describe_error
 
 Fields = Mapping[str, Any]
 """A JSON object from a trace: a message, a journal record, an operation or an outcome."""

@@ -10,8 +10,8 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from rashomon.harness.history.events import Event
+from rashomon.harness.history.maelstrom_messages import error_code
 from rashomon.harness.report.narration.narrator import CLIENT, Fields
-from rashomon.simulation.maelstrom.errors import error_code
 
 
 class Responses:

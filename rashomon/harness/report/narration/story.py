@@ -22,6 +22,7 @@ from rashomon.harness.checkers.checker import CheckOptions, run_checker
 from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.run.scenario import ScenarioChecker
 from rashomon.harness.history.faults import RecordedInjection, find_injections
+from rashomon.harness.history.maelstrom_messages import SERVICE_NAMES
 from rashomon.harness.report.fault_timeline import replica_order
 from rashomon.harness.report.log_lines import read_log_lines, read_virtual_logs
 from rashomon.harness.report.narration.events import (
@@ -54,7 +55,6 @@ from rashomon.harness.report.trace_file import (
     read_step_file,
 )
 from rashomon.harness.spec.run import ScenarioSpec, assign_parts
-from rashomon.simulation.maelstrom.services import SERVICE_NAMES
 
 MAX_LINES = 70
 """The number of lines to which the text of a story is shortened."""

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Generator
 
+from rashomon.harness.history.maelstrom_messages import ErrorCode, error_code
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 from rashomon.simulation.maelstrom.clients.client import Body, MaelstromClient
 from rashomon.simulation.maelstrom.clients.responses import call, key_in_request, outcome_of
-from rashomon.simulation.maelstrom.errors import ErrorCode, error_code
 
 _TIMEOUT_IN_LATENCIES = 10
 

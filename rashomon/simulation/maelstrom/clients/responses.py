@@ -6,10 +6,10 @@ import re
 from collections.abc import Callable, Generator
 from typing import Any
 
+from rashomon.harness.history.maelstrom_messages import describe_error, is_definite
 from rashomon.harness.history.values import show
 from rashomon.node.protocol import Outcome
 from rashomon.simulation.maelstrom.clients.client import TIMEOUT, Body, MalformedResponse
-from rashomon.simulation.maelstrom.errors import describe_error, is_definite
 
 _COMMON_FIELDS = ("type", "msg_id", "in_reply_to")
 _INTEGER_KEY = re.compile(r"0|[1-9][0-9]{0,17}")

@@ -1,4 +1,4 @@
-"""The error codes of Maelstrom's protocol, and what each says about the outcome of a request.
+"""The services and error codes of Maelstrom's protocol, and what each code says about the outcome of a request.
 
 A definite error promises that the request had no effect and never will. After an indefinite error, the request may or may not
 take effect. Every code that is not listed here is indefinite.
@@ -7,7 +7,9 @@ take effect. Every code that is not listed here is indefinite.
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import Any
+from typing import Any, Final
+
+SERVICE_NAMES: Final = ("lin-kv", "seq-kv", "lww-kv", "lin-tso")
 
 
 class ErrorCode(IntEnum):
