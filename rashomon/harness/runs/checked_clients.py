@@ -42,8 +42,12 @@ def marker_file(system: str, directory: str = PASSED) -> Path:
     return path / source[1]
 
 
+def _marker(result: str, in_virtual_time: bool) -> str:
+    return result + _VIRTUAL if in_virtual_time else result
+
+
 def mark_passed(system: str, in_virtual_time: bool = False) -> None:
-    marker_file(system, PASSED + _VIRTUAL * in_virtual_time).touch()
+    marker_file(system, _marker(PASSED, in_virtual_time)).touch()
     marker_file(system, FAILED + _VIRTUAL).unlink(missing_ok=True)
     if not in_virtual_time:
         marker_file(system, FAILED).unlink(missing_ok=True)
@@ -53,7 +57,7 @@ def mark_failed(
     system: str, workload: Named, sentence: str, in_virtual_time: bool = False, *, checkers: Sequence[str] = ()
 ) -> None:
     write_atomically(
-        marker_file(system, FAILED + _VIRTUAL * in_virtual_time),
+        marker_file(system, _marker(FAILED, in_virtual_time)),
         json.dumps([_workload_key(workload, checkers), sentence]),
     )
 
@@ -66,7 +70,7 @@ def known_failure(
     The result is also None if that check used another workload or other checkers, or if the system's files have changed since.
     """
     try:
-        stated, sentence = json.loads(marker_file(system, FAILED + _VIRTUAL * in_virtual_time).read_text("utf-8"))
+        stated, sentence = json.loads(marker_file(system, _marker(FAILED, in_virtual_time)).read_text("utf-8"))
     except (OSError, ValueError):
         return None
     return str(sentence) if stated == _workload_key(workload, checkers) else None

@@ -36,7 +36,7 @@ class UnusableOperation(NamedTuple):
         slow = ". If the system is only slow, add a `ready` script, use fewer clients, or raise their timeout"
         return (
             f"{self.symptom}. No fault explains that, so the description or its client is probably wrong: compare the "
-            f"request with the system's API, and read the replicas' logs{slow * self.may_be_temporary}"
+            f"request with the system's API, and read the replicas' logs{slow if self.may_be_temporary else ''}"
         )
 
 

@@ -88,7 +88,9 @@ class NodeLog:
     def _write(self, now_ns: int, data: bytes) -> int:
         """Write bytes with the time before each line, and return the number of bytes written."""
         time = b"%.6f " % ((now_ns - self._world.began_ns) / SECOND)
-        text = time * self._is_at_line_start + data[:-1].replace(b"\n", b"\n" + time) + data[-1:]
+        text = data[:-1].replace(b"\n", b"\n" + time) + data[-1:]
+        if self._is_at_line_start:
+            text = time + text
         self._is_at_line_start = data.endswith(b"\n")
         try:
             self._file.write(text)
