@@ -9,6 +9,7 @@ from graphlib import TopologicalSorter
 import pytest
 
 from rashomon.harness import word_lists
+from rashomon.harness.systems.system import System
 from tests.support import structure
 
 pytestmark = pytest.mark.lint
@@ -100,21 +101,13 @@ SPECIAL_CASES = {
 }
 
 LONG_FILES = {
-    "harness/checkers/causal.py",
-    "harness/checkers/linearizable/search.py",
-    "harness/checkers/models/register/sentences.py",
-    "harness/checkers/models/revisions/fast.py",
-    "harness/clusters/executables/wire.py",
-    "harness/clusters/tracing/replay.py",
-    "simulation/simulator/network.py",
-    "simulation/simulator/replica.py",
-    # Loading a second file would add system calls, and stored runs in virtual time would no longer replay exactly.
-    "harness/systems/executables/clients.py",
     "node/protocols/multi_paxos.py",
     "node/protocols/primary_backup.py",
     "node/protocols/raft.py",
-    "node/protocols/read_only_replicas.py",
 }
+
+MAX_HARNESS_LINES = 128_700
+MAX_SYSTEM_MEMBERS = 111
 
 # Class names that are defined more than once, each time for the same concept.
 SHARED_CLASS_NAMES = {
@@ -138,6 +131,21 @@ def test_generic_code_has_only_the_known_special_cases() -> None:
 def test_only_the_known_files_are_long() -> None:
     assert set(structure.long_files()) == LONG_FILES, (
         f"split a file of more than {structure.MAX_LINES} lines by its jobs"
+    )
+
+
+def test_the_harness_stays_within_its_line_budget() -> None:
+    excess = structure.lines_below("harness/") - MAX_HARNESS_LINES
+    assert excess <= 0, (
+        f"rashomon/harness is {excess:,} lines over its budget: delete or simplify code, or put an optional feature "
+        "into a package next to the harness, like flows/. Do not raise the budget"
+    )
+
+
+def test_system_gets_no_further_members() -> None:
+    members = [name for name in {*dir(System), *System.__annotations__} if not name.startswith("_")]
+    assert len(members) <= MAX_SYSTEM_MEMBERS, (
+        "define a separate `typing.Protocol` for the new ability, and implement it only in the systems that have it"
     )
 
 

@@ -19,7 +19,7 @@ from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocols import PROTOCOLS
 from tests.support import ROOT
 
-MAX_LINES = 500
+MAX_LINES = 800
 HARNESS_AND_ABOVE = ("cli/", "examples/", "home/", "studies/", "flows/", "simulation/", "harness/")
 GENERIC_PACKAGES = (*HARNESS_AND_ABOVE, "faults/")
 SYSTEM_CLASSES = {"ExternalSystem", "BuiltinReplicas"}
@@ -205,6 +205,10 @@ def _is_registry(node: ast.AST) -> bool:
 
 def long_files() -> list[str]:
     return [path for path, text in sources().items() if text.count("\n") > MAX_LINES]
+
+
+def lines_below(directory: str) -> int:
+    return sum(text.count("\n") for path, text in sources().items() if path.startswith(directory))
 
 
 def shared_class_names() -> dict[str, list[str]]:

@@ -76,6 +76,9 @@ class System(ABC):
     ```
 
     Replicas must reach each other through the addresses in `place.peers`, and store their data in `place.folder`.
+
+    This class gets no further members. A new ability gets a separate `typing.Protocol`, which only the systems with that
+    ability implement.
     """
 
     Options: type[BaseModel] = SystemOptions
