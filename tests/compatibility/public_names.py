@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any, Literal, get_args, get_origin
 from unittest.mock import Mock
@@ -12,6 +12,7 @@ import click
 from pydantic import BaseModel
 
 import rashomon
+from docs.tools.python_api import SECTIONS
 from rashomon import pytest_plugin
 from rashomon.cli.main import main
 from rashomon.harness.campaign.cases import CampaignEntry
@@ -34,9 +35,14 @@ def released_names() -> set[str]:
     return set(SNAPSHOT.read_text().splitlines())
 
 
-def current_names() -> set[str]:
+def names_to_record() -> set[str]:
+    """Return the lines of the next snapshot. A new member of a class is included only if the manual documents it."""
+    return released_names() | current_names(only_documented=True)
+
+
+def current_names(only_documented: bool = False) -> set[str]:
     return {
-        *_exported_names(),
+        *_exported_names(only_documented),
         *_pytest_names(),
         *_command_names("command rashomon", main),
         *_builtin_names(),
@@ -48,30 +54,34 @@ def current_names() -> set[str]:
     }
 
 
-def _exported_names() -> Iterator[str]:
+def _exported_names(only_documented: bool) -> Iterator[str]:
+    documented_by_class = {name: members for section in SECTIONS.values() for name, members in section.items()}
     for name in rashomon.__all__:
         value = getattr(rashomon, name)
         yield f"python {name}"
         if inspect.isfunction(value):
             yield from signature_names(f"python {name}", value)
         elif inspect.isclass(value):
-            yield from _member_names(f"python {name}", value)
+            members = documented_by_class.get(name, "").split() if only_documented else _own_members(value)
+            yield from _member_names(f"python {name}", value, members)
 
 
-def _member_names(prefix: str, exported: type) -> Iterator[str]:
-    """Yield a class's members, except those from Python and pydantic, which differ between their versions."""
-    for owner in exported.__mro__:
-        if not owner.__module__.startswith("rashomon."):
-            continue
-        for name in {*vars(owner), *inspect.get_annotations(owner)}:
-            member = getattr(exported, name, None)
-            if name in ("__init__", "__new__"):
-                if inspect.isfunction(member) and member.__module__ not in ("enum", "typing"):
-                    yield from signature_names(prefix, member)
-            elif not name.startswith("_") and name not in dir(BaseModel):
-                yield f"{prefix}.{name}"
-                if inspect.isfunction(member) or inspect.ismethod(member):
-                    yield from signature_names(f"{prefix}.{name}", member)
+def _own_members(exported: type) -> set[str]:
+    """Return a class's members, except those from Python and pydantic, which differ between their versions."""
+    owners = [owner for owner in exported.__mro__ if owner.__module__.startswith("rashomon.")]
+    return {name for owner in owners for name in (*vars(owner), *inspect.get_annotations(owner))}
+
+
+def _member_names(prefix: str, exported: type, members: Iterable[str]) -> Iterator[str]:
+    for name in members:
+        member = getattr(exported, name, None)
+        if name in ("__init__", "__new__"):
+            if inspect.isfunction(member) and member.__module__ not in ("enum", "typing"):
+                yield from signature_names(prefix, member)
+        elif not name.startswith("_") and name not in dir(BaseModel):
+            yield f"{prefix}.{name}"
+            if inspect.isfunction(member) or inspect.ismethod(member):
+                yield from signature_names(f"{prefix}.{name}", member)
 
 
 def signature_names(prefix: str, function: Any) -> Iterator[str]:

@@ -2,7 +2,8 @@
 
     python -m tests.compatibility.record
 
-It adds the new public names to the snapshot and stores a few runs. It never removes a name or replaces an archive.
+It adds the new public names to the snapshot and stores a few runs. Of a class, it adds only the members that
+`docs/tools/python_api.py` lists. It never removes a name or replaces an archive.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from __future__ import annotations
 import sys
 from importlib import metadata
 
-from tests.compatibility.public_names import SNAPSHOT, current_names, released_names
+from tests.compatibility.public_names import SNAPSHOT, names_to_record
 from tests.compatibility.stored_runs import ARCHIVES, record_runs
 
 
@@ -22,8 +23,7 @@ def main() -> None:
             f"{version} is not a new release: set the version in pyproject.toml, and run `make lint` to install it"
         )
     record_runs(archive)
-    names = released_names() | current_names()
-    SNAPSHOT.write_text("".join(f"{name}\n" for name in sorted(names)))
+    SNAPSHOT.write_text("".join(f"{name}\n" for name in sorted(names_to_record())))
     print(f"Wrote {archive} and {SNAPSHOT}")
 
 

@@ -7,7 +7,9 @@ from typing import Literal
 import pytest
 from pydantic import BaseModel, Field
 
-from tests.compatibility.public_names import current_names, key_names, released_names, signature_names
+from docs.tools.python_api import SECTIONS
+from rashomon import System
+from tests.compatibility.public_names import current_names, key_names, names_to_record, released_names, signature_names
 
 
 @pytest.mark.long
@@ -15,6 +17,28 @@ from tests.compatibility.public_names import current_names, key_names, released_
 def test_no_released_name_is_missing():
     missing = sorted(released_names() - current_names())
     assert not missing, "\n".join(["restore these names, or see Compatibility in CONTRIBUTING.md:", *missing])
+
+
+@pytest.mark.slow
+def test_a_new_member_is_recorded_only_if_it_is_documented(monkeypatch):
+    monkeypatch.setattr(System, "hook", lambda self, place: None, raising=False)
+    assert not [name for name in names_to_record() if "System.hook" in name]
+    monkeypatch.setitem(SECTIONS["Systems and clients"], "System", "hook")
+    assert {"python System.hook", "python System.hook() requires place"} <= names_to_record()
+
+
+@pytest.mark.slow
+def test_a_released_member_stays_checked_although_it_is_not_documented(monkeypatch):
+    assert "python System.roles" not in current_names(only_documented=True)
+    assert "python System.roles" in names_to_record() & current_names()
+    monkeypatch.delattr(System, "roles")
+    monkeypatch.delitem(System.__annotations__, "roles")
+    assert "python System.roles" in released_names() - current_names()
+
+
+@pytest.mark.slow
+def test_every_name_that_would_be_recorded_passes_the_check():
+    assert current_names(only_documented=True) <= current_names()
 
 
 @pytest.mark.parametrize(
