@@ -253,8 +253,8 @@ class RealCluster:
             self.host.real_disks.workload_began_at = time.time()
 
     def _reset_replicas(self) -> None:
-        health.require_first_start(self._replicas)
         self._repair()
+        health.require_first_start(self._replicas)
         self._replicas.forget_deaths()  # they belong to an earlier run
         self._membership.reset()
         if self._replicas.has_run and not self.system.begin_run_erases:

@@ -16,8 +16,8 @@ _MANY_REPLICAS = 5
 
 
 def require_first_start(replicas: ReplicaSet) -> None:
-    """Raise `ClusterError` if a replica of a new cluster has exited. Restarting the replica would hide its failed start."""
-    if not (replicas.has_run or replicas.host.outlives_run or replicas.system.is_attached):
+    """Raise `ClusterError` if a replica of a new cluster has exited."""
+    if replicas.are_new:
         _require_no_death(replicas)
 
 

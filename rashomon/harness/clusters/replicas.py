@@ -92,6 +92,11 @@ class ReplicaSet:
         return self.system.ready_seconds or _READY_SECONDS + _READY_SECONDS_PER_REPLICA * len(self.names)
 
     @property
+    def are_new(self) -> bool:
+        """Whether this cluster has started the replicas itself, and no run has begun yet."""
+        return not (self.has_run or self.host.outlives_run or self.system.is_attached)
+
+    @property
     def leader_role(self) -> str | None:
         """The role that the leader reports. None if the system has no leader. Also None if the run uses only some of
         the system's replicas, because the leader might not be among them.
@@ -297,7 +302,8 @@ class ReplicaSet:
 
     def revive(self, replica: str) -> None:
         self.resume(replica)
-        self.restart(replica)
+        if replica in self._down_on_purpose or not self.are_new:  # a restart would hide a failed first start
+            self.restart(replica)
         if replica in self._skewed:
             self.set_clock(replica, 0, 1)
 

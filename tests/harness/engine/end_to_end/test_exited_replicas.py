@@ -87,6 +87,26 @@ def test_a_replica_that_exits_at_its_first_start_is_not_restarted(tmp_path: Path
             cluster.begin_run("run", seed=1)
 
 
+def test_a_replica_that_exits_while_the_first_run_begins_is_not_restarted(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    first_start = "touch tried; until [ -e $HERE/exit ]; do sleep 0.1; done; exit 5"
+    script = f"[ -e tried ] || {{ {first_start}; }}; exec $PYTHON -S $HERE/store.py 8000 data"
+    system = load_external_system(str(describe_single_server(tmp_path, script)))()
+    with make_cluster("local", 1, system) as cluster:
+        repair = cluster._repair
+
+        def exit_and_repair() -> None:
+            (tmp_path / "exit").touch()
+            wait_for(lambda: cluster.state("n1") == "down", 60)
+            repair()
+
+        monkeypatch.setattr(cluster, "_repair", exit_and_repair)
+        with pytest.raises(ClusterError, match="exit code 5"):
+            cluster.begin_run("run", seed=1)
+        assert cluster.state("n1") == "down"
+
+
 def test_the_probe_ends_with_the_last_replica(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     script = "$PYTHON -S $HERE/store.py 8000 data & until [ -e $HERE/exit ]; do sleep 0.1; done; exit 5"
     description = describe_single_server(tmp_path, script)
