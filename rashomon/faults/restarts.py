@@ -114,7 +114,7 @@ class Restart(ProcessFault):
     summary = "stops a replica cleanly (SIGTERM) and starts it again; `rolling` restarts all replicas, one at a time"
     Options = RestartOptions
     options: RestartOptions
-    traits = FaultTraits(category="restart", is_gradual=True)
+    traits = FaultTraits(category="restart", is_gradual=True, restarts_unchanged=True)
 
     def unsupported_reason(self, run: RunContext) -> str | None:
         if run.is_attached or run.cluster_kind.has_local_processes:
@@ -271,7 +271,7 @@ class Upgrade(Restart):
     summary = "restarts the replicas one at a time with other options, so that two versions run side by side"
     Options = UpgradeOptions
     options: UpgradeOptions
-    traits = replace(Restart.traits, hits_triggering_replica=False)
+    traits = replace(Restart.traits, restarts_unchanged=False, hits_triggering_replica=False)
 
     @property
     def changed_system_options(self) -> Mapping[str, Any]:

@@ -111,6 +111,8 @@ class FaultTraits:
     """Whether clients can be affected at any time during the injection, as in a rolling restart. The fault then counts
     as active from the start of its injection, and its failover time is the longest wait in that period.
     """
+    restarts_unchanged: bool = False
+    """Whether the targets stop cleanly, and start again with the same program and options."""
     loses_data: bool = False
     """Whether the targets lose data that they had synced."""
     damages_files: bool = False

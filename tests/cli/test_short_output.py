@@ -249,6 +249,8 @@ def test_what_weakens_a_verdict_is_printed_by_default(capsys: pytest.CaptureFixt
         *(RecordedInjection(number, "pause", 0, proof="unverified", detail="n1 was already down") for number in (2, 3)),
         RecordedInjection(4, "packet-loss", 0, proof="ineffective", packets={}),
         RecordedInjection(5, "script", 0, proof="failed", detail="exit code 1"),
+        RecordedInjection(6, "restart", 0, proof="ineffective", measurements=[{"was_killed": True}]),
+        RecordedInjection(7, "restart", 0, proof="ineffective"),
     ]
     notes = [*(f"n{number} crashed" for number in range(5)), "the final reads leave out 2 of 9 keys"]
     print_verdict(console(), replace(result, injections=injections, notes=[*notes, "2.0 s of virtual time took 0.1 s"]))
@@ -258,6 +260,8 @@ def test_what_weakens_a_verdict_is_printed_by_default(capsys: pytest.CaptureFixt
     pause #2, #3 may have had no effect: n1 was already down
     packet-loss #4 had no effect: it hit no packet of the system
     script #5 failed: exit code 1
+    restart #6 ended as a kill
+    restart #7 had no effect
     note: n0 crashed (and 4 similar notes)
     note: the final reads leave out 2 of 9 keys
 """)

@@ -36,7 +36,7 @@ from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.run.fault_evidence import FaultsChecker
 from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.errors import announced
-from rashomon.harness.history.faults import Proof, RecordedInjection
+from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.log_summary import warning_sentences
 from rashomon.harness.report.maelstrom_figures import maelstrom_figures
 from rashomon.harness.report.narration.point import CheckedPoint
@@ -55,11 +55,6 @@ _MAX_ROWS = 11
 _MIN_PROOF_LINES = 3
 _REST_OMITTED = "... (the rest is in the report, and shown with -v)"
 _INDENT = "    "
-_MISS_BY_PROOF: dict[Proof, str] = {
-    "ineffective": "had no effect",
-    "unverified": "may have had no effect",
-    "failed": "failed",
-}
 
 
 def print_verdict(
@@ -170,7 +165,7 @@ def _print_reason(
     if result.mismatch:
         is_shown = not set(result.anomalies).isdisjoint(result.expected_anomalies)
         hint = "; if the same bug causes the unexpected anomalies, list them in `expect` under `tolerate`"
-        _print_line(out, result.mismatch + hint * is_shown, "bold red")
+        _print_line(out, result.mismatch + hint if is_shown else result.mismatch, "bold red")
     _print_line(out, lost, "red", brief=not verbose)
     _print_line(out, result.rests_on and f"based on {result.rests_on}", brief=not verbose)
     _print_line(out, silent_sentence(result), "yellow")
@@ -230,16 +225,15 @@ def _print_details(out: Console, result: RunResult) -> None:
 
 def _print_missed_faults(out: Console, result: RunResult) -> None:
     """Name the faults whose effect was not confirmed. Similar ones share a line, which gives the reason of the first."""
-    faults_by_kind: dict[tuple[str, Proof], list[RecordedInjection]] = {}
+    faults_by_kind: dict[tuple[str, str], list[RecordedInjection]] = {}
     for fault in result.injections:
-        if fault.proof in _MISS_BY_PROOF:
-            faults_by_kind.setdefault((fault.fault, fault.proof), []).append(fault)
-    for (name, proof), faults in faults_by_kind.items():
+        if fault.miss:
+            faults_by_kind.setdefault((fault.fault, fault.miss), []).append(fault)
+    for (name, miss), faults in faults_by_kind.items():
         numbers = list_first([f"#{fault.number}" for fault in faults], _MAX_FAULT_NUMBERS)
         first = faults[0]
-        reason = first.packets_sentence if proof == "ineffective" and first.packets == {} else first.detail
+        reason = first.packets_sentence if first.had_no_effect and first.packets == {} else first.detail
         if not (reason and reason in result.reason):
-            miss = "ended as a kill" if first.is_forced_stop else _MISS_BY_PROOF[proof]
             _print_line(out, f"{name} {numbers} {miss}{reason and ': '}{reason}", "yellow")
 
 

@@ -20,6 +20,8 @@ _UNSYNCED = "not synced"
 """The phrase in a fault's evidence that marks data lost in a power failure. Stored histories depend on its wording."""
 _POWER_FAILS = "power fails"
 """The end of the description of a kill with `power`. Stored histories depend on its wording."""
+_ROLLING = ", rolling"
+"""The end of the description of a rolling restart. Stored histories depend on its wording."""
 _MAX_LINKS_LISTED = 3
 AFTEREFFECT_NS = 2_000_000_000
 """How long a healed fault is assumed to affect new operations."""
@@ -35,6 +37,11 @@ Proof = Literal["verified", "ineffective", "unverified", "failed", "unfinished"]
     failed         the attempt raised an error
     unfinished     the run ended before the attempt was complete
 """
+_MISS_BY_PROOF: dict[Proof, str] = {
+    "ineffective": "had no effect",
+    "unverified": "may have had no effect",
+    "failed": "failed",
+}
 
 
 @dataclass(frozen=True)
@@ -134,16 +141,31 @@ class RecordedInjection:
     @property
     def is_plain_restart(self) -> bool:
         """Whether the fault stops its targets together with a signal, and starts them again unchanged."""
-        return self.fault == "restart" and not self.description.endswith(", rolling")
+        return recorded_fault_traits(self.fault).restarts_unchanged and not self.description.endswith(_ROLLING)
 
     @property
-    def is_forced_stop(self) -> bool:
-        """Whether a clean stop ended as a kill, because a replica did not exit in time."""
-        return any(row.get("was_killed") is True for row in self.measurements)
+    def acted_as(self) -> str:
+        """The name of the fault whose effect this injection had. A clean stop that had to kill a replica acted as a `kill`."""
+        return "kill" if any(row.get("was_killed") is True for row in self.measurements) else self.fault
+
+    @property
+    def had_effect(self) -> bool:
+        """Whether an effect was measured. Unlike `proof`, this also counts an effect other than the intended one."""
+        return self.proof == "verified" or self.acted_as != self.fault
 
     @property
     def had_no_effect(self) -> bool:
-        return self.proof == "ineffective" and not self.is_forced_stop
+        return self.proof == "ineffective" and not self.had_effect
+
+    @property
+    def may_have_had_effect(self) -> bool:
+        return self.proof != "failed" and not self.had_no_effect
+
+    @property
+    def miss(self) -> str | None:
+        """How the injection missed its intended effect, such as `had no effect`. None if it is verified or unfinished."""
+        miss = _MISS_BY_PROOF.get(self.proof)
+        return f"ended as a {self.acted_as}" if miss and self.had_effect else miss
 
     @property
     def targets_with_roles(self) -> str:

@@ -36,7 +36,7 @@ def kind_of_fault(fault: str, loses_power: bool) -> str:
 
 
 def kind_of_injection(injection: RecordedInjection) -> str:
-    return CRASH if injection.is_forced_stop else kind_of_fault(injection.fault, injection.is_power_loss)
+    return kind_of_fault(injection.acted_as, injection.is_power_loss)
 
 
 def kinds_of_injections(injections: Iterable[RecordedInjection]) -> list[str]:

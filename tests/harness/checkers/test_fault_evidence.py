@@ -134,6 +134,14 @@ def test_a_failed_injection_is_not_said_to_have_had_no_effect() -> None:
     assert result.sentence == snapshot("no fault was fully injected (corrupt #1: n1 was killed)")
 
 
+def test_a_clean_stop_that_had_to_kill_is_not_said_to_have_had_no_effect() -> None:
+    history = [*injected(1, effective=False, fault="pause"), *injected(2, effective=False, fault="restart")]
+    history[5]["evidence"]["measurements"] = [{"was_killed": True}]
+    result = check(*history)
+    assert result.verdict == "unknown"
+    assert result.sentence == snapshot("no fault had its intended effect (pause #1: detail 1)")
+
+
 def test_a_replica_that_does_not_return_is_named_with_the_faults_of_that_time() -> None:
     def described(state: str, other_healed_at: int) -> str:
         row = {"replica": "n3", "state": state, "answers": False, "as_expected": False}

@@ -265,6 +265,16 @@ def test_only_a_confirmed_step_is_named(tmp_path, absent, is_effective, evident_
     assert [finding.sentence for finding in check.findings] == (named if is_named else ["Lost.", "Twice.\nFact."])
 
 
+def test_a_step_is_named_if_its_clean_stop_had_to_kill(tmp_path):
+    step = {"process": "harness", "f": "request step", "value": "it was lost", "stream": 0, "began": 10, "time": 50}
+    restart = [{**event, "fault": "restart"} for event in injection(is_effective=False)]
+    restart[1]["evidence"]["measurements"] = [{"was_killed": True}]
+    history = [*restart, {**step, "retried_by": ["client"], "failed_assertions": []}]
+    finding = Finding("records", TWICE, "Twice.", prefix_end=90)
+    (check,) = name_confirmed_step(spec_of(tmp_path, [COMMIT], [TWICE]), [violation(finding)], history)
+    assert "it was lost" in check.findings[0].sentence
+
+
 @pytest.mark.parametrize(
     ("acknowledged", "cause"),
     [

@@ -100,8 +100,8 @@ def _verdict(injections: Sequence[RecordedInjection], faults_expected: bool) -> 
         reason = f" ({_title(first)}: {first.detail})" if first.detail else ""
         if counts["failed"] == len(injections):  # a failed injection may still have had a part of its effect
             return "unknown", f"no fault was fully injected{reason}"
-        if first.is_forced_stop:
-            return "unknown", f"no clean stop took effect{reason}"
+        if any(injection.had_effect for injection in injections):
+            return "unknown", f"no fault had its intended effect{reason}"
         return "unknown", f"no fault took effect: none of the {len(injections)} injections could be verified{reason}"
     if verified == len(injections):
         return "valid", "the fault is verified" if verified == 1 else f"all {verified} faults are verified"

@@ -146,8 +146,7 @@ def _with_remarks(sentence: str, result: RunResult) -> str:
 
 def _ineffective_kinds(case: RunSpec, result: RunResult) -> list[str]:
     """Return the kinds of fault of the streams that lack an injection with a measured effect."""
-    verified = Counter(injection.fault for injection in result.injections if injection.proof == "verified")
-    verified.update(injection.fault for injection in result.injections if injection.is_forced_stop)
+    verified = Counter(injection.fault for injection in result.injections if injection.had_effect)
     streams = case.nemesis.streams
     if case.has_request_steps:  # a request need not reach every step
         return [] if verified else planned_kinds(case)

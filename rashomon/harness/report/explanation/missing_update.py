@@ -92,7 +92,7 @@ class MissingUpdate:
         for fault in self.traffic.faults if self.acknowledged_ns is not None else ():
             hits_process = recorded_fault_traits(fault.fault).target_state is not None and self.node in fault.targets
             overlaps = fault.begun_at <= (self.acknowledged_ns or 0) and self.added_ns <= (fault.ended or self.added_ns)
-            if overlaps and fault.proof not in ("ineffective", "failed") and (hits_process or links & {*fault.links}):
+            if overlaps and fault.may_have_had_effect and (hits_process or links & {*fault.links}):
                 return fault
         return None
 

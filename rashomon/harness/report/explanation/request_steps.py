@@ -46,7 +46,7 @@ def attribute_findings(
     A request that overlaps a kill or a restart is the last choice, because their order is uncertain.
     """
     _, steps = find_steps(history)
-    has_effect = any(injection.proof not in ("ineffective", "failed") for injection in find_injections(history))
+    has_effect = any(injection.may_have_had_effect for injection in find_injections(history))
     only_step = steps[0] if has_effect and len(steps) == len(spec.nemesis.streams) == 1 else None
     ranked = []
     for check in checks:
