@@ -7,30 +7,50 @@ import re
 import subprocess
 import sys
 import tomllib
+from functools import cache
 from pathlib import Path
 from typing import TypeGuard
 
 import pytest
 
 from tests.support import ROOT
+from tests.support.structure import sources
 
 NAME = re.compile(r"(rashomon\.[a-z_.]+):[A-Za-z_]\w*")
-OPTIONAL_PARTS = ("rashomon.flows", "rashomon.simulation")
+OPTIONAL_PARTS = ("rashomon.flows.", "rashomon.simulation.")
+UPWARD_NAMES = {
+    "rashomon.harness.extensions": OPTIONAL_PARTS,
+    "rashomon.harness.workloads": ("rashomon.flows.workload", "rashomon.simulation.workloads."),
+    "rashomon.harness.checkers": ("rashomon.flows.checkers.checker",),
+    "rashomon.harness.cli.main": ("rashomon.cli.main",),  # the earlier entry point
+}
+"""The only modules that may name classes of a higher layer, each with the beginnings of those names."""
 
 
-def layers() -> dict[str, int]:
-    """Each package, and how high it stands; `node` and `faults` are at the bottom."""
+@cache
+def layers() -> dict[str, dict[str, int]]:
+    """For each package that has layers, how high each of its modules and packages stands."""
     with (ROOT / "pyproject.toml").open("rb") as file:
-        contract = tomllib.load(file)["tool"]["importlinter"]["contracts"][0]
-    heights = {"rashomon.node": 0, "rashomon.faults": 0}
-    for height, names in enumerate(reversed(contract["layers"]), 1):
-        heights |= {f"rashomon.harness.{name.strip()}": height for name in names.split("|")}
-    return heights
+        contracts = tomllib.load(file)["tool"]["importlinter"]["contracts"]
+    return {
+        contract["containers"][0]: {
+            name: height
+            for height, names in enumerate(reversed(contract["layers"]))
+            for name in re.split(r" [|:] ", names)
+        }
+        for contract in contracts
+        if contract.get("exhaustive")
+    }
 
 
-def package_of(module: str) -> str:
-    parts = module.split(".")
-    return ".".join(parts[: 3 if parts[1] == "harness" else 2])
+def points_upward(module: str, target: str) -> bool:
+    """Return whether `target` stands above `module`, or next to it in another package."""
+    for container, heights in layers().items():
+        if module.startswith(f"{container}.") and target.startswith(f"{container}."):
+            here, there = (name.removeprefix(f"{container}.").partition(".")[0] for name in (module, target))
+            if here != there:
+                return heights[there] >= heights[here]
+    return False
 
 
 def declares_invariants(node: ast.AST) -> TypeGuard[ast.Assign]:
@@ -43,29 +63,42 @@ def named_classes() -> list[tuple[str, str]]:
     A protocol's `invariants_class` is exempt: only the harness imports that path, so the protocol doesn't depend on it.
     """
     found = []
-    for top in ("node", "faults", "harness"):
-        for path in sorted((ROOT / top).rglob("*.py")):
-            module = ".".join(("rashomon", *path.relative_to(ROOT).with_suffix("").parts))
-            nodes = list(ast.walk(ast.parse(path.read_text("utf-8"))))
-            exempt = {node.value for node in nodes if declares_invariants(node)}
-            for node in nodes:
-                if isinstance(node, ast.Constant) and isinstance(node.value, str) and node not in exempt:
-                    match = NAME.fullmatch(node.value)
-                    if match:
-                        found.append((module, match[1]))
+    for path, source in sources().items():
+        module = f"rashomon/{path}".removesuffix(".py").removesuffix("/__init__").replace("/", ".")
+        nodes = list(ast.walk(ast.parse(source)))
+        exempt = {node.value for node in nodes if declares_invariants(node)}
+        for node in nodes:
+            if isinstance(node, ast.Constant) and isinstance(node.value, str) and node not in exempt:
+                match = NAME.fullmatch(node.value)
+                if match:
+                    found.append((module, match[1]))
     return found
 
 
 @pytest.mark.lint
 def test_registries_name_only_classes_of_their_own_or_a_lower_layer() -> None:
-    heights = layers()
     names = named_classes()
     assert len(names) > 50
     for module, target in names:
-        here, there = package_of(module), package_of(target)
-        if there in OPTIONAL_PARTS or target == "rashomon.cli.main":
-            continue  # the harness loads these only by name, and only for a case that uses them
-        assert here == there or heights[there] < heights[here], f"{module} names {target}"
+        if not target.startswith(UPWARD_NAMES.get(module, ())):
+            assert not points_upward(module, target), f"{module} names {target}"
+
+
+@pytest.mark.lint
+@pytest.mark.parametrize(
+    ("module", "target", "is_upward"),
+    [
+        ("harness.runs.run", "simulation.runs.simulated", True),
+        ("faults.cluster_kinds", "harness.runs", True),
+        ("flows.workload", "simulation.runs", True),
+        ("simulation.maelstrom", "simulation.runs.programs", True),
+        ("harness.checkers", "harness.report.page", True),
+        ("cli.main", "flows.phases", False),
+        ("harness.report.page", "harness.checkers", False),
+    ],
+)
+def test_an_upward_name_is_recognized(module: str, target: str, is_upward: bool) -> None:
+    assert points_upward(f"rashomon.{module}", f"rashomon.{target}") == is_upward
 
 
 @pytest.mark.slow

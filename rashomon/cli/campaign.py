@@ -39,11 +39,10 @@ from rashomon.harness.run_result import FaultCounts, RunResult, describe_disqual
 from rashomon.harness.runs.campaign import CampaignRunner
 from rashomon.harness.runs.campaign_junit import record_without_run
 from rashomon.harness.runs.directories import campaign_directory
+from rashomon.harness.runs.simulated_steps import Simulate
 from rashomon.harness.sources import short_name
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.text import counted
-from rashomon.simulation.explore.simulate_ahead import SimulateAhead
-from rashomon.simulation.runs.simulated import Simulate, simulate_here
 
 _MIN_NAME_WIDTH = 20
 
@@ -69,7 +68,7 @@ def run_campaign(
     """
     out, fields, campaign = out or console(), {} if fields is None else fields, cases[0].campaign
     title, directory = f"rashomon run {campaign}", campaign_directory(results, campaign)
-    simulate = simulate_here if executor is None else SimulateAhead(executor, cases)
+    simulate = None if executor is None else _simulate_ahead(executor, cases)
     code, client_bugs = check_new_clients(out, cases, results, interrupt)
     failed_clients = [*map(short_name, client_bugs)]
     if code:
@@ -108,6 +107,12 @@ def run_campaign(
     return publish(summary, outcome, directory, fields)
 
 
+def _simulate_ahead(executor: RemoteExecutor, cases: Sequence[RunSpec]) -> Simulate:
+    from rashomon.simulation.explore.simulate_ahead import SimulateAhead  # imports the simulator
+
+    return SimulateAhead(executor, cases)
+
+
 def _consistency_advice(cases: Sequence[RunSpec], runs: Sequence[RunResult]) -> list[str]:
     case_by_name = {case.case: case for case in cases}
     sentences = (
@@ -127,7 +132,7 @@ class _PrintedRunner(CampaignRunner):
         cases: Sequence[RunSpec],
         results: Path,
         interrupt: threading.Event,
-        simulate: Simulate,
+        simulate: Simulate | None,
         whole_stories: bool,
     ) -> None:
         super().__init__(cases, results, interrupt)

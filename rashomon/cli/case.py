@@ -18,8 +18,8 @@ from rashomon.cli.options import is_verbose
 from rashomon.cli.output.early_findings import EarlyFindings
 from rashomon.cli.output.terminal import LiveDisplay, abbreviate_case, print_plain, wraps_lines
 from rashomon.cli.output.verdict import print_verdict
-from rashomon.flows.checkers.finding_keys import keyed_findings
 from rashomon.harness.campaign.expectation import Expectation
+from rashomon.harness.checkers.result import Finding
 from rashomon.harness.errors import RashomonError
 from rashomon.harness.fault_catalog import builtin_faults
 from rashomon.harness.history.flow_trials import FindingKey
@@ -28,10 +28,10 @@ from rashomon.harness.report.run_directory import read_run_directory
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.directories import make_run_directory
 from rashomon.harness.runs.run import run
+from rashomon.harness.runs.simulated_steps import Simulate
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.text import counted
-from rashomon.simulation.runs.simulated import Simulate, simulate_here
 
 _AWAITED = {
     "setting up": "the cluster has started and can be stopped",
@@ -69,7 +69,7 @@ def run_case(
     case: RunSpec,
     results: Path,
     interrupt: threading.Event,
-    simulate: Simulate = simulate_here,
+    simulate: Simulate | None = None,
     whole_story: bool = False,
     client_bug: str | None = None,
 ) -> tuple[RunResult | RashomonError, Path]:
@@ -86,9 +86,17 @@ def run_case(
     else:
         has_story = case.scenario is not None and outcome.report.exists() and (whole_story or case.scenario.point)
         story = read_story(read_run_directory(directory)) if has_story else None
-        printed = early.complete(dict(keyed_findings(outcome.checks)))
+        printed = _complete_early_findings(early, outcome)
         print_verdict(out, outcome, story, whole_story, is_verbose(), printed)
     return outcome, directory
+
+
+def _complete_early_findings(early: EarlyFindings, result: RunResult) -> list[Finding]:
+    if not early.sentence_by_key:
+        return []
+    from rashomon.flows.checkers.finding_keys import keyed_findings  # only flows have early findings
+
+    return early.complete(dict(keyed_findings(result.checks)))
 
 
 def run_with_progress(
@@ -96,7 +104,7 @@ def run_with_progress(
     case: RunSpec,
     results: Path,
     interrupt: threading.Event,
-    simulate: Simulate = simulate_here,
+    simulate: Simulate | None = None,
     client_bug: str | None = None,
     title: str = "",
     announce: Callable[[FindingKey, str], None] | None = None,

@@ -18,6 +18,7 @@ from rashomon.cli.options import interruptible, is_verbose, results_option, verb
 from rashomon.cli.output.terminal import console, print_finding, print_indented, print_plain
 from rashomon.cli.output.verdict import print_advice, print_verdict
 from rashomon.harness.campaign.defaults import default_workload
+from rashomon.harness.campaign.extension_rules import workload_rules
 from rashomon.harness.campaign.locate import locate_system
 from rashomon.harness.checkers.run.liveness import NO_PROGRESS
 from rashomon.harness.checkers.text.finding_lines import split_finding
@@ -30,7 +31,6 @@ from rashomon.harness.sources import is_description_path, short_name
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.text import counted
-from rashomon.harness.workloads import WORKLOADS
 
 
 @click.command("check-client")
@@ -56,8 +56,9 @@ def check_client_command(system: str, results: Path) -> None:
         raise BadInput("a database URL uses a built-in client, which needs no check: try `rashomon isolation URL`")
     if not is_description_path(name):
         raise BadInput(f"{system} is not an external system: name a system description, such as redis.yaml")
-    if WORKLOADS[default_workload(make_system(name), None).name].runs_flows:
-        raise BadInput(f"{system} has only flows, whose runs check their own requests: use `rashomon explore {system}`")
+    workload = default_workload(make_system(name), None)
+    if problem := workload_rules(workload.name).problem_of_client_check(system):
+        raise BadInput(problem)
     if not supports_single_replica(name):
         raise BadInput(
             f"{system} requires several replicas, so a violation could be caused by replication rather than by the client: "

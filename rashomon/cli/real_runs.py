@@ -33,7 +33,6 @@ from rashomon.cli.output.real_progress import (
 from rashomon.cli.output.terminal import LiveDisplay, print_indented
 from rashomon.cli.real_files import SystemFileUse
 from rashomon.cli.real_machines import ClusterMachines, LocalMachine, RemoteMachines
-from rashomon.flows.phases import FlowPhases
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.budget import ExplorationBudget
@@ -301,6 +300,8 @@ class SearchRunner:
 
     def _with_deadline(self, request: RunRequest) -> tuple[RunRequest, float]:
         """Give the run of a flow its share of the time. Return the request, and the seconds that it may take."""
+        from rashomon.flows.phases import FlowPhases  # needed only by a search of flows
+
         trial = request.trial
         flows = sum(other.settled is None for other in self.search.races.trials())
         runs_left = (self.budget.runs or math.inf) - self._new_runs

@@ -40,7 +40,6 @@ from rashomon.harness.sources import source_of
 from rashomon.harness.spec.run import MAX_PROGRAM_REPLICAS, RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.text import counted
-from rashomon.harness.workloads import WORKLOADS
 
 
 @click.command("run")
@@ -156,6 +155,12 @@ def _is_external(case: RunSpec) -> bool:
     return source_of(case.system.name).is_external or case.cluster_kind.runs_programs
 
 
+def _depends_on_seed(case: RunSpec) -> bool:
+    """Return whether the seed chooses anything in a run: operations, faults or simulated delays."""
+    has_faults = bool(case.nemesis.streams or case.scenario)
+    return has_faults or not case.clients.idle or case.cluster_kind.is_simulated
+
+
 def _print_next_steps(out: Console, campaign: Path, cases: Sequence[RunSpec], is_description: bool) -> None:
     """Explain that a few valid runs prove little about the user's system, and print a command that searches further."""
     name = shlex.quote(str(campaign))
@@ -163,8 +168,8 @@ def _print_next_steps(out: Console, campaign: Path, cases: Sequence[RunSpec], is
         out.print("This run had no faults. To search for bugs:")
         out.print(f"  rashomon explore {name}", markup=False, soft_wrap=True)
         return
-    if all(WORKLOADS[case.workload.name].runs_flows and not case.nemesis.streams for case in cases):
-        return  # their schedules do not depend on the seed
+    if not any(map(_depends_on_seed, cases)):
+        return
     seed = max(case.seed for case in cases) + 1
     out.print(
         f"{counted(len(cases), 'run')} without a violation {'proves' if len(cases) == 1 else 'prove'} little, because many "

@@ -2,40 +2,103 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from typing import Any, cast
 
+from rashomon.faults.cluster import CLIENT
+from rashomon.faults.fault import RunContext
+from rashomon.faults.targets import targets_in
+from rashomon.flows.har.reader import recording_of
 from rashomon.flows.workload import FlowsOptions
-from rashomon.harness.history.flow_trials import STEP_FAULTS
+from rashomon.harness.campaign.extension_rules import WorkloadRules
+from rashomon.harness.campaign.ignored_settings import OPTIONS_FOR_ONE_MESSAGE
+from rashomon.harness.fault_catalog import fault_traits
+from rashomon.harness.history.flow_trials import STEP_FAULTS, TRIAL
 from rashomon.harness.sources import short_name
-from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.spec.run import FaultChoice, FaultStream, RunSpec
 from rashomon.harness.systems.assertion import problem_of_place
+from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.compose.system import ComposeSystem
+from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.http.description import HttpDescription
 from rashomon.harness.systems.http.flows import Flow
 from rashomon.harness.systems.system import System
 from rashomon.harness.text import join_names
+from rashomon.harness.yaml_document import validation_error
 from rashomon.node.registry import unknown_name
 
 _DURATION_SECONDS = 600.0
 _TIMEOUT_SECONDS = 10.0
 """A request must outlast its hold, and a database's detection of a deadlock."""
+_IN_FLOWS = "in the workload `flows`, which injects each fault at the steps of a request"
 
 
-def complete_flows(case: RunSpec, is_duration_stated: bool) -> RunSpec:
-    """Fill in the defaults of a case whose trials take the place of clients and final reads."""
-    timeout = {} if "timeout_seconds" in case.clients.model_fields_set else {"timeout_seconds": _TIMEOUT_SECONDS}
-    return case.model_copy(
-        update={
-            "clients": case.clients.model_copy(update={"idle": True, **timeout}),
-            "duration_seconds": case.duration_seconds if is_duration_stated else _DURATION_SECONDS,
-            "minimum_operations": 0,
-            "patient_final_reads": False,
-            "verifies_recovery": False,
-        }
+class FlowRules(WorkloadRules):
+    """The rules for a case whose trials take the place of clients and final reads."""
+
+    own_functions = frozenset({TRIAL})
+    problem_of_interactive_use = (
+        "flows cannot be driven step by step: use `rashomon.run`, or add `operations` to the description"
     )
 
+    def complete(self, case: RunSpec, is_duration_stated: bool) -> RunSpec:
+        timeout = {} if "timeout_seconds" in case.clients.model_fields_set else {"timeout_seconds": _TIMEOUT_SECONDS}
+        return case.model_copy(
+            update={
+                "clients": case.clients.model_copy(update={"idle": True, **timeout}),
+                "duration_seconds": case.duration_seconds if is_duration_stated else _DURATION_SECONDS,
+                "minimum_operations": 0,
+                "patient_final_reads": False,
+                "verifies_recovery": False,
+            }
+        )
 
-def problem_of_flows(case: RunSpec, system: System) -> str | None:
+    def check(self, case: RunSpec, system: System, *key_path: str | int) -> None:
+        if case.clients.after_first_fault:
+            raise validation_error("`after_first_fault` cannot be combined with flows: remove it", "clients")
+        if problem := _problem_of_flows(case, system):
+            raise validation_error(problem, *key_path)
+
+    def check_requirements(self, case: RunSpec) -> None:
+        system = make_system(case.system.name)
+        system.check_recording()
+        if system.http and system.http.recording:
+            recording_of(cast(ExternalSystem, system))
+
+    def adapt_fault_context(self, context: RunContext) -> RunContext:
+        return replace(context, chooses_links=True)
+
+    def ignored_settings(
+        self,
+        choice: FaultChoice,
+        stream: FaultStream,
+        run: RunContext,
+        in_options: dict[str, str],
+        in_schedule: dict[str, str],
+    ) -> dict[str, str]:
+        stated = {option: choice.options[option] for option in choice.stated if option in choice.options}
+        times = sorted(stream.model_fields_set & {"every_seconds", "first_seconds"})
+        in_times = dict.fromkeys(times, f"{_IN_FLOWS}: remove it")
+        return dict(_ignored_options(choice.fault, stated, run)) | in_schedule | in_times
+
+    def problem_of_client_check(self, system: str) -> str:
+        return f"{system} has only flows, whose runs check their own requests: use `rashomon explore {system}`"
+
+
+def _ignored_options(fault: str, stated: Mapping[str, Any], run: RunContext) -> Iterator[tuple[str, str]]:
+    """Yield the options that do not restrict the steps. See `RequestInterrupter.choice_for`."""
+    for option, value in stated.items():
+        if option == "target" and "from" in stated:
+            yield option, "next to `from`: remove one of the two"
+        elif targets_in({option: value}):
+            if value not in (CLIENT, *run.replicas) and not run.services.resolve(value):
+                yield option, f"{_IN_FLOWS}: name a service or a replica, or remove it"
+        elif fault_traits(fault).loses_step and option not in OPTIONS_FOR_ONE_MESSAGE:
+            yield option, f"{_IN_FLOWS}: select the steps with `from` and `to`, or remove it"
+
+
+def _problem_of_flows(case: RunSpec, system: System) -> str | None:
     """Return why a case cannot run the system's flows, or None if it can."""
     flows = system.http.flows if system.http else {}
     options = FlowsOptions.model_validate(case.workload.options)

@@ -8,17 +8,20 @@ import time
 from collections.abc import Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import closing, suppress
+from dataclasses import replace
 from functools import partial
 from typing import Any, cast
 
 import msgspec
 
+from rashomon.faults.fault import RunContext
 from rashomon.flows.checkers.causes import MAX_CHANCE
 from rashomon.flows.checkers.serial import SerialModel
 from rashomon.flows.examiner import FlowExaminer
 from rashomon.flows.faults import RequestInterrupter
 from rashomon.flows.finder import FlowFinder, share_time
 from rashomon.flows.half_done import HalfDoneFinder
+from rashomon.flows.har.reader import recording_of
 from rashomon.flows.progress import FlowProgress
 from rashomon.flows.races import RaceFinder
 from rashomon.flows.readiness import wait_until_ready
@@ -72,6 +75,9 @@ class FlowPhases(Phases):
         self._settled = settled
         self._progress_by_pair = progress_by_pair
         self._news = FlowProgress(self._progress)
+
+    def _adapt_fault_context(self, context: RunContext) -> RunContext:
+        return replace(context, chooses_links=True)
 
     def _tick(self, seconds_left: float) -> bool:
         self._show_news()
@@ -135,7 +141,7 @@ class FlowPhases(Phases):
         options = cast(FlowsOptions, self._workload.options)
         settings = context.sender.http.recording
         assert settings is not None
-        recording = cast(ExternalSystem, self._cluster.system).recording()
+        recording = recording_of(cast(ExternalSystem, self._cluster.system))
         search = RecordingSearch(
             recording,
             settings,

@@ -16,31 +16,31 @@ from rashomon.flows.checkers.evidence import problems_of_flow
 from rashomon.flows.checkers.finding_keys import keyed_findings
 from rashomon.flows.checkers.serial import SerialModel
 from rashomon.harness.checkers.run.conditions import OPERATIONS_WORKED, causes_first
-from rashomon.harness.explore.real.state import Purpose, RealFinding, Run, SearchState, Version
+from rashomon.harness.explore.real.flow_search import FlowSearch
+from rashomon.harness.explore.real.state import RealFinding, Run, SearchState, Version
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.explore.real.trials import FlowFinding, RunOutcome, Trial, UnfinishedFlow
-from rashomon.harness.history.flow_trials import FindingKey, RecordedFlow, Schedule, UnfinishedRecording
+from rashomon.harness.history.events import SavedHistory
+from rashomon.harness.history.flow_trials import FindingKey, RecordedFlow, Schedule, UnfinishedRecording, find_flows
+from rashomon.harness.report.summary import flow_notes
 from rashomon.harness.run_result import RunResult
 
 _MAX_SECONDS = 3600
 """The limit of a flow's run if the search has no time limit."""
 
 
-class RaceSearch:
-    """The `TargetedSearch` for races and half-done requests. A run confirms its findings itself.
+class RaceSearch(FlowSearch):
+    """Chooses the runs of flows and recordings. A run confirms its findings itself.
 
     The application may have changed unnoticed, so each invocation runs every flow, beginning with those that have waited
     longest for a verdict. A run that needed more than its share of the time is continued after all the others. If a
     recording is unfinished, the next invocation does only what is left of it.
     """
 
-    purposes: tuple[Purpose, ...] = ("flow",)
-
     def __init__(self, subjects: Sequence[Subject], state: SearchState) -> None:
+        super().__init__(subjects, state)
         self._subjects = subjects
         self._state = state
-        self.minutes_left_by_key: dict[str, int] = {}
-        """The estimated time for the rest of the recordings that this invocation has left unfinished."""
         self._started: set[str] = set()
         self._continuations: dict[str, Trial] = {}
         self._decided: set[str] = set()
@@ -59,7 +59,6 @@ class RaceSearch:
         yield from self._continuations.values()
 
     def skip_earlier_runs(self) -> None:
-        """Leave out the runs that an earlier invocation has finished with a verdict."""
         self._started.update(self._state.flow_runs - self._state.unfinished_recordings.keys())
 
     def _all_trials(self) -> Iterator[Trial]:
@@ -76,6 +75,17 @@ class RaceSearch:
                     words.append("with faults")
                 trial = Trial("flow", number, choice, " ".join(words))
                 yield replace(trial, progress_by_pair=self._state.unfinished_recordings.get(trial.pattern_key, {}))
+
+    @staticmethod
+    def complete_outcome(outcome: RunOutcome, result: RunResult, printed: Sequence[FindingKey]) -> RunOutcome:
+        flows = find_flows(SavedHistory(result.directory / "history.jsonl"))
+        return replace(
+            outcome,
+            flow_findings=flow_findings(result, printed),
+            unfinished_flow=unfinished_recording(flows, result) or unfinished_flow(next(iter(flows), None)),
+            notes=flow_notes(result),
+            limits=flow_notes(result, "note" if result.verdict == "valid" else "unfinished"),
+        )
 
     def record(self, trial: Trial, outcome: RunOutcome) -> None:
         state = self._state

@@ -9,12 +9,12 @@ from typing import Any
 
 import msgspec
 
-from rashomon.flows.checkers.checker import FlowsChecker
 from rashomon.flows.checkers.details import RaceDetails, details_of
 from rashomon.flows.lanes import TrialLanes, lay_out_trial
 from rashomon.harness.history.flow_statements import with_whole_statements
-from rashomon.harness.history.flow_trials import FlowTrial, RecordedFlow, Schedule, find_flows
+from rashomon.harness.history.flow_trials import FLOWS, FlowTrial, RecordedFlow, Schedule, find_flows
 from rashomon.harness.report.operations import describe_schedule, describe_statuses
+from rashomon.harness.report.page import ReportSection
 from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.report.text import as_dictionary, as_list, as_sentences, plain_text
 
@@ -53,35 +53,36 @@ class FlowsView:
     left_out_of_recording: dict[str, list[str]]
 
 
-def read_flows(run: RunDirectory) -> FlowsView | None:
-    """Return what the report shows of a run's flows. None if they were not checked, or if their events are damaged."""
-    if not (statistics := run.results.statistics(FlowsChecker.name)):
-        return None
-    try:
-        flows = find_flows(run.events)
-    except (msgspec.ValidationError, KeyError, TypeError):
-        return None
-    trials = {trial.index: trial for flow in flows for trial in flow.trials}
-    proofs = {}
-    for number, finding in enumerate(run.results.findings):
-        details = details_of(finding, run.results.checks)
-        if details and details.trial in trials:
-            proofs[number] = _proof(with_whole_statements(trials[details.trial], trials.values()), details)
-    noise = as_dictionary(statistics.get("ignored_fields"))
-    left_out = as_dictionary(statistics.get("left_out"))
-    coverages = [flow.end.coverage for flow in flows if flow.end and flow.end.coverage]
-    return FlowsView(
-        proofs,
-        [schedule for flow in flows for schedule in _tried(flow)],
-        {
-            flow.plan.flow: _distinct([*as_list(noise.get(flow.plan.flow)), *flow.plan.ignore])
-            for flow in flows
-            if not flow.plan.recording
-        },
-        {plain_text(reason): _distinct(holds) for reason, holds in left_out.items()},
-        [plain_text(note, _MAX_NOTE_LENGTH) for note in as_list(statistics.get("note"))],
-        {plain_text(kind): _distinct(names) for coverage in coverages for kind, names in coverage.left_out.items()},
-    )
+class FlowsSection(ReportSection):
+    @staticmethod
+    def read(run: RunDirectory) -> FlowsView | None:
+        """Return what the report shows of a run's flows, or None if their events are damaged."""
+        statistics = run.results.statistics(FLOWS)
+        try:
+            flows = find_flows(run.events)
+        except (msgspec.ValidationError, KeyError, TypeError):
+            return None
+        trials = {trial.index: trial for flow in flows for trial in flow.trials}
+        proofs = {}
+        for number, finding in enumerate(run.results.findings):
+            details = details_of(finding, run.results.checks)
+            if details and details.trial in trials:
+                proofs[number] = _proof(with_whole_statements(trials[details.trial], trials.values()), details)
+        noise = as_dictionary(statistics.get("ignored_fields"))
+        left_out = as_dictionary(statistics.get("left_out"))
+        coverages = [flow.end.coverage for flow in flows if flow.end and flow.end.coverage]
+        return FlowsView(
+            proofs,
+            [schedule for flow in flows for schedule in _tried(flow)],
+            {
+                flow.plan.flow: _distinct([*as_list(noise.get(flow.plan.flow)), *flow.plan.ignore])
+                for flow in flows
+                if not flow.plan.recording
+            },
+            {plain_text(reason): _distinct(holds) for reason, holds in left_out.items()},
+            [plain_text(note, _MAX_NOTE_LENGTH) for note in as_list(statistics.get("note"))],
+            {plain_text(kind): _distinct(names) for coverage in coverages for kind, names in coverage.left_out.items()},
+        )
 
 
 def _distinct(names: Any) -> list[str]:

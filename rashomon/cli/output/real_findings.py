@@ -12,8 +12,6 @@ from rich.markup import escape
 from rashomon.cli.output.early_findings import EarlyFindings
 from rashomon.cli.output.real_progress import describe_finding, print_cause
 from rashomon.cli.output.terminal import print_indented, print_plain
-from rashomon.flows.checkers.notes import listed
-from rashomon.flows.search_runs import key_of, number_of_finding
 from rashomon.harness.explore.real.resume import campaign_path
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import RealFinding
@@ -42,6 +40,8 @@ class FindingPrinter:
 
     def announce(self, subject: int, key: FindingKey, sentence: str) -> None:
         """Print a finding of the run that is in progress."""
+        from rashomon.flows.search_runs import number_of_finding  # needed only by a search of flows
+
         state = self._search.state
         number = number_of_finding(state, subject, key)
         if number is None:
@@ -54,6 +54,8 @@ class FindingPrinter:
 
     def finish_flow(self, trial: Trial, outcome: RunOutcome) -> None:
         """Print the new limits of a flow's verdict, its report, and what has not been said yet about its findings."""
+        from rashomon.flows.search_runs import key_of  # needed only by a search of flows
+
         plans = self._search.plans
         system = f"{plans[trial.subject].subject.name}: " if len(plans) > 1 else ""
         for note in outcome.notes:
@@ -142,6 +144,8 @@ def _headline(sentence: str) -> str:
 def _summarize(finding: RealFinding) -> str:
     if not finding.is_final:
         return describe_finding(finding)
+    from rashomon.flows.checkers.notes import listed  # only flows have final findings
+
     damage = f" ({listed(finding.damage, 1)})" if finding.damage else ""
     return f"{_headline(finding.sentence)}{damage}"
 

@@ -45,8 +45,8 @@ from rashomon.harness.report.page import is_advice_optional, notes_on_client
 from rashomon.harness.report.summary import describe_unexpected, limits_sentence, shrink_command, silent_sentence
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.evidence_summary import join_outages
+from rashomon.harness.runs.simulated_steps import is_timing_note
 from rashomon.harness.text import counted, list_first
-from rashomon.simulation.runs.simulated import is_timing_note
 
 _MAX_FIRST_FINDINGS = 3
 _MAX_FAULT_NUMBERS = 3

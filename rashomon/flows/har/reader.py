@@ -19,6 +19,7 @@ from rashomon.flows.har.secrets import has_password, request_secrets, response_s
 from rashomon.flows.har.users import BrowserUser, UserTracker
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.flow_trials import READING_METHODS
+from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.redact import learn_secrets
 
 MAX_FILE_BYTES = 500_000_000
@@ -39,6 +40,14 @@ class _WebOrigin(NamedTuple):
     def __str__(self) -> str:
         host = f"[{self.host}]" if ":" in self.host else self.host
         return f"{host}:{self.port}" if self.port else host
+
+
+def recording_of(system: ExternalSystem) -> Recording:
+    """Read the files of a description's `http.recording`. Raises `BadInput`."""
+    assert system.http is not None
+    assert system.http.recording is not None
+    port = system.published_port() or system.http.first_port
+    return read_recording(system.recording_files(), port, system.http.recording.origins)
 
 
 def read_recording(paths: Sequence[Path], port: int, origins: Sequence[str] = ()) -> Recording:

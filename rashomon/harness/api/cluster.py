@@ -16,13 +16,13 @@ from rashomon.harness.api.cluster_client import ClusterClient
 from rashomon.harness.api.machine import public_errors
 from rashomon.harness.api.session import ClusterSession, wait_for
 from rashomon.harness.campaign.case_names import without_seed
+from rashomon.harness.campaign.extension_rules import workload_rules
 from rashomon.harness.clusters.capabilities import assuming_namespaces
 from rashomon.harness.errors import BadInput
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.campaign_results import CampaignResults
 from rashomon.harness.sources import importable
 from rashomon.harness.spec.run import NemesisSpec, RunSpec
-from rashomon.harness.workloads import WORKLOADS
 
 _CAMPAIGN = "python"
 _ORIGIN = "the arguments of `rashomon.cluster`"
@@ -86,10 +86,8 @@ def cluster(
         spec, *others = parse_mapping(campaign, Path(), overrides, _ORIGIN)
     if others:
         raise BadInput(f"workload={workload!r:.80}: a cluster has only one workload")
-    if WORKLOADS[spec.workload.name].runs_flows:
-        raise BadInput(
-            "flows cannot be driven step by step: use `rashomon.run`, or add `operations` to the description"
-        )
+    if problem := workload_rules(spec.workload.name).problem_of_interactive_use:
+        raise BadInput(problem)
     return InteractiveCluster(
         ClusterSession(_interactive(spec, name), Path.cwd(), Path(results).absolute(), check_client)
     )

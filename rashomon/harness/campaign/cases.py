@@ -10,7 +10,6 @@ from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, PlainValidat
 
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.faults.targets import part_problem
-from rashomon.flows.campaign import complete_flows
 from rashomon.harness.campaign.axes import (
     ParsedSystem,
     parse_axis,
@@ -23,6 +22,7 @@ from rashomon.harness.campaign.checker_fit import check_checker_fit
 from rashomon.harness.campaign.client_placement import with_clients_for_all_replicas
 from rashomon.harness.campaign.defaults import complete_case, complete_scenario, default_workload
 from rashomon.harness.campaign.expectation import Expectation, check_anomaly_names, parse_expectation
+from rashomon.harness.campaign.extension_rules import workload_rules
 from rashomon.harness.campaign.fault_syntax import name_without, parse_nemesis
 from rashomon.harness.campaign.ignored_settings import IgnoredSetting, ignored_in_faults, ignored_in_system
 from rashomon.harness.campaign.stale_reads import without_useless_readers
@@ -194,8 +194,7 @@ def make_cases(
         given["cluster"] = _cluster_of(entry, named)
         stated = RunSpec.model_validate(dict(given, system=named, workload=workload, nemesis=nemesis))
         case = complete_case(stated, system)
-        if WORKLOADS[workload.name].runs_flows:
-            case = complete_flows(case, "duration_seconds" in entry.model_fields_set)
+        case = workload_rules(workload.name).complete(case, "duration_seconds" in entry.model_fields_set)
         check_fit(case, system, system_number, nemesis_number)
         check_anomaly_names(case)
         case = with_clients_for_all_replicas(without_useless_readers(case), system)

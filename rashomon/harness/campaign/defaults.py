@@ -14,6 +14,7 @@ from pydantic import BaseModel, ValidationError
 
 from rashomon.harness.campaign.checks import can_check_deletes, checker_names, default_checkers
 from rashomon.harness.campaign.consistency import with_promised_checkers, workload_for_promise
+from rashomon.harness.campaign.extension_rules import cluster_rules
 from rashomon.harness.campaign.promises import with_system_promises
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.anomalies import RESURRECTED_KEY
@@ -30,7 +31,6 @@ from rashomon.harness.workloads.workload import Workload, WorkloadTraits
 from rashomon.node.machine import Operation
 from rashomon.node.machines import MACHINES
 from rashomon.node.registry import UnknownName, declared_traits
-from rashomon.simulation.simulator.programs.clock_choice import resolve_clock
 
 SIMULATED_SERVER_RATE = 30.0
 """The default number of operations per second for servers in virtual time, where each operation costs CPU time."""
@@ -41,7 +41,8 @@ _Chosen = TypeVar("_Chosen", Named, FaultChoice)
 def complete_case(case: RunSpec, system: System) -> RunSpec:
     """Return the case with all defaults filled in for its system, workload, faults, clients and checkers."""
     case = system.with_defaults(case).model_copy(update={"system": _complete(case.system, system.Options)})
-    case = with_promised_checkers(resolve_clock(case), system)
+    case = cluster_rules(case.cluster_kind).resolve_options(case)
+    case = with_promised_checkers(case, system)
     if case.cluster_kind.runs_servers:
         case = case.model_copy(update={"server_emulation": SERVER_EMULATION})
     streams = [_complete_stream(stream) for stream in case.nemesis.streams]

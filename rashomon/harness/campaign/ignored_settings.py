@@ -1,7 +1,7 @@
 """Finds the settings of a case that have no effect. They get a warning instead of an error, because such files used to run.
 
 A fault knows which of its options exclude each other (`Fault.ignored_options`). This module adds what the fault cannot know:
-how its schedule, its trigger and the workload use those options.
+how its schedule and its trigger use those options. `WorkloadRules` adds how the workload uses them.
 """
 
 from __future__ import annotations
@@ -9,9 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
-from rashomon.faults.cluster import CLIENT
 from rashomon.faults.fault import RunContext
-from rashomon.faults.targets import targets_in
+from rashomon.harness.campaign.extension_rules import workload_rules
 from rashomon.harness.campaign.validate import fault_context
 from rashomon.harness.fault_catalog import fault_traits, ignored_options, make_fault
 from rashomon.harness.spec.run import FaultChoice, FaultStream, RunSpec, Trigger
@@ -20,9 +19,8 @@ from rashomon.harness.text import no_effect
 from rashomon.harness.yaml_document import KeyPath, validation_error
 from rashomon.node.registry import UnknownName
 
-_OPTIONS_FOR_ONE_MESSAGE = ("from", "to", "connection")
+OPTIONS_FOR_ONE_MESSAGE = ("from", "to", "connection")
 """The options that matter to a fault that loses only one message, at a step of a request."""
-_IN_FLOWS = "in the workload `flows`, which injects each fault at the steps of a request"
 
 
 class IgnoredSetting(NamedTuple):
@@ -52,10 +50,13 @@ def ignored_in_faults(case: RunSpec, system: System, *place: str | int) -> list[
     The faults of a scenario must not have their defaults yet. Raises a validation error if an ignored target names nothing.
     """
     run = fault_context(case, system)
+    rules = workload_rules(case.workload.name)
     ignored = []
     for stream in case.nemesis.streams:
         for choice in stream.choices:
-            reasons = _ignored_in_stream(choice, stream, run, place) | dict(_ignored_in_schedule(choice, stream, run))
+            in_options = _ignored_in_stream(choice, stream, run, place)
+            in_schedule = dict(_ignored_in_schedule(choice, stream, run))
+            reasons = rules.ignored_settings(choice, stream, run, in_options, in_schedule)
             ignored += [IgnoredSetting(choice.fault, key, reason, place) for key, reason in reasons.items()]
     for number, fault in enumerate(case.scenario.faults if case.scenario else ()):
         own_place = "scenario", "faults", number
@@ -75,31 +76,17 @@ def _ignored_in_stream(choice: FaultChoice, stream: FaultStream, run: RunContext
     stated = {option: choice.options[option] for option in choice.stated if option in choice.options}
     reasons = _ignored_by_fault(choice.fault, stated, run, place)  # also rejects an unknown target at a step
     trigger = stream.trigger
-    if run.chooses_links:
-        reasons = dict(_ignored_in_flows(choice.fault, stated, run))
-    elif trigger is not None and trigger.step and fault_traits(choice.fault).loses_step:
+    if trigger is not None and trigger.step and fault_traits(choice.fault).loses_step:
         reasons = dict(_ignored_at_step(stated, trigger))
     elif trigger is not None:
         reasons |= _ignored_with_trigger(choice, trigger, run)
     return reasons
 
 
-def _ignored_in_flows(fault: str, stated: Mapping[str, Any], run: RunContext) -> Iterator[tuple[str, str]]:
-    """Yield the options that do not restrict the steps. See `RequestInterrupter.choice_for`."""
-    for option, value in stated.items():
-        if option == "target" and "from" in stated:
-            yield option, "next to `from`: remove one of the two"
-        elif targets_in({option: value}):
-            if value not in (CLIENT, *run.replicas) and not run.services.resolve(value):
-                yield option, f"{_IN_FLOWS}: name a service or a replica, or remove it"
-        elif fault_traits(fault).loses_step and option not in _OPTIONS_FOR_ONE_MESSAGE:
-            yield option, f"{_IN_FLOWS}: select the steps with `from` and `to`, or remove it"
-
-
 def _ignored_at_step(stated: Mapping[str, Any], trigger: Trigger) -> Iterator[tuple[str, str]]:
     ends_of_trigger = {"from": trigger.from_, "to": trigger.to}
     for option, value in stated.items():
-        if option not in _OPTIONS_FOR_ONE_MESSAGE:
+        if option not in OPTIONS_FOR_ONE_MESSAGE:
             yield option, "at a `step`, where only one message is lost: select that message with `from` and `to`"
         elif ends_of_trigger.get(option) not in (None, "", value):
             yield option, f"next to the trigger's own `{option}`: remove one of the two"
@@ -130,9 +117,6 @@ def _ignored_in_schedule(choice: FaultChoice, stream: FaultStream, run: RunConte
         yield "for_seconds", reason
     if "first_seconds" in stream.model_fields_set and stream.at_seconds is not None:
         yield "first_seconds", "next to `at_seconds`: remove it"
-    if run.chooses_links:
-        for key in sorted(stream.model_fields_set & {"every_seconds", "first_seconds"}):
-            yield key, f"{_IN_FLOWS}: remove it"
 
 
 def _why_no_duration(choice: FaultChoice, stream: FaultStream, run: RunContext) -> str | None:

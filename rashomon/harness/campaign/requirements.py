@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterator, Sequence
 
+from rashomon.harness.campaign.extension_rules import cluster_rules, workload_rules
 from rashomon.harness.clusters.capabilities import require_namespaces
 from rashomon.harness.errors import MissingAbility
 from rashomon.harness.fault_catalog import make_fault
@@ -13,8 +13,6 @@ from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.software import Software, debian_program, require_software
 from rashomon.harness.systems.system import System
-from rashomon.harness.workloads import WORKLOADS
-from rashomon.simulation.simulator.programs.clock_choice import why_no_virtual_time
 
 _STRACE = debian_program("strace", "strace")
 
@@ -25,17 +23,15 @@ def check_requirements(cases: Sequence[RunSpec]) -> None:
     If nothing is missing, log in to each database that the cases name by URL. That raises `BadInput` or `RunFailed` if
     the database cannot be used.
     """
-    if any(case.cluster_kind.runs_servers for case in cases) and (reason := why_no_virtual_time()):
-        where = "" if sys.platform == "linux" else " on a Linux machine"
-        raise MissingAbility(f"virtual time can't be used, because {reason}: use `--cluster local`{where}")
+    for kind in dict.fromkeys(case.cluster_kind for case in cases):
+        cluster_rules(kind).check_requirements()
     systems = _systems_of(cases)
     for case, system in systems:
         require_namespaces(system, short_name(case.system.name))
     require_software(_needs(systems))
     for case in cases:
         check_upgrades(case)
-        if WORKLOADS[case.workload.name].runs_flows:
-            make_system(case.system.name).check_recording()
+        workload_rules(case.workload.name).check_requirements(case)
     for system in {case.system.name: system for case, system in systems}.values():
         system.check_access()
 

@@ -10,7 +10,7 @@ from rashomon.harness.spec.run import Named, RunSpec
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.systems.system import System
 from rashomon.harness.text import join_names
-from rashomon.harness.workloads import WORKLOADS, make_workload
+from rashomon.harness.workloads import HARNESS_WORKLOADS, WORKLOADS, make_workload, workloads_with_operation
 
 
 def describe_unknown_operations(name: str, system: System, workloads: Sequence[Named]) -> Iterator[str]:
@@ -26,8 +26,9 @@ def describe_unknown_operations(name: str, system: System, workloads: Sequence[N
         return  # without importing every workload
     supported = [f"`{operation}`" for operation in sorted(used - (client.methods or described))]
     advice = f"rename it if it means {' or '.join(supported)}, or remove it" if supported else "remove it"
-    for operation in sorted(unused - _operations_of(WORKLOADS.paths)):
-        yield f"{name}: `{operation}` is never sent, because no workload has such an operation: {advice}"
+    for operation in sorted(unused - _operations_of(HARNESS_WORKLOADS)):
+        if not workloads_with_operation(operation):
+            yield f"{name}: `{operation}` is never sent, because no workload has such an operation: {advice}"
 
 
 def describe_unsent_operations(spec: RunSpec, system: System, sent: Collection[str]) -> list[str]:

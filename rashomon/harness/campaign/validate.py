@@ -18,9 +18,9 @@ from pydantic import BaseModel, ValidationError
 from rashomon.faults.cluster import CLIENT
 from rashomon.faults.fault import Fault, RunContext
 from rashomon.faults.targets import TARGETS
-from rashomon.flows.campaign import problem_of_flows
 from rashomon.harness.campaign.check_traits import explored_targets_problem, traits_problem
 from rashomon.harness.campaign.defaults import called_functions, can_serve, functions_of, workload_options
+from rashomon.harness.campaign.extension_rules import workload_rules
 from rashomon.harness.campaign.point_triggers import point_problem
 from rashomon.harness.campaign.request_steps import step_problem
 from rashomon.harness.checkers import CHECKERS
@@ -38,7 +38,7 @@ from rashomon.harness.systems.client_interface import NON_OPERATION_METHODS
 from rashomon.harness.systems.maintenance import problem_of_maintenance
 from rashomon.harness.systems.system import System
 from rashomon.harness.text import join_names
-from rashomon.harness.workloads import WORKLOADS, default_candidates, has_lock_holders
+from rashomon.harness.workloads import MAELSTROM_WORKLOADS, WORKLOADS, default_candidates, has_lock_holders
 from rashomon.harness.workloads.workload import Workload
 from rashomon.harness.yaml_document import explain, validation_error
 from rashomon.node.bugs import with_bugs
@@ -48,7 +48,6 @@ from rashomon.node.protocol import SERVER, SPARE
 from rashomon.node.protocol_checks import class_problem
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import UnknownName, unknown_name
-from rashomon.simulation.maelstrom.clients import CLIENTS
 
 _HINT_BY_MISSING_FAULT = {
     "downgrade": "use `upgrade`, with the older version in `to`",
@@ -306,8 +305,8 @@ def check_client(system: System, workload: Named, is_stated: bool, *key_path: st
         raise validation_error(problem, *key_path)
     if (client := system.client_interface) is None:
         return
-    runs_flows = WORKLOADS[workload.name].runs_flows
-    if client.methods is not None and not (runs_flows or can_serve(system, workload.name, client.methods)):
+    own_functions = workload_rules(workload.name).own_functions
+    if client.methods is not None and not can_serve(system, workload.name, client.methods | own_functions):
         names = [workload.name] if is_stated else _nearest_workloads(client.methods)
         needs = [f"{name} needs {join_names(_required_functions(name))}" for name in names]
         operations = sorted(name for name in client.methods - NON_OPERATION_METHODS if not name.startswith("_"))
@@ -383,18 +382,15 @@ def _check_clients(case: RunSpec, *key_path: str | int) -> None:
 
 def _check_machine(case: RunSpec, system: System, *key_path: str | int) -> None:
     """Reject a system that does not support the workload's state machine, or a function that the clients call."""
-    if WORKLOADS[case.workload.name].runs_flows:
-        if case.clients.after_first_fault:
-            raise validation_error("`after_first_fault` cannot be combined with flows: remove it", "clients")
-        if problem := problem_of_flows(case, system):
-            raise validation_error(problem, *key_path)
-        return
+    workload_rules(case.workload.name).check(case, system, *key_path)
     if not case.machine:
         if system.client_interface is not None and case.workload.options.get("function") == "broadcast":
             raise validation_error("a client has no operation `broadcast`: remove the option `function`", *key_path)
         if system.needs_state_machine:
             methods = [f"`{function}`" for function in WORKLOADS[case.workload.name].client_functions]
-            programs = ", or a program that speaks Maelstrom's protocol" if case.workload.name in CLIENTS else ""
+            programs = (
+                ", or a program that speaks Maelstrom's protocol" if case.workload.name in MAELSTROM_WORKLOADS else ""
+            )
             sentence = (
                 f"{short_name(case.system.name)} cannot run the workload {case.workload.name!r}, which has no state machine: "
                 f"this workload needs an external system whose client has {join_names(methods) or '`transaction(steps)`'}"
@@ -430,9 +426,8 @@ def fault_context(case: RunSpec, system: System) -> RunContext:
         context = replace(context, capabilities=case.cluster_kind, can_be_simulated=False)
     if case.cluster_kind.runs_servers:  # the tracer needs nothing else from this machine
         context = replace(context, why_no_clock_shifts=lambda: None, why_no_disk_errors=lambda: None)
-    return replace(
-        context, has_lock_holders=has_lock_holders(case), chooses_links=WORKLOADS[case.workload.name].runs_flows
-    )
+    context = replace(context, has_lock_holders=has_lock_holders(case))
+    return workload_rules(case.workload.name).adapt_fault_context(context)
 
 
 def _check_fault(case: RunSpec, system: System, choice: FaultChoice | ScenarioFault, *key_path: str | int) -> None:

@@ -163,11 +163,10 @@ class Phases:
             capabilities=spec.cluster_kind,
             has_lock_holders=self.clients.lock_holders is not None,
             services=services_of(cluster),
-            chooses_links=workload.runs_flows,
         )
         self.nemesis = Nemesis(
             spec.nemesis,
-            context,
+            self._adapt_fault_context(context),
             cluster,
             history,
             planned_injections(spec),
@@ -183,6 +182,9 @@ class Phases:
         self._scripts = ScriptSteps(cluster, self.nemesis, history, runtime)
         self._maintenance = Maintenance(spec, environment) if spec.maintenance else nullcontext()
         self._opening = Opening(spec, environment, controls, self.clients, self.nemesis, self._tick, self._must_end)
+
+    def _adapt_fault_context(self, context: RunContext) -> RunContext:
+        return context
 
     def run(self, triggered: Sequence[Callable[[Nemesis], Task[None]]] = ()) -> None:
         """Run all phases. `triggered` is passed to `Nemesis.start`. Raises `RunFailed` if the history could not be

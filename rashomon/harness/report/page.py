@@ -8,9 +8,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import groupby
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Protocol
 
-from rashomon.flows.summary import read_flows
 from rashomon.harness.checkers.run.client_errors import ClientErrors
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.checkers.text.client_advice import (
@@ -18,6 +17,10 @@ from rashomon.harness.checkers.text.client_advice import (
     ClientAdvice,
     may_come_from_resending,
     question_of_client,
+)
+from rashomon.harness.extensions import (
+    FLOWS_EXTENSION,
+    load_part,
 )
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.flow_trials import FLOWS
@@ -78,6 +81,14 @@ _TIME_COLUMN_WIDTH = 8
 """The width of the time at the beginning of a line of `story.txt`."""
 
 
+class ReportSection(Protocol):
+    """The part of a report that an extension provides."""
+
+    @staticmethod
+    def read(run: RunDirectory) -> object | None:
+        """Return the data for the section's templates, or None if the run's files are too damaged for it."""
+
+
 def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tuple[str, RunResult]:
     """Return the HTML of a run's report, and the result that it shows, with its headline and its question."""
     operations = _operations_to_show(run, max_operations)
@@ -108,7 +119,7 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
     why = (result.kept and plain_text(result.kept.sentence, 2000)) or (
         _explain_first(run, findings[0]) if findings else ""
     )
-    flows = read_flows(run)
+    flows = _read_flows(run)
     script = scripts()
     html = render(
         "report.html",
@@ -235,6 +246,14 @@ def advice_for(system: str) -> ClientAdvice:
         return load_external_system(system).client_kind.advice
     except BadDescription:
         return CLASS_ADVICE
+
+
+def _read_flows(run: RunDirectory) -> object | None:
+    """The checker selects the section, because a history can be checked without a workload."""
+    if not run.results.statistics(FLOWS):
+        return None
+    section: type[ReportSection] = load_part(FLOWS_EXTENSION.report)
+    return section.read(run)
 
 
 def notes_on_client(result: RunResult, with_flows: bool = True) -> list[str]:

@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Any, Literal
 
 from rashomon.harness.campaign.checks import checkers_of_values
+from rashomon.harness.campaign.extension_rules import workload_rules
 from rashomon.harness.campaign.load import Overrides, parse_campaign
 from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.run.conditions import STAYED_INSIDE
@@ -50,7 +51,7 @@ from rashomon.harness.runs.results import write_results
 from rashomon.harness.runs.run import run_quietly
 from rashomon.harness.spec.run import Named, RunSpec
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.workloads import WORKLOADS, stated_options
+from rashomon.harness.workloads import stated_options
 from rashomon.harness.yaml_document import read_document
 
 _CAMPAIGN = Path(__file__).with_name("client_check.yaml")
@@ -335,7 +336,7 @@ def _needs_check(case: RunSpec) -> bool:
     return (
         system.client_interface is not None
         and system.needs_client_check
-        and not WORKLOADS[case.workload.name].runs_flows
+        and not workload_rules(case.workload.name).problem_of_client_check(case.system.name)
     )
 
 

@@ -15,7 +15,6 @@ from functools import partial
 
 from rashomon.faults.cluster import ClusterError, NetworkError
 from rashomon.faults.services import targets_of
-from rashomon.flows.phases import FlowPhases
 from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.campaign.defaults import functions_of
 from rashomon.harness.checkers.result import CheckResult
@@ -45,6 +44,10 @@ from rashomon.harness.engine.request_steps import RequestStepPhases
 from rashomon.harness.engine.runtime import ThreadRuntime
 from rashomon.harness.engine.watched_triggers import triggered_streams
 from rashomon.harness.errors import RashomonError, announce
+from rashomon.harness.extensions import (
+    load_part,
+    workload_extension,
+)
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.history.events import HARNESS, Event, HistoryWriter
 from rashomon.harness.history.faults import find_injections
@@ -194,7 +197,7 @@ class RealRun:
             # violation therefore ends only the work phase early, and the later phases run in full.
             return watch.ends_run and not (spec.expected_anomalies and phases.seconds["work"] is not None)
 
-        phases = self._choose_phases(workload, leaders, watch)(
+        phases = self._choose_phases(leaders, watch)(
             spec,
             workload,
             PhaseEnvironment(
@@ -295,13 +298,14 @@ class RealRun:
             announce(note)
             self._record.note(note)
 
-    def _choose_phases(self, workload: Workload, leaders: Leaders | None, watch: ViolationWatch) -> MakePhases:
+    def _choose_phases(self, leaders: Leaders | None, watch: ViolationWatch) -> MakePhases:
         if self.spec.has_request_steps:
             return RequestStepPhases
         if self._make_phases is not Phases:
             return self._make_phases
-        if workload.runs_flows:
-            return FlowPhases
+        if path := workload_extension(self.spec.workload.name).phases:
+            phases: type[Phases] = load_part(path)
+            return phases
         keeps_schedule = self.spec.scenario is not None or self.spec.require or self.spec.nemesis.point_streams
         if self.spec.skip_idle_time and not keeps_schedule and leaders is not None:
             return partial(

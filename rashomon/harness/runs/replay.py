@@ -39,6 +39,7 @@ from rashomon.harness.runs.known_commands import (
     is_unknown_database,
     unknown_script,
 )
+from rashomon.harness.runs.simulated_steps import Label, simulated_steps
 from rashomon.harness.sources import hash_command, source_of
 from rashomon.harness.spec.run import FORMAT, CodeFile, RunSpec
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
@@ -49,8 +50,6 @@ from rashomon.harness.workloads.workload import keys_of, operation_of
 from rashomon.harness.yaml_document import explain, read_document
 from rashomon.node.machine import Operation
 from rashomon.node.registry import find_code
-from rashomon.simulation.runs.compare_simulated import Label, compare_simulated
-from rashomon.simulation.runs.server_inputs import changed_inputs
 
 _MAX_CHANGES_LISTED = 3
 _SAMPLED_OPERATIONS = 10
@@ -161,7 +160,8 @@ def check_replayable(directory: Path, trust: bool) -> None:
 
 def describe_changed_program(spec: RunSpec, directory: Path | None = None) -> str | None:
     """Return a sentence if the program of the run in `directory` has changed since then, and None otherwise."""
-    if directory is not None and spec.cluster_kind.runs_servers and (changed := changed_inputs(directory, spec)):
+    steps = simulated_steps(spec.cluster_kind)
+    if directory is not None and steps and (changed := steps.changed_inputs(directory, spec)):
         names = plain_text(list_first(changed, _MAX_CHANGES_LISTED), 2000)
         return f"Changed since the run was recorded: {names}. The replay uses the current version."
     recorded = spec.code.get(spec.system.name)
@@ -291,8 +291,9 @@ def compare_runs(first: Path, second: Path) -> Comparison:
     comparison = Comparison()
     specs = read_spec(first), read_spec(second)
     formats = {read_spec_of_any_format(directory)[1] for directory in (first, second)}
-    if len(formats) == 1 and all(spec.cluster_kind.is_deterministic for spec in specs):
-        return Comparison(list(compare_simulated(first, second)))
+    steps = simulated_steps(specs[0].cluster_kind)
+    if steps and len(formats) == 1 and all(spec.cluster_kind.is_deterministic for spec in specs):
+        return Comparison(list(steps.compare(first, second)))
     histories = _read_events(first), _read_events(second)
     _compare_faults(comparison, specs, histories)
     _compare_operations(comparison, specs, histories)

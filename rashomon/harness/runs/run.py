@@ -12,7 +12,7 @@ A run has these steps, which write these files to the run directory:
     save the trace (simulated runs with findings or a scenario)     trace.jsonl
     write the report                                                report.html, junit.xml
 
-`real.py`, `simulated.py`, `programs.py` and `servers.py` contain the steps that depend on the kind of cluster. `directories.py`
+`real.py` and `simulated_steps.py` contain the steps that depend on the kind of cluster. `directories.py`
 creates the directory, and the harness writes its own log to `harness.log`.
 
 Even after an exception, a full disk or Ctrl-C, all faults are healed, the cluster is stopped, and the recorded part of
@@ -53,15 +53,13 @@ from rashomon.harness.runs.harness_log import logging_to
 from rashomon.harness.runs.kept_data import keep_data_if_failed
 from rashomon.harness.runs.real import CreateCluster, MakePhases, Observe, RealRun, create_cluster
 from rashomon.harness.runs.results import RunRecord, write_results
+from rashomon.harness.runs.simulated_steps import Simulate, SimulatedSteps, simulated_steps
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS, make_workload
 from rashomon.harness.workloads.workload import Workload
 from rashomon.harness.yaml_document import explain
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import UnknownName
-from rashomon.simulation.runs.programs import ProgramRun
-from rashomon.simulation.runs.servers import ServerRun
-from rashomon.simulation.runs.simulated import Simulate, SimulatedRun, simulate_here
 
 _log = logging.getLogger(__name__)
 
@@ -84,7 +82,7 @@ def run(
     progress: ProgressDisplay,
     interrupt: threading.Event,
     create: CreateCluster = create_cluster,
-    simulate: Simulate = simulate_here,
+    simulate: Simulate | None = None,
     observe: Observe | None = None,
     make_phases: MakePhases = Phases,
     client_bug: str | None = None,
@@ -130,13 +128,12 @@ def run_quietly(
     spec: RunSpec,
     results: Path,
     interrupt: threading.Event,
-    simulate: Simulate = simulate_here,
     client_bug: str | None = None,
 ) -> tuple[RunResult | RashomonError, Path]:
     """Execute a run in a new directory under `results`. Return its result, or the error that ended it, and the directory."""
     directory = make_run_directory(results, spec)
     try:
-        return run(spec, directory, NoProgress(), interrupt, simulate=simulate, client_bug=client_bug), directory
+        return run(spec, directory, NoProgress(), interrupt, client_bug=client_bug), directory
     except RashomonError as error:
         return error, directory
 
@@ -150,7 +147,7 @@ class _Run:
         progress: ProgressDisplay,
         interrupt: threading.Event,
         create: CreateCluster,
-        simulate: Simulate,
+        simulate: Simulate | None,
         observe: Observe | None,
         make_phases: MakePhases,
     ) -> None:
@@ -173,13 +170,11 @@ class _Run:
         _log.info("case %s, seed %d, directory %s", self.spec.case, self.spec.seed, self.directory)
         checkers: list[Checker] = []
         options = CheckOptions()
-        simulated: SimulatedRun | None = None
+        simulated: SimulatedSteps | None = None
         with self._keep_failure():
             workload = self._workload()
             checkers, options = make_checkers(self.spec), check_options(self.spec)
-            if self.spec.cluster_kind.is_simulated:
-                kind = self.spec.cluster_kind
-                steps = ProgramRun if kind.runs_programs else ServerRun if kind.runs_servers else SimulatedRun
+            if steps := simulated_steps(self.spec.cluster_kind):
                 simulated = steps(self._record, self.progress, self.interrupt, self._simulate)
                 simulated.execute()
             else:

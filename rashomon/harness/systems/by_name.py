@@ -6,6 +6,10 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from rashomon.harness.database_url import is_database_url
+from rashomon.harness.extensions import (
+    PROGRAMS_EXTENSION,
+    load_part,
+)
 from rashomon.harness.sources import MAELSTROM, is_description_path
 from rashomon.harness.systems.builtin_replicas import BuiltinReplicas
 from rashomon.harness.systems.external_loader import load_external_system
@@ -31,9 +35,7 @@ def make_system(
 
 def _find_class(name: str) -> Any:
     if name == MAELSTROM:
-        from rashomon.simulation.maelstrom.system import Maelstrom
-
-        return Maelstrom
+        return load_part(PROGRAMS_EXTENSION.system)
     if is_database_url(name):
         from rashomon.harness.systems.database import load_database  # imports the workloads
 

@@ -38,8 +38,6 @@ from typing import Any, ClassVar, Literal
 from pydantic import BaseModel
 
 from rashomon.faults.cluster import CLIENT, ClusterError
-from rashomon.flows.har.exchanges import Recording
-from rashomon.flows.har.reader import read_recording
 from rashomon.harness.checkers.isolation.settings import level_of_setting
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import PACKAGE_DIRECTORY
@@ -336,20 +334,9 @@ class ExternalSystem(System):
         """Return the port of this machine that leads to `http.port` when the user runs the system, if that is known."""
         return None
 
-    def recording(self) -> Recording:
-        """Read the files of `http.recording`. Raises `BadInput`."""
-        assert self.http is not None
-        assert self.http.recording is not None
-        port = self.published_port() or self.http.first_port
-        return read_recording(self.recording_files(), port, self.http.recording.origins)
-
     def redacted_files(self) -> dict[Path, str]:
         """Return the text to store in a run directory for each file that usually has passwords, by its resolved path."""
         return {}
-
-    def check_recording(self) -> None:
-        if self.recording_files():
-            self.recording()
 
     @property
     def client_command(self) -> list[str]:

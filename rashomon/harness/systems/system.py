@@ -341,7 +341,7 @@ class System(ABC):
         """Raise `BadInput` or `RunFailed` if an already running system is unreachable, or rejects the login."""
 
     def check_recording(self) -> None:  # noqa: B027
-        """Raise `BadInput` if the description names a recording that cannot be read."""
+        """Raise `BadInput` if a recording of the system is unusable. The workload `flows` also reads those of a description."""
 
     def acquire_resources(self) -> None:  # noqa: B027
         """Create what a cluster needs inside an already running system, such as a table. Called before clients start."""

@@ -21,49 +21,61 @@ from rashomon.harness.spec.run import Named, RunSpec
 from rashomon.harness.workloads.workload import ClientPlacement, Workload
 from rashomon.node.registry import Registry
 
+HARNESS_WORKLOADS = {
+    "auction": "rashomon.harness.workloads.auction:Auction",
+    "bank": "rashomon.harness.workloads.bank:Bank",
+    "causal": "rashomon.harness.workloads.causal:Causal",
+    "counter": "rashomon.harness.workloads.counter:Counter",
+    "list-append": "rashomon.harness.workloads.transactions:ListAppend",
+    "lock": "rashomon.harness.workloads.lock:Lock",
+    "log": "rashomon.harness.workloads.log:Log",
+    "mailbox": "rashomon.harness.workloads.mailbox:Mailbox",
+    "queue": "rashomon.harness.workloads.queue:Queue",
+    "records": "rashomon.harness.workloads.records:RecordsWorkload",
+    "register": "rashomon.harness.workloads.register:Register",
+    "rw-register": "rashomon.harness.workloads.transactions:RwRegister",
+    "set": "rashomon.harness.workloads.set:Set",
+    "write-once": "rashomon.harness.workloads.write_once:WriteOnce",
+}
+"""The workloads of this package. A loop over `WORKLOADS` would also import the optional parts of Rashomon."""
+MAELSTROM_WORKLOADS = {
+    "broadcast": "rashomon.simulation.workloads.sets:Broadcast",
+    "echo": "rashomon.simulation.workloads.stateless:EchoWorkload",
+    "g-counter": "rashomon.simulation.workloads.counters:GrowOnlyCounter",
+    "g-set": "rashomon.simulation.workloads.sets:GrowOnlySet",
+    "kafka": "rashomon.simulation.workloads.kafka:KafkaWorkload",
+    "lin-kv": "rashomon.simulation.workloads.key_value:LinearizableKeyValue",
+    "pn-counter": "rashomon.simulation.workloads.counters:PnCounter",
+    "txn-list-append": "rashomon.simulation.workloads.transactions:TxnListAppend",
+    "txn-rw-register": "rashomon.simulation.workloads.transactions:TxnRwRegister",
+    "unique-ids": "rashomon.simulation.workloads.stateless:UniqueIdsWorkload",
+}
+_OPTIONAL_WORKLOADS = {**MAELSTROM_WORKLOADS, "flows": "rashomon.flows.workload:FlowsWorkload"}
+"""These run only if a campaign names them."""
+_OPTIONAL_WORKLOAD_BY_OPERATION = {
+    "echo": "echo",
+    "generate": "unique-ids",
+    **dict.fromkeys(("send", "poll", "assign", "poll_all"), "kafka"),
+}
+"""The `operation_needs` of those workloads, so that one is imported only for a client with such an operation."""
+
 WORKLOADS = Registry(
-    "workload",
-    {
-        "auction": "rashomon.harness.workloads.auction:Auction",
-        "bank": "rashomon.harness.workloads.bank:Bank",
-        "broadcast": "rashomon.simulation.workloads.sets:Broadcast",
-        "causal": "rashomon.harness.workloads.causal:Causal",
-        "counter": "rashomon.harness.workloads.counter:Counter",
-        "echo": "rashomon.simulation.workloads.stateless:EchoWorkload",
-        "flows": "rashomon.flows.workload:FlowsWorkload",
-        "g-counter": "rashomon.simulation.workloads.counters:GrowOnlyCounter",
-        "g-set": "rashomon.simulation.workloads.sets:GrowOnlySet",
-        "kafka": "rashomon.simulation.workloads.kafka:KafkaWorkload",
-        "lin-kv": "rashomon.simulation.workloads.key_value:LinearizableKeyValue",
-        "list-append": "rashomon.harness.workloads.transactions:ListAppend",
-        "lock": "rashomon.harness.workloads.lock:Lock",
-        "log": "rashomon.harness.workloads.log:Log",
-        "mailbox": "rashomon.harness.workloads.mailbox:Mailbox",
-        "pn-counter": "rashomon.simulation.workloads.counters:PnCounter",
-        "queue": "rashomon.harness.workloads.queue:Queue",
-        "records": "rashomon.harness.workloads.records:RecordsWorkload",
-        "register": "rashomon.harness.workloads.register:Register",
-        "rw-register": "rashomon.harness.workloads.transactions:RwRegister",
-        "set": "rashomon.harness.workloads.set:Set",
-        "txn-list-append": "rashomon.simulation.workloads.transactions:TxnListAppend",
-        "txn-rw-register": "rashomon.simulation.workloads.transactions:TxnRwRegister",
-        "unique-ids": "rashomon.simulation.workloads.stateless:UniqueIdsWorkload",
-        "write-once": "rashomon.harness.workloads.write_once:WriteOnce",
-    },
-    groups=("rashomon.workloads",),
+    "workload", dict(sorted((HARNESS_WORKLOADS | _OPTIONAL_WORKLOADS).items())), groups=("rashomon.workloads",)
 )
 """The built-in workloads by name. A campaign names any other workload as `package.module:Class`."""
 
 
 def default_candidates() -> list[str]:
     """Return the built-in workloads that may be chosen or suggested for a system whose campaign does not name them."""
-    return [name for name in WORKLOADS.paths if not WORKLOADS[name].only_if_named]
+    return [name for name in HARNESS_WORKLOADS if not WORKLOADS[name].only_if_named]
 
 
 @cache
 def workloads_with_operation(function: str) -> list[type[Workload]]:
     """Return the built-in workloads that declare an operation with this name in `operation_needs`."""
-    return [WORKLOADS[name] for name in WORKLOADS.paths if function in WORKLOADS[name].operation_needs]
+    optional = _OPTIONAL_WORKLOAD_BY_OPERATION.get(function)
+    names = [name for name in WORKLOADS.paths if name in HARNESS_WORKLOADS or name == optional]
+    return [WORKLOADS[name] for name in names if function in WORKLOADS[name].operation_needs]
 
 
 def has_lock_holders(spec: RunSpec) -> bool:

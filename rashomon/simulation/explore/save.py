@@ -13,10 +13,11 @@ from pathlib import Path
 from rashomon.harness.errors import RashomonError, RunFailed
 from rashomon.harness.runs.directories import make_run_directory
 from rashomon.harness.runs.run import NoProgress, run
+from rashomon.harness.runs.simulated_steps import Simulate
 from rashomon.simulation.explore.exploration import CaseResult, DistinctFinding
 from rashomon.simulation.explore.simulate_and_check import FindingKind
 from rashomon.simulation.generate.run import generate_run
-from rashomon.simulation.runs.simulated import Simulate, simulate_here
+from rashomon.simulation.runs.simulated import simulate_here
 from rashomon.simulation.simulator.run import SimulationResult
 
 SAVE_SECONDS = 10.0

@@ -10,14 +10,13 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, Literal, NamedTuple
+from typing import Any, NamedTuple
 
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import HARNESS, NEMESIS
 from rashomon.harness.report.run_directory import read_results
+from rashomon.harness.runs.simulated_steps import Label
 from rashomon.harness.text import shorten
-
-Label = Literal["same", "differs", "note"]
 
 _HISTORY = "history.jsonl"
 _TRACE = "trace.jsonl"

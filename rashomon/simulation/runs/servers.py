@@ -11,15 +11,17 @@ import shlex
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
+from pathlib import Path
 
 from rashomon.harness.checkers.run.liveness import REAL_TIME
 from rashomon.harness.engine.phases import show_phase
 from rashomon.harness.errors import RashomonError, ServersDidNotStart
 from rashomon.harness.report.log_lines import split_virtual_time
 from rashomon.harness.runs.known_commands import remember_description
+from rashomon.harness.spec.run import RunSpec
 from rashomon.simulation.runs.real_time_checks import confirm_in_real_time, rule_out_delays, rule_out_failed_servers
 from rashomon.simulation.runs.second_run import ReplayCheckedRun, divergence_of_histories
-from rashomon.simulation.runs.server_inputs import save_inputs
+from rashomon.simulation.runs.server_inputs import changed_inputs, save_inputs
 from rashomon.simulation.runs.simulated import simulate_here
 from rashomon.simulation.simulator.programs.clock_choice import NeedsRealTime
 from rashomon.simulation.simulator.programs.transcript import OUTSIDE_INPUT, Divergence, Transcript
@@ -40,6 +42,10 @@ def as_repetition() -> Iterator[None]:
 
 class ServerRun(ReplayCheckedRun):
     """The steps of a run that are specific to servers in virtual time."""
+
+    @staticmethod
+    def changed_inputs(directory: Path, spec: RunSpec) -> list[str]:
+        return changed_inputs(directory, spec)
 
     def execute(self) -> None:
         show_phase(self.progress, "setting up")

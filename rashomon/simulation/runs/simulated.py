@@ -3,45 +3,41 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from pathlib import Path
 
 from rashomon.harness.checkers.result import worst
 from rashomon.harness.engine.phases import ProgressDisplay
 from rashomon.harness.report.trace_file import MAX_TRACED_OPERATIONS
 from rashomon.harness.run_result import SurvivingWrite
 from rashomon.harness.runs.results import RunRecord
+from rashomon.harness.runs.simulated_steps import TOOK, Label, Simulate, SimulatedSteps
 from rashomon.harness.spec.run import RunSpec
+from rashomon.simulation.runs.compare_simulated import compare_simulated
 from rashomon.simulation.runs.surviving_write import find_surviving_write
 from rashomon.simulation.simulator.run import SimulationResult, simulate, write_result, write_trace
 
 _TRACE_AFTER_NS = 1_000_000_000  # how long the trace continues after the last event of interest
-
-Simulate = Callable[[RunSpec, ProgressDisplay, threading.Event], SimulationResult]
-
-_TOOK = " s of virtual time took "
-
-
-def is_timing_note(note: str) -> bool:
-    """Return whether a note of a run only says how long the simulation took."""
-    return _TOOK in note
 
 
 def simulate_here(spec: RunSpec, progress: ProgressDisplay, interrupt: threading.Event) -> SimulationResult:
     return simulate(spec, progress=progress, interrupt=interrupt)
 
 
-class SimulatedRun:
+class SimulatedRun(SimulatedSteps):
     """The steps of a run that are specific to a simulated cluster."""
 
     def __init__(
-        self, record: RunRecord, progress: ProgressDisplay, interrupt: threading.Event, simulate: Simulate
+        self, record: RunRecord, progress: ProgressDisplay, interrupt: threading.Event, simulate: Simulate | None
     ) -> None:
         self.spec = record.spec
         self.directory = record.directory
         self.progress = progress
         self.interrupt = interrupt
         self._record = record
-        self._simulate = simulate
+        self._simulate: Callable[[RunSpec, ProgressDisplay, threading.Event], SimulationResult] = (
+            simulate or simulate_here
+        )
 
     def execute(self) -> None:
         simulated = self._simulate(self.spec, self.progress, self.interrupt)
@@ -50,7 +46,7 @@ class SimulatedRun:
 
     def _record_durations(self, simulated: SimulationResult) -> None:
         self._record.seconds.update(simulated.seconds)
-        self._record.notes.append(f"{simulated.virtual_seconds:.1f}{_TOOK}{self._record.elapsed():.1f} s")
+        self._record.notes.append(f"{simulated.virtual_seconds:.1f}{TOOK}{self._record.elapsed():.1f} s")
 
     def after_checks(self) -> None:
         """If the run has a finding or is a short scenario, simulate it again with tracing enabled, and save the trace.
@@ -74,3 +70,7 @@ class SimulatedRun:
         if scenario is not None and worst(check.verdict for check in record.checks) == "valid":
             kept = find_surviving_write(self.spec, list(record.saved_history()), trace)
             record.kept = SurvivingWrite(list(kept.kept_by), kept.sentence) if kept else None
+
+    @staticmethod
+    def compare(first: Path, second: Path) -> Iterator[tuple[Label, str]]:
+        return compare_simulated(first, second)

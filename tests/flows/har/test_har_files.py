@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from rashomon.flows.har import reader
 from rashomon.flows.har.reader import MAX_FILE_BYTES, read_recording
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.by_name import make_system
@@ -275,7 +276,7 @@ def test_the_description_or_the_published_port_selects_the_origins(
     (tmp_path / "app.yaml").write_text(
         f"compose: compose.yml\nreplicas: [api]\nhttp:\n port: 5000\n recording:\n  files: a.har\n  origins: {origins}"
     )
-    recording = make_system(str(tmp_path / "app.yaml")).recording()
+    recording = reader.recording_of(make_system(str(tmp_path / "app.yaml")))
     assert [recorded.request.path for recorded in recording.requests] == paths
 
 

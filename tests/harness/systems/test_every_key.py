@@ -21,6 +21,7 @@ from inline_snapshot import snapshot
 from pydantic import BaseModel
 
 from rashomon.faults.scripts import ScriptResult
+from rashomon.flows.har.reader import recording_of
 from rashomon.flows.phases import _plan
 from rashomon.flows.workload import FlowsOptions
 from rashomon.harness.campaign.load import campaign_entries, parse_campaign
@@ -299,8 +300,9 @@ def observe(system: ExternalSystem) -> list[object]:
             (fails_now(name, assertion, scripts), assertion.output, assertion.retry)
             for name, assertion in system.assertions.items()
         ]
-    with patch("rashomon.harness.systems.external.read_recording", lambda *arguments: seen.append(arguments[1:])):
-        system.check_recording()
+    if system.recording_files():
+        with patch("rashomon.flows.har.reader.read_recording", lambda *arguments: seen.append(arguments[1:])):
+            recording_of(system)
     if (http := system.http) is not None:
         databases = SimpleNamespace(services_of=lambda flow: [step.database for step in flow.databases.values()])
         sender: Any = SimpleNamespace(prefix="", databases=databases)

@@ -11,7 +11,7 @@ The modules:
     choice           what a search chooses about a run
     playbook         the fault patterns, and the faults that follow trigger events
     plan             the runs that are generated from the playbook
-    races            the runs that search the flows of an application
+    flow_search      the interface to the runs that search the flows of an application
     steps            the runs that try every step of an application's request
     point_runs       the runs that crash replicas at their crash points
     point_search     tries those runs

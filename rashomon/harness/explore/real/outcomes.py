@@ -6,7 +6,6 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 
-from rashomon.flows.search_runs import flow_findings, unfinished_flow, unfinished_recording
 from rashomon.harness.campaign.expectation import anomalies_of
 from rashomon.harness.checkers.guarantees import LOSSES
 from rashomon.harness.checkers.isolation.of_runs import Isolation
@@ -16,6 +15,7 @@ from rashomon.harness.checkers.run.client_errors import OVERLOAD
 from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
 from rashomon.harness.explore.real.coverage import measure_coverage
 from rashomon.harness.explore.real.estimate import expected_seconds
+from rashomon.harness.explore.real.flow_search import flow_search_class
 from rashomon.harness.explore.real.load import is_overwhelmed
 from rashomon.harness.explore.real.point_suspects import suspects_of
 from rashomon.harness.explore.real.state import RunCoverage
@@ -23,14 +23,13 @@ from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.real.values import learn_acceptance
 from rashomon.harness.history.ballast import BallastRecord, is_ballast_key
 from rashomon.harness.history.events import SavedHistory
-from rashomon.harness.history.flow_trials import FindingKey, find_flows
+from rashomon.harness.history.flow_trials import FindingKey
 from rashomon.harness.history.operations import pair_events
 from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.history.request_steps import find_steps
 from rashomon.harness.outcome import run_set_aside
 from rashomon.harness.report.explanation.request_steps import attribute_findings
 from rashomon.harness.report.fault_kinds import in_order, kind_of_fault, planned_kinds
-from rashomon.harness.report.summary import flow_notes
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.stale_read_chance import describe_missed_chance
 from rashomon.harness.spec.run import RunSpec
@@ -75,14 +74,7 @@ def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence
         outcome = replace(outcome, overhead_seconds=round(max(0.0, overhead), 1))
         return outcome if result.audit else _with_measurements(outcome, trial, case, result, history)
     if trial.purpose == "flow":
-        flows = find_flows(history)
-        return replace(
-            outcome,
-            flow_findings=flow_findings(result, printed),
-            unfinished_flow=unfinished_recording(flows, result) or unfinished_flow(next(iter(flows), None)),
-            notes=flow_notes(result),
-            limits=flow_notes(result, "note" if result.verdict == "valid" else "unfinished"),
-        )
+        return flow_search_class(has_flows=True).complete_outcome(outcome, result, printed)
     found = attribute_findings(case, result.checks, history)
     exchanges, steps = find_steps(history)
     reason = outcome.reason

@@ -25,8 +25,8 @@ from dataclasses import replace
 from itertools import chain
 from typing import NamedTuple
 
-from rashomon.flows.search_runs import RaceSearch
 from rashomon.harness.explore.real.confirmations import Confirmations
+from rashomon.harness.explore.real.flow_search import flow_search_class
 from rashomon.harness.explore.real.pattern_search import PatternSearch
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.point_search import PointSearch
@@ -79,7 +79,8 @@ class Scheduler:
         self.confirmations = Confirmations(state)
         self.rechecks = Rechecks(state)
         self.repeats = Repeats(self.subjects, state, regressions)
-        self.races = RaceSearch(self.subjects, state)
+        has_flows = any(subject.flow_options for subject in self.subjects)
+        self.races = flow_search_class(has_flows)(self.subjects, state)
         self.steps = StepSearch(plans, state)
         self.points = PointSearch(plans, state)
         self.patterns = PatternSearch(plans, state)

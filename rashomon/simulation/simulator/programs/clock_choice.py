@@ -44,7 +44,7 @@ def why_no_virtual_time() -> str | None:
 
 def resolve_clock(case: RunSpec) -> RunSpec:
     """Replace `clock: auto` with virtual time if that works and is faster or needed, and otherwise with real time."""
-    if not case.cluster_kind.runs_programs or case.system.options["clock"] != "auto":
+    if case.system.options["clock"] != "auto":
         return case
     is_virtual = needs_virtual_time(case) or why_real_time(case) is None
     return with_clock(case, "virtual" if is_virtual else "real", is_requested=False)
