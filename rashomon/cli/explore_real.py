@@ -15,7 +15,6 @@ from rich.console import Console
 from rich.markup import escape
 
 from rashomon.cli.check_client import PrintedClientCheck, check_new_clients
-from rashomon.cli.explore_servers import offer_virtual_time
 from rashomon.cli.options import executor_and_jobs, interruptible, loading_campaign, select_cases
 from rashomon.cli.output.ci import (
     announce_exploration,
@@ -140,6 +139,8 @@ def explore_real(
         summary.sections.append(SummarySection("The search failed", fields["error"].splitlines()))
     code = publish_exploration(summary, outcome, directory, first.campaign, fields)
     if outcome.verdict == "violation" and not _needs_real_time(search):
+        from rashomon.cli.explore_servers import offer_virtual_time  # imports the simulation
+
         offer_virtual_time(out, campaign, only)
     return code
 

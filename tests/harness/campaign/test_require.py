@@ -8,7 +8,7 @@ from xml.etree import ElementTree
 import pytest
 from click.testing import CliRunner
 
-from rashomon.cli.explore import load_simulated_cases
+from rashomon.cli.explore_simulated import load_simulated_cases
 from rashomon.cli.main import main
 from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.campaign.load import load_campaign

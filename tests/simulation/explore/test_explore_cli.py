@@ -17,7 +17,7 @@ import pytest
 from click.testing import CliRunner, Result
 from inline_snapshot import snapshot
 
-from rashomon.cli.explore import load_simulated_cases
+from rashomon.cli.explore_simulated import load_simulated_cases
 from rashomon.cli.main import main
 from rashomon.node.protocols.primary_backup import PrimaryBackup
 from rashomon.simulation.explore.exploration import CaseResult, DistinctFinding, Exploration

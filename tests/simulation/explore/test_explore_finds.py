@@ -9,7 +9,7 @@ import os
 
 import pytest
 
-from rashomon.cli.explore import load_simulated_cases
+from rashomon.cli.explore_simulated import load_simulated_cases
 from rashomon.harness.spec.run import RunSpec
 from rashomon.simulation.explore.simulate_and_check import ExploredRun, explore_run
 from tests.support import ROOT

@@ -8,7 +8,7 @@ from pathlib import Path
 from inline_snapshot import snapshot
 from rich.console import Console
 
-from rashomon.cli.explore import describe_coverage, format_progress, live_view, print_summary
+from rashomon.cli.explore_simulated import describe_coverage, format_progress, live_view, print_summary
 from rashomon.cli.output.terminal import LiveDisplay
 from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.simulation.explore.coverage import Coverage

@@ -10,7 +10,7 @@ import pytest
 import yaml
 from click.testing import CliRunner, Result
 
-from rashomon.cli.explore import load_simulated_cases
+from rashomon.cli.explore_simulated import load_simulated_cases
 from rashomon.cli.maelstrom.nemesis import campaign_faults
 from rashomon.cli.main import main
 from rashomon.harness.spec.run import RunSpec

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from rashomon.cli import explore as command
+from rashomon.cli import explore_simulated as command
 from rashomon.cli.main import main
 from rashomon.harness.explore.saved_searches import read_searches
 from rashomon.home.entry import ResultEntry
