@@ -48,6 +48,7 @@ SECTIONS = {
     ),
     "Models and checkers": {
         "Model": "name functions changes observations initial step pure partition problem",
+        "ReentrantLock": "",
         "Checker": "name question Options check",
     },
     "Protocols": {

@@ -104,8 +104,7 @@ def seen(value: Any) -> str:
 
 DELETED_KEY_RETURNED = "A deleted key came back."
 REENTRANT_LOCK = (
-    "if the holder is allowed to acquire this lock again, check the history with the model "
-    "rashomon.harness.checkers.models.lock:ReentrantLock"
+    "if the holder is allowed to acquire this lock again, check the history with the model rashomon:ReentrantLock"
 )
 
 

@@ -37,7 +37,7 @@ releases only a lock that it acquired itself.
 """
 _MAY_BE_REENTRANT = (
     "a client acquired a lock that it already held, which is correct only for a reentrant lock; choose the model with "
-    "--model lock or --model rashomon.harness.checkers.models.lock:ReentrantLock"
+    "--model lock or --model rashomon:ReentrantLock"
 )
 
 

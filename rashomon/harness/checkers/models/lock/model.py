@@ -35,10 +35,10 @@ class Lock(Model):
     `"refuses_under_contention": true` if competing clients may all be refused. Such a history may also have a `write`
     to the protected resource, whose value names the owner, and which returns false if the resource rejected it.
 
-    For a lock that its holder may acquire again, use `ReentrantLock`. That model has no short name, and requires every
+    For a lock that its holder may acquire again, use the model `rashomon:ReentrantLock`, which requires every
     operation to name the owner:
 
-        rashomon check history.jsonl --model rashomon.harness.checkers.models.lock:ReentrantLock
+        rashomon check history.jsonl --model rashomon:ReentrantLock
     """
 
     name = "lock"
