@@ -20,8 +20,12 @@ from tests.support.manual import DOCS, example
 from tests.support.snapshots import wording
 
 MANUAL = sorted(page for page in DOCS.rglob("*.md") if not page.is_relative_to(DOCS / "tools"))
-PAGES = [*sorted(ROOT.glob("*.md")), *MANUAL]
-SOURCES = sorted((ROOT / "rashomon").rglob("*.py"))
+TEST_PAGES = [ROOT / "tests/README.md", ROOT / "tests/compatibility/README.md"]
+MAINTAINER_PAGES = [ROOT / "ARCHITECTURE.md", ROOT / "CONTRIBUTING.md", ROOT / "RELEASING.md", *TEST_PAGES]
+PAGES = [*sorted(ROOT.glob("*.md")), *TEST_PAGES, *MANUAL]
+PACKAGE = ROOT / "rashomon"
+SOURCES = sorted(PACKAGE.rglob("*.py"))
+RECIPE_HEADING = "For maintainers: adding"
 
 
 def each_page(pages: list[Path] = PAGES) -> pytest.MarkDecorator:
@@ -113,28 +117,77 @@ def test_commands_and_their_options_exist(page: Path) -> None:
         assert command in COMMANDS and option in options_of(command), f"rashomon {command} {option}"
 
 
-def test_the_files_exist_that_the_developer_documentation_names() -> None:
-    text = (ROOT / "CONTRIBUTING.md").read_text("utf-8") + (ROOT / "ARCHITECTURE.md").read_text("utf-8")
-    for package in (source for source in SOURCES if source.name == "__init__.py"):
-        text += package.read_text("utf-8").partition("\nDesign decisions:\n")[2].partition('"""')[0]
-    paths = re.findall(r"`(\w+/[\w/.]*)`", text)
-    assert len(paths) > 50
-    bases = [ROOT, ROOT / "rashomon", ROOT / "rashomon" / "harness"]
-    assert [path for path in paths if not any((base / path).exists() for base in bases)] == []
-
-
-def test_the_diagram_of_the_architecture_has_the_packages_in_the_order_of_the_layers() -> None:
-    listed = re.findall(r"^  (\w+)(?:/|\.py) ", (ROOT / "ARCHITECTURE.md").read_text("utf-8"), re.MULTILINE)
-    layers = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["tool"]["importlinter"]["contracts"][0][
-        "layers"
-    ]
-    assert listed == layers[: layers.index("spec") + 1]
-
-
 def test_nothing_suggests_a_package_of_this_name() -> None:
     """On an index it would be somebody else's."""
     suggestion = re.compile(r"pip install (-\S+ )*['\"]?rashomon(?! @ )")
     assert [file for file in [*PAGES, *SOURCES] if suggestion.search(file.read_text("utf-8"))] == []
+
+
+# ---- the documents for maintainers
+
+
+def text_at_top(file: Path) -> str:
+    """The docstring of a module, or the comments at the top of a YAML file."""
+    text = file.read_text("utf-8")
+    return "".join(re.findall(r'\A"""(.*?)"""' if file.suffix == ".py" else r"\A(?:#.*?\n|\n)+", text, re.DOTALL))
+
+
+def missing_paths(text: str, *bases: Path) -> list[str]:
+    """The paths that exist neither in the repository, nor in `rashomon/`, nor in one of `bases`."""
+    paths = re.findall(r"`(\w+/[\w/.-]*)`", text) + re.findall(r"(?<= )tests/[\w/.]*\w", text)
+    return [path for path in paths if not any((base / path).exists() for base in (ROOT, PACKAGE, *bases))]
+
+
+@pytest.mark.lint
+@pytest.mark.parametrize(("name", "limit"), [("ARCHITECTURE.md", 2000), ("CONTRIBUTING.md", 1500)])
+def test_the_first_documents_of_a_maintainer_are_short(name: str, limit: int) -> None:
+    words = len((ROOT / name).read_text("utf-8").split())
+    assert words <= limit, "move details next to the code that they concern"
+
+
+@pytest.mark.lint
+@each_page(MAINTAINER_PAGES)
+def test_the_files_exist_that_a_page_for_maintainers_names(page: Path) -> None:
+    assert missing_paths(page.read_text("utf-8")) == []
+
+
+@pytest.mark.lint
+def test_the_files_exist_that_the_docstring_of_a_package_names() -> None:
+    missing = {
+        str(package.relative_to(PACKAGE)): paths
+        for package in PACKAGE.rglob("__init__.py")
+        if (paths := missing_paths(text_at_top(package), package.parent, PACKAGE / "harness"))
+    }
+    assert missing == {}
+
+
+@pytest.mark.lint
+def test_each_recipe_is_listed_and_names_files_that_exist() -> None:
+    files = [*SOURCES, *PACKAGE.rglob("*.yaml")]
+    recipes = {file: recipe for file in files if (recipe := text_at_top(file).partition(RECIPE_HEADING)[2])}
+    listed = re.findall(r"^\|.*\]\((.*)\) \|$", (ROOT / "CONTRIBUTING.md").read_text("utf-8"), re.MULTILINE)
+    assert set(recipes) == {ROOT / name for name in listed}
+    assert {file: paths for file, recipe in recipes.items() if (paths := missing_paths(recipe))} == {}
+
+
+@pytest.mark.lint
+def test_the_manual_publishes_no_recipe() -> None:
+    assert [page for page in MANUAL if RECIPE_HEADING in page.read_text("utf-8")] == []
+
+
+def layers_of(container: str) -> list[str]:
+    """The packages and modules in a package, from the top layer down, as the import linter requires them."""
+    contracts = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["tool"]["importlinter"]["contracts"]
+    (layers,) = [contract["layers"] for contract in contracts if contract.get("containers") == [container]]
+    return re.findall(r"\w+", " ".join(layers))
+
+
+@pytest.mark.lint
+def test_the_diagram_of_the_architecture_has_the_packages_in_the_order_of_the_layers() -> None:
+    text = (ROOT / "ARCHITECTURE.md").read_text("utf-8")
+    assert re.findall(r"^  (\w+)/ ", text, re.MULTILINE) == layers_of("rashomon")
+    layers = layers_of("rashomon.harness")
+    assert re.findall(r"^    (\w+)(?:/|\.py) ", text, re.MULTILINE) == layers[: layers.index("spec") + 1]
 
 
 # ---- examples

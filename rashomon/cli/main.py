@@ -1,4 +1,11 @@
-"""The entry point of the `rashomon` command. A subcommand's module is imported only when that subcommand is called."""
+"""The entry point of the `rashomon` command. A subcommand's module is imported only when that subcommand is called.
+
+For maintainers: adding a command
+
+1. Add a module to `cli/`, and list its command in `COMMANDS` in this file. A command that executes runs gets its
+   verdict and its exit code from `harness/outcome.py`.
+2. Run `scripts/update-snapshots tests/cli/test_help.py`, which stores the help pages, and `make reference`.
+"""
 
 from __future__ import annotations
 

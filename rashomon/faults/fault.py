@@ -15,6 +15,41 @@ changes. Claims also keep overlapping faults from hiding or healing each other.
 
 A few faults, such as membership changes, must wait for the cluster to agree. They continue their work in
 `finish_injecting` and `finish_healing`.
+
+For maintainers: adding a built-in fault
+
+1. Write a subclass of `Fault` in `faults/`. Most faults can start from a base class that chooses the targets, and
+   claims and releases them. `Pause` is the smallest example.
+
+    `ProcessFault`   in `faults/processes.py`, keeps replicas down or paused
+    `LinkFault`      in `faults/links.py`, changes whole links
+    `MessageFault`   in `faults/messages.py`, affects single messages
+    `DiskFault`      in `faults/disks.py`, changes disks
+
+2. Set `name`, `summary` and `traits` (`faults/traits.py`). Without a `category`, the consistency report lists the fault
+   under "other". The class's docstring is published in the manual and by `rashomon fault NAME --help`.
+3. Give each option a default and a description, and each number an upper limit. `ignored_options` names the options
+   that other options or the cluster leave without effect. `unsupported_reason` says where the fault does not work, and
+   what to use instead.
+4. Measure the effect in `verify`. If it cannot be measured, return `effective=None`, never a guess.
+5. Add the fault to `FAULTS` in `harness/fault_catalog.py`, next to the others of its category.
+6. In `tests/faults/test_faults.py`, add the fault's name at the same position in `test_names_and_summaries`, or in a
+   list that this test uses, such as `LINK_FAULTS`. Also add the fault to `EVERY_FAULT`. Those tests inject and heal it
+   on `tests/support/fake_cluster.py`, and expect negative evidence, beginning with "0 of", if it has no effect.
+7. `tests/faults/test_every_option.py` fails for an option that is silently ignored. If the type of an option suggests
+   no values, add two to `SAMPLES` there. A fault that cannot run with its defaults also needs an entry in `REQUIRED`
+   there, and in `_OPTIONS` in `docs/tools/fault_support.py`.
+8. Run `make reference`, which updates `docs/reference/faults.md`, and add a line to CHANGELOG.md.
+
+The job is done when these commands pass, and the run says that the fault was verified:
+
+    .venv/bin/pytest tests/faults/test_faults.py tests/faults/test_every_option.py tests/cli/test_fault_options.py
+    .venv/bin/pytest tests/simulation/simulator/test_nemesis.py tests/simulation/generate/test_generate_run.py
+    echo '{systems: raft, cluster: simulated, faults: NAME}' > /tmp/try.yaml && .venv/bin/rashomon run /tmp/try.yaml
+    make lint test-fast
+
+The search in real systems uses the fault only once `harness/explore/real/playbook.yaml` has a pattern for it. A fault
+that needs a new kind of claim also has to extend `faults/cluster.py`, `faults/context.py` and each cluster.
 """
 
 from __future__ import annotations

@@ -1,1 +1,34 @@
-"""The Jepsen-like test harness: clusters, clients, histories, checkers, reports, and the search in real systems."""
+"""The Jepsen-like test harness: clusters, clients, histories, checkers, reports, and the search in real systems.
+
+ARCHITECTURE.md lists the packages. In the harness's docstrings, paths usually leave out `harness/`.
+
+These files follow one run in containers from the command to the verdict. Read them in this order:
+
+| step | files |
+|---|---|
+| from the command to a spec | `cli/run.py`, `campaign/cases.py`, `spec/run.py` |
+| the run and its phases | `runs/run.py`, `runs/real.py`, `engine/phases.py` |
+| the clients | `workloads/register.py`, `workloads/client_process.py` |
+| a replica | `node/protocol.py`, `node/app.py` |
+| the faults | `engine/nemesis.py`, `engine/injector.py`, `faults/fault.py`, `faults/partitions.py` |
+| the cluster | `clusters/cluster.py`, `clusters/hosts/containers.py`, `clusters/networks/proxies.py` |
+| the verdict | `history/operations.py`, `checkers/linearizable/search.py`, `checkers/run/conditions.py` |
+
+The packages are layers, so each of these features has a part in several of them:
+
+- External systems are described in `systems/external.py`, `systems/http/` and `systems/command/`. Their clients run in
+  `systems/executables/`, and `call_server/` gives them clock and disk faults.
+- Start lines are read by `systems/start_lines/` and `cli/new_system/start_lines.py`, and run by
+  `clusters/start_lines/`.
+- Crash points are defined in `crash_points.py` and `spec/trigger.py`, detected by `call_server/`, acted on by
+  `engine/point_triggers.py`, and searched by `explore/real/point_search.py`.
+- A database is named by a URL (`database_url.py`, `systems/database.py`). `checkers/isolation/` checks its
+  transactions, also for `cli/isolation.py`.
+- Compose projects are read by `systems/compose/`, and started by `clusters/hosts/docker/`, if necessary in the
+  `runner/`. `cli/compose/` has their part of `rashomon init`, and `cli/new_system/` the files that it writes.
+- The consistency report takes the guarantee of each anomaly from `checkers/guarantees.py`. `runs/guarantees.py`,
+  `runs/exposure.py`, `runs/damage.py` and `clusters/disks/reach.py` record what a run has earned.
+  `report/held_rules.py` has the rules, and `report/consistency.py` the table.
+
+`text.py` formats counts, lists of names and shortened text for all messages.
+"""

@@ -44,6 +44,23 @@ which every protocol must also define. docs/how-to/write-a-protocol.md has a com
             self.io.append({"effect": executed.effect})
             self.machine.apply_effect(executed.effect)
             self.io.reply(request, Outcome.ok(executed.result))
+
+For maintainers: adding a built-in protocol
+
+1. Write a subclass of `Protocol` in `node/protocols/`, and register it in `node/protocols/__init__.py`. Its docstring
+   explains the idea, the messages, which failures it survives, where it fails, and its source. `message_templates`
+   describes its messages in words, and `traits` (`node/traits.py`) lists its trigger events and the option values to
+   randomize.
+2. Test it with `tests/support/fake_network.py`, which scripts the simulator step by step: known scenarios first, then
+   random schedules. Plant a bug, and confirm that the tests find it. Add the number of failures that the protocol
+   survives to `tests/node/test_survival.py`.
+3. Write a subclass of `Invariants` in `harness/invariants/`, and name it in the protocol's `invariants_class`. For each
+   invariant, add a small bug that violates it to `tests/harness/invariants/test_protocol_invariants.py`.
+4. Add a campaign that shows what the protocol promises and where it fails, with a `point` for each scenario. Add the
+   protocol to `campaigns/gallery.yaml`.
+5. Add the faults that it tolerates to `simulation/selftest/tolerance.yaml`. `rashomon selftest --system NAME` shows
+   whether it keeps its promise, and `rashomon cost` what an operation costs.
+6. Run `make reference`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Helpers for the test tiers, which CONTRIBUTING.md describes."""
+"""Helpers for the test tiers, which CONTRIBUTING.md and tests/README.md describe."""
 
 from __future__ import annotations
 

@@ -1,4 +1,17 @@
-"""The registry of checkers. Each checks one property of a history, through the interface in `checkers.checker`."""
+"""The registry of checkers. Each checks one property of a history, through the interface in `checkers.checker`.
+
+The path of a history:
+
+1. During a run, each event is appended to `history.jsonl` as it happens (`history/events.py`).
+2. `history/formats/reader.py` reads that file, or one from another tool, and `history/operations.py` pairs invocations
+   with completions. Transactions go through the same reader, and then to `checkers/isolation/`.
+3. `checkers/linearizable/scheduler.py` splits the operations by key and distributes the time and memory limits.
+   `checkers/linearizable/algorithms.py` checks each key with the model's algorithms, or with the generic search.
+4. For a violation, `checkers/linearizable/explain/` reduces the key's operations to a small proof, and the model's
+   `explain.py` describes it. The result is a `CheckResult` with its findings.
+5. `checkers/run/conditions.py` decides the verdict, `runs/results.py` stores it in a `RunResult`, and `report/` renders
+   it.
+"""
 
 from __future__ import annotations
 

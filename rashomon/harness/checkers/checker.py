@@ -35,6 +35,15 @@ A checker can define its own options, which a campaign sets under `checks.option
 
 A campaign refers to a checker as `package.module:Class`, or by the name of its entry point in the group
 `rashomon.checkers`.
+
+For maintainers: adding a built-in checker
+
+1. Write a subclass of `Checker` in `harness/checkers/`, and register it in `harness/checkers/__init__.py`.
+   `harness/campaign/checks.py` passes it everything other than the history in `CheckOptions`.
+2. List the names of its anomalies in `harness/checkers/anomalies.py`, and explain them in `docs/concepts/anomalies.md`.
+3. Compare it with brute force on thousands of small random histories, and give that test the markers `long` and
+   `every_commit`.
+4. Run `make reference`.
 """
 
 from __future__ import annotations

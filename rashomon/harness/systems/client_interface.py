@@ -1,5 +1,25 @@
 """The interface of the kinds of client: a Python class (`class_client.py`), HTTP requests (`http/client.py`), and
 commands (`command/client.py`).
+
+For maintainers: adding a kind of client
+
+A description names its client with `client`, `http` or `command`. The last is an example to follow.
+
+1. Write the schema of the new section, as in `harness/systems/command/description.py`. Add its key to `Description` in
+   `harness/systems/description.py`, and to `_has_one_client` there.
+2. Write the class that performs the operations in `harness/systems/executables/`. It runs in the clients' process, and
+   imports only the standard library and its neighbors. As a subclass of `DescribedOperations`, it only has to connect
+   and to send a request, and gets patterns and the rule for new responses. Do not make the other files there load a new
+   one, which would change the replay of stored runs.
+3. Implement `ClientInterface`, and return it from `_client_of` in `harness/systems/external_loader.py`. Its attributes
+   declare what generic code has to know, such as `chooses_server`. Its `advice` is in
+   `harness/checkers/text/client_advice.py`.
+4. To learn the section with `init --examples`, write a parser that returns `FoundExamples`, and a subclass of
+   `ExampleSender`, as in `examples/commands.py` and `examples/command_sender.py`. `as_http_status` in
+   `harness/history/response_patterns.py` says what a status suggests.
+5. Add the section to `tests/harness/systems/test_every_key.py` and to `docs/tools/templates/system-descriptions.md`.
+   Test that a correct store is valid and that a broken one is a violation, as
+   `tests/examples/end_to_end/test_client_programs.py` does. Run `tests/compatibility/` and `make reference` too.
 """
 
 from __future__ import annotations

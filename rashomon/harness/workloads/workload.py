@@ -15,6 +15,40 @@ After all faults are healed, `final_operations` read the data that the cluster h
 for the keys that `keys_with_missing_writes` returns.
 
 All threads share one workload object, so a workload must keep mutable state only in `memory`.
+
+For maintainers: adding a built-in workload
+
+1. Write a subclass of `Workload` in a new module of `harness/workloads/`. `harness/workloads/counter.py` is a small
+   example. Its base class, `KeyedWorkload`, chooses the keys and the final reads.
+2. Set `name`, `machine`, `model`, `checkers`, and a `summary` that ends with a period. Include the checkers
+   `availability` and `faults`. The class's docstring and the descriptions of its options are published in the manual.
+   Each numeric option needs an upper limit. For a new service, first add its state machine (`node/machine.py`) and its
+   model (`harness/checkers/models/model.py`).
+3. Implement `plan`. An operation must follow from the seed, the client and its number alone, so that `rashomon replay`
+   can repeat it. Write each value only once if the state machine allows it, since such histories are checked fastest.
+4. List each function in `operation_needs`, against which an `http` description is validated.
+5. Add the workload to `WORKLOADS` in `harness/workloads/__init__.py`. If another workload has the same functions, set
+   `only_if_named = True`. Otherwise the new workload could become the default for a user's client or state machine.
+6. Unless the workload has the name of its model, or consists of transactions, add it to `_MODEL_BY_WORKLOAD` in
+   `harness/checkers/model_choice.py`. `rashomon check` uses that table to choose a model.
+7. If the workload leaves out functions of its state machine, list them in `LEFT_ALONE` in
+   `tests/harness/workloads/test_workloads.py`.
+8. `tests/harness/runs/test_broken_stores.py` runs the workload against stores that forget, drop, invent and repeat
+   writes. Each must be a violation, or be listed in `UNOBSERVABLE` with the reason. A workload without a state machine
+   needs an entry in `STAND_INS` in `tests/support/broken_stores.py`, and a workload of transactions an entry in
+   `KIND_OF_WORKLOAD` in `tests/harness/history/test_defect_matrix.py`.
+9. Run `make reference`, which updates `docs/reference/workloads.md`, and add a line to CHANGELOG.md.
+
+The job is done when these commands pass, and the run is `valid`. The second command runs long tests, which `make test`
+leaves out.
+
+    .venv/bin/pytest tests/harness/workloads/test_workloads.py tests/harness/history/test_directories.py
+    .venv/bin/pytest -k NAME tests/harness/runs/test_broken_stores.py tests/node/test_every_machine.py
+    echo '{systems: raft, cluster: simulated, workloads: NAME}' > /tmp/try.yaml && .venv/bin/rashomon run /tmp/try.yaml
+    make lint test-fast
+
+If a later option changes the operations of a seed, put the value that stored runs had into `values_in_older_runs`.
+`harness/history/functions.py` has the steps for a new operation.
 """
 
 from __future__ import annotations

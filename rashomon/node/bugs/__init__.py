@@ -14,6 +14,17 @@ campaign::
     with_bugs("multi-paxos", ["promise-not-persisted", "replies-before-sync"])
 
 To add a seeded bug, subclass both `Bug` and the protocol that it changes, and name the class as `package.module:Class`.
+
+For maintainers: adding a built-in seeded bug
+
+1. Write a subclass of `Bug` and of its protocol in `node/bugs/`, override the methods that go wrong, and register it in
+   this file. `shows_under` names the faults that expose the bug, and `needs_options` the options without which its code
+   never runs.
+2. `rashomon selftest --bug NAME` shows whether the bug is found. Give it a hint (`shows_at` or `shows_with`, with a
+   `hint_reason`) only if 200 runs miss it.
+3. Store the result, which a test requires, and run `make reference`:
+
+    .venv/bin/python -m tests.support.selftest_results results/selftest/DIRECTORY/selftest.json
 """
 
 from __future__ import annotations

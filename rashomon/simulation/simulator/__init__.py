@@ -25,7 +25,6 @@ Each module imports only modules that are listed below it.
     world           the parts that all replicas share: event loop, network, trace, and the invariant monitor
     network         delays, reorders, duplicates and loses messages
     disk, clock     a replica's journal, with partial writes; its clock, with offset and drift
-    trace           the steps that are written to trace.jsonl
     event_loop      virtual time and the queue of events
 
 A message can be lost in these places:

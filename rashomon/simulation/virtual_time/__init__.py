@@ -27,11 +27,8 @@ clock to the next event. docs/concepts/simulation.md describes the behavior; thi
 | descriptors | the tracer's copies of a program's file descriptors |
 | clocks      | the program's clocks |
 | watchdog    | detects a thread that spins, or that blocks in the kernel |
-| vdso        | redirects the functions of the vDSO in any traced process; independent of virtual time |
-| seccomp     | builds the filter |
-| tracing     | ptrace: stops, registers, memory and injected system calls; independent of virtual time |
-| linux       | wrappers for system calls that the standard library lacks |
-| x86_64      | system call numbers, registers and machine code |
+
+`harness/linux/` has the wrappers for ptrace, seccomp and the vDSO, which `harness/call_server/` also uses.
 
 All modules can be imported on any platform. Only `support.unavailable_reason` may be called there.
 

@@ -34,6 +34,21 @@ times or the replica, because the checker reuses the result for all operations t
 States must be hashable. `operation.value` and `operation.result` are JSON values, and may be lists or objects. Pass a
 value through `rashomon.harness.history.values.canonical` before you store it in a state. That function makes the value
 hashable, and distinguishes 1 from true.
+
+For maintainers: adding a built-in model
+
+1. Write a subclass of `Model` in `harness/checkers/models/`, and declare its `changes` and `observations`. Do not look
+   at the state machine meanwhile, so that each can reveal bugs in the other.
+2. Add one line to `MODELS` in `harness/checkers/models/__init__.py`, which also describes the layout of a model with
+   special algorithms or explanations.
+3. Three tests now fail until they have data for the model. `tests/harness/checkers/test_models.py` compares it with a
+   second implementation in `tests/support/references.py`. `tests/harness/checkers/test_linearizable_hypothesis.py`
+   needs operations for random histories, and `tests/harness/history/test_defect_matrix.py` three sample operations.
+4. Run `make reference`. Someone who knows only the model's documentation should then add it to
+   `tests/support/every_order.py` and `tests/support/small_histories.py`.
+
+A service that does not promise linearizability gets a subclass of `RuleModel` (`harness/checkers/models/rule_model.py`)
+instead. Add a brute-force version of its rules to `tests/support/rule_references.py`.
 """
 
 from __future__ import annotations

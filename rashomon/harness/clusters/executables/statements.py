@@ -4,6 +4,15 @@ A name consists of keywords, the name of a table, or the short lowercase words o
 headers and bodies never leave the packet forwarder. A secret that looks like a word of a path does, as in `GET /reset/sesame`.
 
 This file imports only the standard library and its neighbors.
+
+For maintainers: adding a wire protocol for flows
+
+Flows work with an unknown protocol too, but its messages are only numbered, and each counts as a write to all data.
+
+1. Return a `Statement` for each message from `StatementReader.read_request`. Give commits no tables.
+2. Extend `TRANSACTION_STARTS` and `TRANSACTION_ENDS`.
+3. Change `harness/clusters/executables/exchanges.py` only if requests and responses do not alternate, or if a message's
+   first packet is not enough to name it.
 """
 
 from __future__ import annotations

@@ -12,6 +12,14 @@ saying that the feature is not supported. Every method raises `ClusterError` on 
 
 The cluster checks preconditions, for example that only a running replica is paused. It serializes the actions on each
 replica, but actions on different replicas may be concurrent.
+
+For maintainers: adding a kind of cluster
+
+1. Write a subclass of `Host` in `harness/clusters/hosts/`, or of `ClusterNetwork` in `harness/clusters/networks/`.
+   `tests/test_own_parts.py` has an example of each.
+2. Combine the parts in `harness/clusters/kinds.py`. A new value of the key `cluster` declares its traits in
+   `faults/cluster_kinds.py`.
+3. Test the cluster with `tests/support/cluster_contract.py`, and run `make reference`.
 """
 
 from __future__ import annotations

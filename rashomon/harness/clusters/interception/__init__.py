@@ -3,8 +3,8 @@
     harness --- Unix socket --- [holder: interceptor, call server, strace] --- [service: launcher, then its program]
 
 An intercepted service shares the PID namespace of the holder of its network. The holder has the capability SYS_PTRACE, which
-reaches only that namespace, and outlives each kill of the service. The call server, the model of `tracing/` and the code that
-damages files are those of local processes.
+reaches only that namespace, and outlives each kill of the service. The call server, the model of `clusters/tracing/` and the
+code that damages files are those of local processes.
 
     project.py       changes the Compose definitions of the service and its holder
     services.py      the harness's side: one connection for each intercepted service

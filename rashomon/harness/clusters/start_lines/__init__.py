@@ -1,7 +1,7 @@
 """Runs start lines, which assume that they share one machine, as replicas that faults can separate.
 
-network.py         the shared `localhost`, with `executables/shared_localhost.py`
-views.py           the private files of each replica, with `executables/private_files.py`
+network.py         the shared `localhost`, with `clusters/executables/shared_localhost.py`
+views.py           the private files of each replica, with `clusters/executables/private_files.py`
 client_files.py    the private files of client commands, also with replicas that are no start lines
 placeholders.py    finds the directories that a view copies, so that they can be renamed without root
 host.py            the replicas' processes

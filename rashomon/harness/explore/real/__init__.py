@@ -40,6 +40,28 @@ The modules:
     saved_choices    fits the runs of a saved search to the current campaign
     earlier_formats  reads saved searches, and translates those of earlier versions
 
+The path of a search:
+
+A search can afford only a few dozen runs, so it follows a plan. `schedule.py` has its priorities and shares, and
+`tests/harness/explore/orders/` shows the resulting order. docs/how-to/explore-a-real-system.md describes what a user
+can set.
+
+1. In an application, the search first injects a fault at each step of one request. If the likeliest step does not
+   reproduce a finding, the search halves the steps.
+2. The search tries each fault pattern of `playbook.yaml` once, beginning with those that fill the consistency report.
+   All but the long outages have `skip_idle_time`. The patterns also isolate, pause and kill each other service that the
+   request used. If the replicas have no leader and talked only to those services, faults of the links between replicas
+   are left out. The latency, the number of clients and the kinds of value follow from earlier runs (`Learned` in
+   `state.py`).
+3. Each replica gets a client that only reads the latest write, and `register` uses both shared and private keys. A
+   pattern whose run could not have seen a stale read is repeated once.
+4. Once every pattern has been tried, about half of their runs keep their fault for at least 20 seconds under heavy
+   load, so that the other replicas compact their logs.
+5. Runs at crash points get a share of the runs in between.
+6. A finding is repeated with other seeds, reduced, and saved as a campaign.
+7. Further clusters start while the machine has room (`explore/capacity.py`). `confirmations.py` decides which of their
+   results count at once, and which are repeated alone.
+
 Design decisions:
 
 **The real search is measured by its speed and its depth together.** Every run can see a stale read, because a reader on

@@ -4,6 +4,31 @@
 # A fault with `for_seconds` is injected during the other faults of its pattern. A `leader` or `follower` that the system lacks
 # is a random replica. Most patterns for a follower are then left out, except those with `is_heavy`.
 # A pattern with the key `faults` has the fields of `FaultPattern`.
+
+# For maintainers: adding a fault pattern
+#
+# A fault pattern combines existing faults. The code also calls it a shape.
+#
+# 1. Add the pattern under `patterns` if every system should survive it, and otherwise under `optional_patterns`. Patterns
+#    are tried roughly in the order of this file, so add it near the end, unless it finds a known bug sooner.
+#
+#     a follower is paused before a failover:
+#       faults: {pause: {target: follower}}
+#       once_for_seconds: 4
+#       afterwards: [{kill: {target: leader, for_seconds: 4}}]
+#
+# 2. The faults in `afterwards` need `for_seconds`, and begin when the others have healed. To overlap two faults, put both
+#    under `faults`: the fault with `for_seconds` starts halfway through the other.
+# 3. If the pattern makes no sense for an application, also list its name under `cluster_patterns`, so that it is not
+#    reported as impossible.
+# 4. Servers in virtual time use the `patterns` that have no `once_for_seconds`, so such a pattern changes the runs of
+#    their seeds. If `tests/compatibility/test_generated_specs.py` fails, raise `GENERATOR_VERSION` as
+#    `tests/compatibility/README.md` describes.
+# 5. Test the planned run in `tests/harness/explore/test_real_first_pass.py`. Run
+#    `scripts/update-snapshots tests/harness/explore`, which updates `tests/harness/explore/orders/`. To try the pattern
+#    on a real system, save its `entry` from `PatternSearch.first_pass()` as a campaign.
+# 6. Each pattern delays those after it, so compare the times of `python bench/known_bugs.py` with `docs/benchmarks.md`.
+
 patterns:
   the leader is isolated:
     partition: {shape: isolate, target: leader}

@@ -2,6 +2,13 @@
 
 `open_history` detects the format and returns a `HistoryReader`. Files are streamed, so their text is never held in
 memory as a whole.
+
+For maintainers: adding a file format
+
+1. Write a parser in `harness/history/formats/`, and list it in this file. The parser yields events or rows, and leaves
+   times and pairing to the reader.
+2. Add a layout of the format to `tests/harness/history/test_defect_matrix.py`, which tries every format with every
+   standard file defect.
 """
 
 from __future__ import annotations

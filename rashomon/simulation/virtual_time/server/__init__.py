@@ -1,4 +1,4 @@
-"""The handlers that a server needs in addition to those in `calls/`, whose contract they follow. `table.py` lists them all.
+"""The handlers that a server needs in addition to those in `../calls/`, whose contract they follow. `table.py` lists them all.
 
 | module       | job |
 |---|---|
