@@ -27,8 +27,9 @@ For maintainers: adding a built-in workload
 3. Implement `plan`. An operation must follow from the seed, the client and its number alone, so that `rashomon replay`
    can repeat it. Write each value only once if the state machine allows it, since such histories are checked fastest.
 4. List each function in `operation_needs`, against which an `http` description is validated.
-5. Add the workload to `WORKLOADS` in `harness/workloads/__init__.py`. If another workload has the same functions, set
-   `only_if_named = True`. Otherwise the new workload could become the default for a user's client or state machine.
+5. Add the workload to `HARNESS_WORKLOADS` in `harness/workloads/__init__.py`. If another workload has the same
+   functions, set `only_if_named = True`. Otherwise the new workload could become the default for a user's client or
+   state machine.
 6. Unless the workload has the name of its model, or consists of transactions, add it to `_MODEL_BY_WORKLOAD` in
    `harness/checkers/model_choice.py`. `rashomon check` uses that table to choose a model.
 7. If the workload leaves out functions of its state machine, list them in `LEFT_ALONE` in
