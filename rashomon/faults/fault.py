@@ -26,8 +26,9 @@ For maintainers: adding a built-in fault
     `MessageFault`   in `faults/messages.py`, affects single messages
     `DiskFault`      in `faults/disks.py`, changes disks
 
-2. Set `name`, `summary` and `traits` (`faults/traits.py`). Without a `category`, the consistency report lists the fault
-   under "other". The class's docstring is published in the manual and by `rashomon fault NAME --help`.
+2. Set `name`, `summary` and `traits` (`faults/traits.py`). Traits are not inherited. Without a `category` in them, the
+   consistency report lists the fault under "other". The class's docstring is published in the manual and by
+   `rashomon fault NAME --help`.
 3. Give each option a default and a description, and each number an upper limit. `ignored_options` names the options
    that other options or the cluster leave without effect. `unsupported_reason` says where the fault does not work, and
    what to use instead.

@@ -26,7 +26,9 @@ For maintainers: adding a built-in workload
    model (`harness/checkers/models/model.py`).
 3. Implement `plan`. An operation must follow from the seed, the client and its number alone, so that `rashomon replay`
    can repeat it. Write each value only once if the state machine allows it, since such histories are checked fastest.
-4. List each function in `operation_needs`, against which an `http` description is validated.
+4. List each function in `operation_needs`, against which an `http` description is validated. Declare `traits` with the
+   option values that `rashomon explore` tries, at least `WorkloadTraits(option_values=BUSY_KEYS)` for a
+   `KeyedWorkload`. Traits are not inherited.
 5. Add the workload to `HARNESS_WORKLOADS` in `harness/workloads/__init__.py`. If another workload has the same
    functions, set `only_if_named = True`. Otherwise the new workload could become the default for a user's client or
    state machine.
@@ -40,11 +42,11 @@ For maintainers: adding a built-in workload
    `KIND_OF_WORKLOAD` in `tests/harness/history/test_defect_matrix.py`.
 9. Run `make reference`, which updates `docs/reference/workloads.md`, and add a line to CHANGELOG.md.
 
-The job is done when these commands pass, and the run is `valid`. The second command runs long tests, which `make test`
-leaves out.
+The job is done when these commands pass, and the run is `valid`. They include tests that `make test` leaves out.
 
     .venv/bin/pytest tests/harness/workloads/test_workloads.py tests/harness/history/test_directories.py
     .venv/bin/pytest -k NAME tests/harness/runs/test_broken_stores.py tests/node/test_every_machine.py
+    .venv/bin/pytest -k NAME tests/simulation/generate/test_generate_run.py
     echo '{systems: raft, cluster: simulated, workloads: NAME}' > /tmp/try.yaml && .venv/bin/rashomon run /tmp/try.yaml
     make lint test-fast
 
