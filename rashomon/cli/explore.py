@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Any
 
 import click
 
@@ -102,13 +103,16 @@ def explore_command(
     """
     with json_output("explore", print_json) as fields:
         with loading_campaign(campaign, results, dry_run):
-            cases = _cases_in_virtual_time(campaign, only, cluster, dry_run)
-        if cases is None:
-            from rashomon.cli.explore_real import MINUTES, explore_real  # not on Windows
+            entries = campaign_entries(campaign) if names_external_system(campaign) else []
+            cases = _cases_in_virtual_time(campaign, entries, only, cluster, dry_run)
+            if cases is None:
+                from rashomon.cli.explore_real import MINUTES, explore_real, select_subjects  # not on Windows
 
+                subjects = select_subjects(campaign, entries, only, dry_run)
+        if cases is None:
             budget = ExplorationBudget(runs, MINUTES if runs is None and minutes is None else minutes)
             code = explore_real(
-                campaign, only, budget, seed, results, fields, dry_run=dry_run, jobs=jobs, executor=executor
+                campaign, subjects, only, budget, seed, results, fields, dry_run=dry_run, jobs=jobs, executor=executor
             )
             sys.exit(code)
         from rashomon.cli.explore_simulated import explore_simulated, print_planned  # imports the simulator
@@ -122,22 +126,20 @@ def explore_command(
 
 
 def _cases_in_virtual_time(
-    campaign: Path, only: str | None, cluster: str | None, dry_run: bool
+    campaign: Path, entries: Sequence[dict[str, Any]], only: str | None, cluster: str | None, dry_run: bool
 ) -> Sequence[RunSpec] | None:
-    """Return the selected cases, ready to be simulated, or None if the campaign must be explored in real time."""
-    if names_external_system(campaign):
-        entries = campaign_entries(campaign)
-        systems = [entry["systems"] for entry in entries]
-        sources = [source_of(next(iter(system)) if isinstance(system, dict) else system) for system in systems]
-        if not all(source.is_python_class or source.cluster_kind("simulated", {}).runs_programs for source in sources):
-            is_simulated = all(
-                CLUSTER_KINDS[cluster or entry.get("cluster", "local")].is_simulated for entry in entries
-            )
-            if not is_simulated:
-                return None
-            from rashomon.cli.explore_servers import load_server_cases  # imports the simulation
+    """Return the selected cases, ready to be simulated, or None if the campaign must be explored in real time.
 
-            return load_server_cases(campaign, only)
+    `entries` are those of the campaign if it has an external system.
+    """
+    systems = [entry["systems"] for entry in entries]
+    sources = [source_of(next(iter(system)) if isinstance(system, dict) else system) for system in systems]
+    if not all(source.is_python_class or source.cluster_kind("simulated", {}).runs_programs for source in sources):
+        if not all(CLUSTER_KINDS[cluster or entry.get("cluster", "local")].is_simulated for entry in entries):
+            return None
+        from rashomon.cli.explore_servers import load_server_cases  # imports the simulation
+
+        return load_server_cases(campaign, only)
     from rashomon.cli.explore_simulated import prepare_cases  # imports the simulator
 
     return prepare_cases(campaign, only, dry_run)

@@ -15,7 +15,7 @@ from rich.console import Console
 from rich.markup import escape
 
 from rashomon.cli.check_client import PrintedClientCheck, check_new_clients
-from rashomon.cli.options import executor_and_jobs, interruptible, loading_campaign, select_cases
+from rashomon.cli.options import executor_and_jobs, interruptible, select_cases
 from rashomon.cli.output.ci import (
     announce_exploration,
     publish_blocked,
@@ -41,7 +41,7 @@ from rashomon.harness.explore.real.estimate import predict_trials
 from rashomon.harness.explore.real.rechecks import describe_recheck
 from rashomon.harness.explore.real.resume import STATE, Resumption, find_resumption, new_state, start_search
 from rashomon.harness.explore.real.search import Search
-from rashomon.harness.explore.real.subject import Subject, subjects_of
+from rashomon.harness.explore.real.subject import Entry, Subject, load_entry, make_subjects
 from rashomon.harness.explore.real.trials import Trial
 from rashomon.harness.explore.saved_searches import describe_retried_seeds
 from rashomon.harness.files import locked
@@ -60,6 +60,7 @@ _LOCK_SECONDS = 60.0
 
 def explore_real(
     campaign: Path,
+    subjects: Sequence[Subject],
     only: str | None,
     budget: ExplorationBudget,
     seed: int | None,
@@ -72,8 +73,6 @@ def explore_real(
 ) -> int:
     """Explore external systems, and return the exit code. `campaign` is a campaign file or a system description."""
     out = console(quiet=dry_run)
-    with loading_campaign(campaign, results, dry_run):
-        subjects = _subjects(out, campaign, only)
     if executor != "processes":
         _require_movable_clusters(subjects)
     if jobs not in (None, 1):
@@ -87,8 +86,8 @@ def explore_real(
         for number, trial in enumerate(islice(trials, budget.runs or _PLANNED_RUNS)):
             entry = search.campaign_of(trial)
             fields["planned"].append(entry)
-            text = yaml.safe_dump(entry, explicit_start=number > 0, sort_keys=False, default_flow_style=None, width=120)
-            click.echo(text, nl=False)
+            click.echo(f"--- # run {number + 1}: {trial.phase}")
+            click.echo(yaml.safe_dump(entry, sort_keys=False, default_flow_style=None, width=120), nl=False)
         return EXIT_AS_EXPECTED
     announce_exploration(first.campaign, [subject.name for subject in subjects], results)
     check_requirements([case for subject in subjects for case in subject.cases])
@@ -167,7 +166,7 @@ def _check_clients_after(out: Console, search: Search, results: Path) -> dict[st
 
 def _require_movable_clusters(subjects: Sequence[Subject]) -> None:
     for subject in subjects:
-        if not subject.starts_local_clusters or subject.description_file is None:
+        if not subject.has_movable_clusters:
             raise BadInput(
                 f"{subject.name} cannot run on other machines, because a worker needs a description with `run` or `start`, "
                 "and cannot use containers or a cluster that is already running: remove --executor"
@@ -259,18 +258,19 @@ def _suggest_promise(search: Search) -> list[str]:
     return list(islice(filter(None, advice), 1))
 
 
-def _subjects(out: Console, campaign: Path, only: str | None) -> list[Subject]:
-    subjects = subjects_of(campaign)
-    if subjects and only is not None:
-        chosen = select_cases([case for subject in subjects for case in subject.cases], only)
-        subjects = subjects_of(campaign, chosen.__contains__)
+def select_subjects(campaign: Path, entries: Sequence[Entry], only: str | None, is_quiet: bool) -> list[Subject]:
+    """Return the external systems among the entries of a campaign. Raises `BadInput` if there is none."""
+    cases = [case for entry in entries if not entry.get("scenario") for case in load_entry(entry)]
+    chosen = select_cases(cases, only) if cases else []
+    subjects = make_subjects(entries, lambda case: only is None or case in chosen)
     external = [subject for subject in subjects if not source_of(subject.cases[0].system.name).is_python_class]
     if not external:
         raise BadInput(
             f"{campaign}: no case tests an external system without a scenario; put simulated systems into a separate campaign"
         )
     if others := dict.fromkeys(subject.name for subject in subjects if subject not in external):
-        out.print(f"Skipped: {', '.join(others)}. Simulated systems need a separate campaign.", markup=False)
+        note = f"Skipped: {', '.join(others)}. Simulated systems need a separate campaign."
+        console(quiet=is_quiet).print(note, markup=False)
     return external
 
 

@@ -61,14 +61,13 @@ class SystemFileUse:
         subject = self.search.subjects[trial.subject]
         knows_programs = directory_to_observe(subject) is None or trial.subject in self.search.state.loaded_files
         if not (knows_programs and subject.system.has_private_files):
-            assert subject.description_file is not None
             start = f"{subject.name} cannot run on other machines, because"
-            if (used := self._used_files(trial)) is None:
+            if (shared := self._shared_files(trial)) is None:
                 if self.interrupt.is_set():
                     return
                 reason = why_no_tracing() or "the watched run failed"
                 raise BadInput(f"{start} the files of its replicas are unknown ({reason}): try it without --executor")
-            if shared := shared_files(used, subject.description_file.parent):
+            if shared:
                 raise BadInput(
                     f"{start} a replica wrote {shared[0]} outside its directory: fix that, or remove --executor"
                 )
@@ -80,12 +79,12 @@ class SystemFileUse:
 
     def _has_separate_files(self, trial: Trial) -> bool:
         subject = self.search.subjects[trial.subject]
-        if not subject.starts_local_clusters or subject.description_file is None:
+        if not subject.has_movable_clusters:
             return False
         if subject.system.has_private_files:
             return True
-        if used := self._used_files(trial):
-            if shared := shared_files(used, subject.description_file.parent):
+        if (shared := self._shared_files(trial)) is not None:
+            if shared:
                 self._remark(f"One cluster runs at a time, because a replica wrote outside its directory: {shared[0]}")
             return not shared
         if not (self.is_trusted or self.interrupt.is_set()):
@@ -94,6 +93,13 @@ class SystemFileUse:
                 "stay in the replicas' directories, pass --jobs N."
             )
         return self.is_trusted
+
+    def _shared_files(self, trial: Trial) -> list[Path] | None:
+        """Return the files that a replica wrote outside its directory, or None if no run could be watched."""
+        description = self.search.subjects[trial.subject].description_file
+        assert description is not None
+        used = self._used_files(trial)
+        return shared_files(used, description.parent) if used else None
 
     def _used_files(self, trial: Trial) -> UsedFiles | None:
         if trial.subject not in self._used_by_subject:

@@ -29,6 +29,7 @@ from rashomon.cli.output.real_progress import (
     print_early_violation,
     print_estimate,
     print_outcome,
+    result_of,
 )
 from rashomon.cli.output.terminal import LiveDisplay, print_indented
 from rashomon.cli.real_files import SystemFileUse
@@ -99,6 +100,10 @@ class SearchRunner:
         self._new_runs = 0
         self._failures = 0
         self._has_printed_finding = False
+        self._diagnosis_by_number = {
+            number: diagnosis_of(finding, result_of(finding))
+            for number, finding in enumerate(self.search.state.findings)
+        }
         self._interrupted: list[Trial] = []
         self._files = SystemFileUse(
             self.out, self.search, self.results, self.interrupt, is_trusted=self.jobs is not None
@@ -347,11 +352,10 @@ class SearchRunner:
         self._new_runs += 1
         plan = search.plans[trial.subject]
         max_clients = plan.learned.max_clients
-        diagnoses_before = [diagnosis_of(finding) for finding in search.state.findings]
         search.record(trial, outcome)
         search.state.seconds = round(self._seconds_before + time.monotonic() - self._began, 3)
         save_state(self.directory, search.state, self.search.subjects)
-        print_outcome(self.out, search.state, trial, outcome, diagnoses_before)
+        print_outcome(self.out, search.state, trial, outcome, self._diagnosis_by_number)
         if (fewer := plan.learned.max_clients) != max_clients:
             self.out.print(f"    The load was too high, so later runs have at most {fewer} clients.")
         if trial.purpose == "flow":

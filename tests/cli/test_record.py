@@ -16,13 +16,13 @@ from rashomon.harness.clusters.detached import commands
 from rashomon.harness.clusters.records import ClusterRecord, current_directory
 from rashomon.harness.errors import EXIT_BAD_INPUT
 from rashomon.harness.explore.real.resume import new_state
-from rashomon.harness.explore.real.subject import subjects_of
 from rashomon.harness.runner.needs import Needs
 from rashomon.harness.runs.directories import save_system
 from rashomon.harness.systems.by_name import make_system
 from tests.cli.test_init import directory, init  # noqa: F401
 from tests.cli.test_init_compose import SHOP, write
 from tests.support.ports import free_port
+from tests.support.search_runs import subjects_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.smoke]
 

@@ -9,7 +9,7 @@ from rashomon.harness.campaign.load import parse_campaign
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real.resume import new_state
 from rashomon.harness.explore.real.search import Search
-from rashomon.harness.explore.real.subject import subjects_of
+from tests.support.search_runs import subjects_of
 
 FLOW = {
     "setup": [{"request": "POST /coupons", "body": {"code": "{unique}"}, "save": {"coupon": "id"}}],

@@ -16,12 +16,12 @@ from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.conditions import OPERATIONS_WORKED, TEST_SOUND
 from rashomon.harness.explore.real.resume import new_state
 from rashomon.harness.explore.real.search import Search
-from rashomon.harness.explore.real.subject import subjects_of
 from rashomon.harness.explore.real.trials import FlowFinding, RunOutcome, UnfinishedFlow
 from rashomon.harness.history.flow_trials import FlowEnd, RecordedFlow, UnfinishedRecording, find_flows
 from rashomon.harness.outcome import Tally, conclude
 from rashomon.harness.run_result import RunResult
 from tests.support.flow_histories import Payments
+from tests.support.search_runs import subjects_of
 from tests.support.wired import require_networks
 
 VALID = RunOutcome("valid", "fine", "run")

@@ -6,12 +6,13 @@ from functools import cache
 
 import pytest
 
+from rashomon.harness.campaign.load import campaign_entries
 from rashomon.harness.checkers.guarantees import guarantee_of
 from rashomon.harness.clusters import capabilities
 from rashomon.harness.crash_points import ANY
 from rashomon.harness.explore.real import subject
 from rashomon.harness.explore.real.choice import RunChoice
-from rashomon.harness.explore.real.subject import Subject, load_entry
+from rashomon.harness.explore.real.subject import Subject, load_entry, make_subjects
 from rashomon.harness.explore.real.trials import RunOutcome
 from rashomon.harness.run_result import Damage, RunGuarantees
 from tests.support import ROOT
@@ -39,6 +40,10 @@ def capable_machine(monkeypatch):
 def kill_at(*points, power=False):
     """Return a fault that kills all replicas at these crash points, or at any point."""
     return {"kill": {"target": "all", "power": power, "for_seconds": 0.05, "trigger": {"call": list(points or [ANY])}}}
+
+
+def subjects_of(campaign):
+    return make_subjects(campaign_entries(campaign))
 
 
 @cache

@@ -10,7 +10,7 @@ from rich.console import Console
 from rich.markup import escape
 
 from rashomon.cli.output.early_findings import EarlyFindings
-from rashomon.cli.output.real_progress import describe_finding, print_cause
+from rashomon.cli.output.real_progress import describe_finding, print_cause, result_of
 from rashomon.cli.output.terminal import print_indented, print_plain
 from rashomon.harness.explore.real.resume import campaign_path
 from rashomon.harness.explore.real.search import Search
@@ -143,7 +143,7 @@ def _headline(sentence: str) -> str:
 
 def _summarize(finding: RealFinding) -> str:
     if not finding.is_final:
-        return describe_finding(finding)
+        return describe_finding(finding, result_of(finding))
     from rashomon.flows.checkers.notes import listed  # only flows have final findings
 
     damage = f" ({listed(finding.damage, 1)})" if finding.damage else ""

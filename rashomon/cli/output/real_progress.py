@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -37,8 +36,12 @@ class Diagnosis(NamedTuple):
     cause_kind: str
 
 
-def diagnosis_of(finding: RealFinding) -> Diagnosis:
-    guarantees = read_results(Path(finding.folder), []).guarantees
+def result_of(finding: RealFinding) -> RunResult:
+    return read_results(Path(finding.folder), [])
+
+
+def diagnosis_of(finding: RealFinding, result: RunResult) -> Diagnosis:
+    guarantees = result.guarantees
     causes = [damage.cause for damage in guarantees.damage if damage.finding == finding.proof] if guarantees else []
     return Diagnosis(frozenset(finding.anomalies), causes[0] if causes else "")
 
@@ -77,9 +80,9 @@ def print_acceptance(out: Console, outcome: RunOutcome) -> None:
 
 
 def print_outcome(
-    out: Console, state: SearchState, trial: Trial, outcome: RunOutcome, diagnoses_before: Sequence[Diagnosis]
+    out: Console, state: SearchState, trial: Trial, outcome: RunOutcome, printed: dict[int, Diagnosis]
 ) -> None:
-    """Print the verdict of the latest run and its findings. `diagnoses_before` are those of the findings before the run."""
+    """Print the verdict of the latest run and its findings. Keep the latest diagnosis of each finding in `printed`."""
     verdict = f"[{VERDICT_STYLE.get(outcome.verdict, 'bold red')}]{outcome.verdict}[/]"
     if outcome.flow_findings or (trial.purpose in ("repetition", "reduction") and outcome.verdict == "violation"):
         out.print(f"  {verdict}: {escape(', '.join(outcome.anomalies))}")
@@ -97,7 +100,7 @@ def print_outcome(
             "`workloads` in a campaign.",
             markup=False,
         )
-    _print_findings_of_run(out, state, trial, outcome, diagnoses_before)
+    _print_findings_of_run(out, state, trial, outcome, printed)
     if outcome.missed_chance:
         print_indented(out, f"    [yellow]{escape(outcome.missed_chance)}[/]", "      ")
     if outcome.verdict != "valid" and not (trial.examines_finding or outcome.flow_findings):
@@ -105,16 +108,19 @@ def print_outcome(
 
 
 def _print_findings_of_run(
-    out: Console, state: SearchState, trial: Trial, outcome: RunOutcome, diagnoses_before: Sequence[Diagnosis]
+    out: Console, state: SearchState, trial: Trial, outcome: RunOutcome, printed: dict[int, Diagnosis]
 ) -> None:
     has_stopped_waiting = any(not damage.is_confirmed for damage in damage_of(trial, outcome))
     for number in state.runs[-1].findings:
         finding = state.findings[number]
-        is_new = number >= len(diagnoses_before)
-        has_changed = not is_new and diagnosis_of(finding) != diagnoses_before[number]
+        result = result_of(finding)
+        diagnosis = diagnosis_of(finding, result)
+        is_new = number not in printed
+        has_changed = not is_new and diagnosis != printed[number]
+        printed[number] = diagnosis
         if is_new or has_changed:
             label = f"[bold red]finding {number + 1}[/]{' is now' if has_changed else ''}"
-            print_indented(out, f"    {label}: {escape(describe_finding(finding))}", "        ")
+            print_indented(out, f"    {label}: {escape(describe_finding(finding, result))}", "        ")
         if is_new or trial.examines_finding:
             continue
         if has_stopped_waiting and finding.guarantee != READS_CURRENT:
@@ -123,9 +129,8 @@ def _print_findings_of_run(
             out.print(f"    same as finding {number + 1}: {escape(', '.join(finding.anomalies))}")
 
 
-def describe_finding(finding: RealFinding) -> str:
-    """Return the anomalies of a finding and their cause, as the finding's run shows it."""
-    result = read_results(Path(finding.folder), [])
+def describe_finding(finding: RealFinding, result: RunResult) -> str:
+    """Return the anomalies of a finding and their cause, as the result of the finding's run shows it."""
     explanation = _explanation_of(finding, result)
     cause = explanation.cause if explanation else ""
     if not cause and finding.proof == 0:  # the headline is about the run's first finding
@@ -145,9 +150,9 @@ def _explanation_of(finding: RealFinding, result: RunResult) -> MessageExplanati
 
 def print_cause(out: Console, label: str, finding: RealFinding) -> None:
     """Print `label` (Rich markup), the anomalies and their cause, followed by the path of the value in the finding's run."""
-    result = read_results(Path(finding.folder), [])
+    result = result_of(finding)
     explanation = _explanation_of(finding, result)
-    title = describe_finding(finding)
+    title = describe_finding(finding, result)
     print_indented(out, f"{label}: {escape(title)}", "    ")
     proof = [finding.sentence] if not (explanation and explanation.replaces_proof) else []
     crashes = [held.describe_kill() for held in finding.confirmed_crashes]

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Sequence
-from typing import Final
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, Final
 
 from rashomon.faults.traits import NETWORK_CATEGORIES
 from rashomon.harness.fault_catalog import recorded_fault_traits
@@ -43,10 +43,15 @@ def kinds_of_injections(injections: Iterable[RecordedInjection]) -> list[str]:
     return in_order(map(kind_of_injection, injections))
 
 
+def kinds_of_faults(faults: Iterable[tuple[str, Mapping[str, Any]]]) -> list[str]:
+    """Return the kinds of faults that are given by their names and options."""
+    return in_order(kind_of_fault(fault, bool(options.get("power"))) for fault, options in faults)
+
+
 def planned_kinds(spec: RunSpec) -> list[str]:
     """Return the kinds of the faults in a run's schedule."""
     choices = (choice for stream in spec.nemesis.streams for choice in stream.choices)
-    return in_order(kind_of_fault(choice.fault, bool(choice.options.get("power"))) for choice in choices)
+    return kinds_of_faults((choice.fault, choice.options) for choice in choices)
 
 
 def in_order(kinds: Iterable[str]) -> list[str]:

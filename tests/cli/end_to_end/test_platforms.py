@@ -21,12 +21,12 @@ from rashomon.cli.init import init_command
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real.plan import Plan
-from rashomon.harness.explore.real.subject import subjects_of
 from tests.support import ROOT
 from tests.support.external_systems import skip_client_check
 from tests.support.platforms import like_macos
 from tests.support.ports import free_port
 from tests.support.programs import program
+from tests.support.search_runs import subjects_of
 from tests.support.trial import LIMIT_SECONDS, Trial, ended
 
 SHOP = ROOT / "docs" / "tutorial" / "shop" / "shop.yaml"

@@ -22,7 +22,6 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import SearchState
-from rashomon.harness.explore.real.subject import subjects_of
 from rashomon.harness.explore.real.trials import RunOutcome
 from rashomon.harness.outcome import conclude_runs
 from rashomon.harness.report import make_report, write_index
@@ -33,6 +32,7 @@ from rashomon.harness.spec.run import RunSpec
 from rashomon.home.explorations import read_exploration
 from rashomon.simulation.explore.exploration import Exploration
 from rashomon.simulation.explore.simulate_and_check import ExploredRun, FindingKind, RunFinding, explore_run
+from tests.support.search_runs import subjects_of
 from tests.support.snapshots import wording
 
 LOST, STALE, INVARIANT = "lost write", "stale read", "a slot holds one decree"
@@ -195,7 +195,7 @@ def test_explore_on_real_replicas_counts_the_anomalies_of_repetitions(
     tmp_path: Path, later: list[str], code: int
 ) -> None:
     (tmp_path / "campaign.yaml").write_text("systems: redis\nexpect: {violation: lost write}\n")
-    search = Search(subjects_of(tmp_path / "campaign.yaml", lambda _: True), SearchState(fingerprint="", seed=1))
+    search = Search(subjects_of(tmp_path / "campaign.yaml"), SearchState(fingerprint="", seed=1))
     for anomalies in ([LOST], later):
         trial = search.patterns.randomized(0) if not search.state.runs else search.next_trial()
         assert trial is not None

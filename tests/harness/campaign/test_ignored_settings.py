@@ -16,13 +16,13 @@ from rashomon.harness.campaign.locate import find_campaign
 from rashomon.harness.clusters.capabilities import assuming_namespaces
 from rashomon.harness.engine.live_cluster import LiveCluster
 from rashomon.harness.errors import BadInput
-from rashomon.harness.explore.real.subject import subjects_of
 from rashomon.harness.history.events import HistoryWriter
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.spec.run import RunSpec
 from rashomon.simulation.simulator.run import simulate
 from tests.support.fake_cluster import FakeCluster
+from tests.support.search_runs import subjects_of
 
 SIMULATED = {"systems": "raft", "cluster": "simulated", "replicas": 3, "duration_seconds": 1}
 ONCE = {"at_seconds": [0.2], "for_seconds": 0.2}

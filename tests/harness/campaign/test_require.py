@@ -20,7 +20,6 @@ from rashomon.harness.explore.real.candidates import smaller_versions
 from rashomon.harness.explore.real.plan import Plan, Reaction
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import SearchState
-from rashomon.harness.explore.real.subject import subjects_of
 from rashomon.harness.explore.real.trials import RunOutcome
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.workloads import WORKLOADS
@@ -30,6 +29,7 @@ from rashomon.simulation.explore.exploration import CaseResult
 from rashomon.simulation.explore.simulate_and_check import ExploredRun, explore_run, findings_of
 from rashomon.simulation.generate.run import generate_run
 from rashomon.simulation.shrink.shrink import shrink
+from tests.support.search_runs import subjects_of
 
 CASE = """\
 cluster: simulated

@@ -17,8 +17,8 @@ from rashomon.harness.clusters.tracing.used_files import FileUseTracer
 from rashomon.harness.explore.real.loaded_files import changed_files, select_loaded_files, shared_files
 from rashomon.harness.explore.real.programs import digest_programs
 from rashomon.harness.explore.real.resume import find_resumption
-from rashomon.harness.explore.real.subject import subjects_of
 from tests.support.ordinary_user import as_ordinary_user
+from tests.support.search_runs import subjects_of
 from tests.support.wired import require_networks, require_strace
 
 pytestmark = pytest.mark.slow
@@ -149,9 +149,9 @@ def test_a_change_of_the_variables_of_start_lines_is_noticed(tmp_path, monkeypat
     Path("store.yaml").write_text(yaml.safe_dump({**start, "http": {"port": 8000, "operations": OPERATIONS}}))
     Path(".env").write_text("SYNC=never")
     subjects = subjects_of(Path("store.yaml"))
-    before = digest_programs(subjects, Path("results"))
+    before = digest_programs(subjects[0].cases, Path("results"))
     Path(".env").write_text("SYNC=always")
-    assert digest_programs(subjects, Path("results"))[".env"] != before[".env"]
+    assert digest_programs(subjects[0].cases, Path("results"))[".env"] != before[".env"]
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ import pytest
 from inline_snapshot import snapshot
 from rich.console import Console
 
-from rashomon.cli.output.real_progress import diagnosis_of, print_outcome
+from rashomon.cli.output.real_progress import print_outcome
 from rashomon.harness.checkers.guarantees import guarantee_of
 from rashomon.harness.engine.phase_inputs import KnownDamage
 from rashomon.harness.explore.real.consistency import table_of_search
@@ -169,6 +169,7 @@ def test_a_finding_leaves_the_column_of_a_fault_that_it_does_not_need(search):
 
 def test_a_run_that_changes_the_cause_of_a_finding_says_so(search, tmp_path):
     trial = trial_of(search, "the leader is isolated")
+    diagnoses = {}
 
     def printed_after(run, loss, detail):
         directory = tmp_path / run
@@ -176,7 +177,6 @@ def test_a_run_that_changes_the_cause_of_a_finding_says_so(search, tmp_path):
         results = {"headline_detail": detail, "guarantees": {"damage": [asdict(loss)]}}
         (directory / "results.json").write_text(json.dumps(results))
         outcome = replace(violation(loss), folder=str(directory))
-        diagnoses = [diagnosis_of(finding) for finding in search.state.findings]
         search.record(trial, outcome)
         search.state.findings[0].folder = outcome.folder  # as after a repeat
         out = Console(file=io.StringIO(), width=200)

@@ -15,7 +15,6 @@ from rashomon.harness.explore.real.estimate import estimate_first_pass
 from rashomon.harness.explore.real.playbook import PATTERNS
 from rashomon.harness.explore.real.resume import STATE, find_resumption
 from rashomon.harness.explore.real.saved_choices import fit_choice
-from rashomon.harness.explore.real.subject import subjects_of
 from rashomon.harness.report.fault_kinds import planned_kinds
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from tests.harness.explore.test_real_search import (  # noqa: F401
@@ -30,6 +29,7 @@ from tests.harness.explore.test_real_search import (  # noqa: F401
     play,
     search_of,
 )
+from tests.support.search_runs import subjects_of
 
 pytestmark = pytest.mark.slow
 

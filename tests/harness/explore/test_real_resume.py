@@ -16,10 +16,10 @@ from rashomon.cli.main import main
 from rashomon.harness.explore.real.candidates import smaller_versions
 from rashomon.harness.explore.real.saved_choices import fit_choice
 from rashomon.harness.explore.real.state import Version
-from rashomon.harness.explore.real.subject import subjects_of
 from rashomon.harness.explore.saved_searches import digest_file, digest_settings
 from rashomon.harness.files import locked
 from tests.harness.explore.test_real_search import LOST, VALID, describe, has_strace, search_of  # noqa: F401
+from tests.support.search_runs import subjects_of
 
 pytestmark = pytest.mark.slow
 

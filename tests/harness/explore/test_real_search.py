@@ -22,10 +22,10 @@ from rashomon.harness.explore.real.playbook import PATTERNS
 from rashomon.harness.explore.real.resume import campaign_path, find_resumption, new_state, save_state
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import REPETITIONS
-from rashomon.harness.explore.real.subject import subjects_of
 from rashomon.harness.explore.real.trials import RunOutcome
 from rashomon.harness.explore.real.trigger_events import file_pattern, line_pattern
 from rashomon.harness.systems.redact import _secrets
+from tests.support.search_runs import subjects_of
 from tests.support.snapshots import wording
 from tests.support.wired import require_networks
 

@@ -17,11 +17,11 @@ from rashomon.harness.explore.real.earlier_formats import read_state
 from rashomon.harness.explore.real.findings import count_attempt
 from rashomon.harness.explore.real.resume import campaign_path, new_state, save_state
 from rashomon.harness.explore.real.search import Search
-from rashomon.harness.explore.real.subject import subjects_of
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.request_steps import Exchange, TriedStep, describe_step, watched_request
 from rashomon.harness.report.explanation.request_steps import StepFinding, attribute_findings, name_confirmed_step
 from tests.support.manual import STORE_DESCRIPTION
+from tests.support.search_runs import subjects_of
 
 DESCRIPTION = """
 run: exec sleep 100

@@ -34,6 +34,7 @@ class ReductionCandidate(NamedTuple):
     purpose: Purpose
     version: Version
     choice: RunChoice
+    tests_partial_writes: bool = False
 
 
 def step_candidates(finding: RealFinding, evidence: SuspectedStep, subject: Subject) -> Iterator[ReductionCandidate]:
@@ -110,7 +111,7 @@ def partial_writes_control(finding: RealFinding, subject: Subject) -> ReductionC
         faults_name=f"{best.faults_name}, without partial writes",
         seconds=min(RUN_SECONDS, subject.max_seconds),
     )
-    return ReductionCandidate("point isolation", Version(choice=choice), choice)
+    return ReductionCandidate("point isolation", Version(choice=choice), choice, tests_partial_writes=True)
 
 
 def smaller_versions(choice: RunChoice) -> Iterator[tuple[str, RunChoice]]:
@@ -126,10 +127,7 @@ def smaller_versions(choice: RunChoice) -> Iterator[tuple[str, RunChoice]]:
         others = faults[:number] + faults[number + 1 :]
         starts = schedule_of(item).get("at_seconds") if kinds.count(kinds[number]) > 1 else None
         removed = f"{kinds[number]} at {starts[0]:g} s" if starts else kinds[number]
-        fewer = choice.with_faults(join_names([*dict.fromkeys(map(_describe, others))]), others)
-        if number == 0:
-            fewer = replace(fewer, load=replace(choice.load, after_first_fault=False))
-        yield f"without {removed}", fewer
+        yield f"without {removed}", choice.with_faults(join_names([*dict.fromkeys(map(_describe, others))]), others)
     if choice.has_maintenance:
         yield "without maintenance", replace(choice, has_maintenance=False)
     if (plain := choice.with_value_kinds({})) != choice:

@@ -23,7 +23,7 @@ def catch_up_trials(plan: Plan, state: SearchState, subject: int) -> Iterator[Tr
     for kind, run in CATCH_UP_RUNS.items():
         if f"{subject} {run.name}" in state.runs_by_shape or not _needs_follower(results, kind):
             continue
-        has_leader = plan.subject.system.leader_role is not None
+        has_leader = "leader" not in plan.subject.missing_roles
         stages = run.stages if has_leader else _in_turn(run.stages[-1], _replicas_of(plan))
         name = run.name if has_leader else run.name_without_leader
         if choice := plan.with_pattern(name, _as_pattern(stages)):

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from rashomon.harness.report.fault_kinds import in_order, kind_of_fault
+from rashomon.harness.report.fault_kinds import kinds_of_faults
 from rashomon.harness.workloads.value_kinds import ValueKind
 
 PARTIAL_WRITES = "partial_writes"
@@ -60,7 +60,10 @@ class RunChoice:
     """Whether the system may change the values, so that no model is checked."""
 
     def with_faults(self, name: str, faults: Sequence[FaultItem]) -> RunChoice:
-        return replace(self, faults=list(faults), faults_name=name if faults else "")
+        """Return the run with other faults. If its first fault is gone, the clients no longer wait for it."""
+        keeps_first = not self.faults or self.faults[0] in faults[:1]
+        load = self.load if keeps_first else replace(self.load, after_first_fault=False)
+        return replace(self, faults=list(faults), faults_name=name if faults else "", load=load)
 
     def with_value_kinds(self, shares: Mapping[ValueKind, float]) -> RunChoice:
         """Return the run with these kinds of value. Without `shares`, it writes only small integers."""
@@ -85,7 +88,7 @@ class RunChoice:
 
     @property
     def fault_kinds(self) -> list[str]:
-        return in_order(kind_of_fault(fault, bool(options.get("power"))) for fault, options in self.named_faults)
+        return kinds_of_faults(self.named_faults)
 
     @property
     def loses_power(self) -> bool:

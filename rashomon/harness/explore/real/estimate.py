@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from copy import deepcopy
 from dataclasses import replace
 from statistics import median
 from typing import NamedTuple
 
 from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.explore.real.choice import RunChoice, schedule_of
+from rashomon.harness.explore.real.schedule import is_ending
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
@@ -33,7 +35,10 @@ class FirstPassEstimate(NamedTuple):
 
 
 def predict_trials(search: Search, runs: int | None = None) -> Iterator[Trial]:
-    """Yield the next runs on a single cluster, if all are valid. A new search assumes that the system writes files."""
+    """Yield the next runs on a single cluster, if all are valid. A new search assumes that the system writes files.
+
+    `runs` is the budget. It changes the order near its end, but does not stop the search.
+    """
     outcome = RunOutcome(
         "valid",
         "",
@@ -43,11 +48,10 @@ def predict_trials(search: Search, runs: int | None = None) -> Iterator[Trial]:
         faults_took_effect=True,
         points=PointCoverage(seen=_ANY_POINT, tried=_ANY_POINT),
     )
-
-    def outcome_of(trial: Trial) -> RunOutcome:
-        return replace(outcome, ballast=BallastRecord(trial.choice.ballast_mib, "complete"))
-
-    return search.play(outcome_of, runs)
+    copy = deepcopy(search, {id(subject): subject for subject in search.subjects})
+    while trial := copy.next_trial(is_budget_ending=is_ending(len(copy.state.runs) - len(search.state.runs), runs)):
+        yield trial
+        copy.record(trial, replace(outcome, ballast=BallastRecord(trial.choice.ballast_mib, "complete")))
 
 
 def expected_seconds(choice: RunChoice) -> float:

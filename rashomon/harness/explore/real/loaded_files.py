@@ -38,7 +38,6 @@ from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.explore.saved_searches import digest_file
 from rashomon.harness.runs.real import create_cluster
 from rashomon.harness.runs.run import run
-from rashomon.harness.sources import source_of
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.systems.system import System
 
@@ -60,7 +59,7 @@ _COMPILED_MODULES = "__pycache__"
 
 def directory_to_observe(subject: Subject) -> Path | None:
     """Return the directory of the user's description, or None if its replicas are not local processes of the run."""
-    description = source_of(subject.cases[0].system.name).copied_file
+    description = subject.description_file
     if description is None or subject.system.is_attached or not subject.system.has_local_files:
         return None
     return None if description.parent == BUILTIN_SYSTEMS_DIRECTORY.resolve() else description.parent

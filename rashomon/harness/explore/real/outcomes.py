@@ -29,7 +29,7 @@ from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.history.request_steps import find_steps
 from rashomon.harness.outcome import run_set_aside
 from rashomon.harness.report.explanation.request_steps import attribute_findings
-from rashomon.harness.report.fault_kinds import in_order, kind_of_fault, planned_kinds
+from rashomon.harness.report.fault_kinds import kinds_of_faults, planned_kinds
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.stale_read_chance import describe_missed_chance
 from rashomon.harness.spec.run import RunSpec
@@ -147,7 +147,7 @@ def _ineffective_kinds(case: RunSpec, result: RunResult) -> list[str]:
     choices = [choice for stream in streams for choice in stream.choices if choice.fault in needed - verified]
     if (verified - needed).total() < len(mixes):
         choices += [choice for stream in mixes for choice in stream.choices]
-    return in_order(kind_of_fault(choice.fault, bool(choice.options.get("power"))) for choice in choices)
+    return kinds_of_faults((choice.fault, choice.options) for choice in choices)
 
 
 def after_announcement(outcome: RunOutcome) -> RunOutcome:

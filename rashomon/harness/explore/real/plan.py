@@ -16,8 +16,7 @@ from typing import Any, NamedTuple
 
 from rashomon.faults.cluster import CLIENT
 from rashomon.faults.randomness import rng_for
-from rashomon.harness.clusters.capabilities import why_not_on_this_processor
-from rashomon.harness.explore.real.choice import FaultItem, Load, RunChoice
+from rashomon.harness.explore.real.choice import FaultItem, Load, RunChoice, split_named
 from rashomon.harness.explore.real.playbook import (
     CLUSTER_PATTERNS,
     FAULTS_BETWEEN_REPLICAS,
@@ -45,7 +44,7 @@ from rashomon.harness.explore.real.variants import (
 )
 from rashomon.harness.fault_catalog import FAULTS, fault_traits
 from rashomon.harness.history.request_steps import Exchange
-from rashomon.harness.report.fault_kinds import USUAL_KINDS, kind_of_fault
+from rashomon.harness.report.fault_kinds import USUAL_KINDS, kinds_of_faults
 from rashomon.harness.workloads import WORKLOADS
 
 _LIMITS_EVERY = 3
@@ -61,6 +60,7 @@ VALUE_OPTIONS = frozenset({"odd_values", "near_values", "value_kinds"})
 _FAILOVER_SECONDS = (0.5, 4.0)  # the range of failover times to which latency is scaled
 _QUICK_FAILOVER_SECONDS = 3.0  # repeating a slower failover would make the opening too long
 _SECONDS_TO_LEARN_VALUES = (3, 12)
+_PHRASE_BY_ROLE = {"leader": "the leader", "follower": "a follower"}
 
 
 class GeneratedRun(NamedTuple):
@@ -88,7 +88,7 @@ class Plan:
         self.pattern_names: list[str] = []
         self.reason_by_skipped_pattern: dict[str, str] = {}
         """The fault patterns that the campaign allows but that cannot be run, each with the reason."""
-        services = subject.system.services(subject.cases[0].replicas)
+        services = subject.services
         calls = [(exchange.source, exchange.target) for exchange in exchanges if exchange.source != CLIENT]
         ends = dict.fromkeys(end for call in calls for end in call)
         self.used_services = [end for end in ends if set(services.resolve(end)) & set(services.others)]
@@ -97,7 +97,7 @@ class Plan:
         do_replicas_talk = any(set(call).isdisjoint(self.used_services) for call in calls)
         self.has_independent_replicas = may_be_application and bool(self.used_services) and not do_replicas_talk
         """Whether the replicas seem to talk only to other services, so that faults between them would have no effect."""
-        self._has_followers = subject.system.leader_role is not None and subject.replicas != [1]
+        self._has_followers = "follower" not in subject.missing_roles
         for_any_replica = {*OPTIONAL_PATTERNS, *SINGLE_OUTAGES}
         self._patterns = {
             name: pattern
@@ -115,22 +115,16 @@ class Plan:
                 if choice is not None and not (reason := self.subject.why_impossible(choice)):
                     self.pattern_names.append(name)
                     break
-            faults = self._patterns[name].faults
-            if reason and subject.replicas == [1] and not FAULTS_BETWEEN_REPLICAS.isdisjoint(faults):
-                reason = "faults between replicas need 2 replicas or more"
-            if reason and (common := why_not_on_this_processor(subject.system, faults)):
-                self.reason_by_skipped_pattern[name] = common  # the same words for all patterns, so they appear once
-            elif reason and not (may_be_application and name in CLUSTER_PATTERNS):
-                self.reason_by_skipped_pattern[name] = reason
+            if reason and not (may_be_application and name in CLUSTER_PATTERNS):
+                self.reason_by_skipped_pattern[name] = subject.common_obstacle(self._patterns[name].faults) or reason
         self.pattern_names += [name for name in subject.campaign_faults if name not in self.pattern_names]
         self.pattern_names = (self.pattern_names or ["none"]) if subject.workloads else []
 
     def describe(self, name: str) -> str:
         """Return the name of a fault pattern for the user. It mentions only the roles that the system has."""
-        if name not in self._patterns or self._has_followers:
-            return name
-        name = name.replace("a follower", "a replica")
-        return name if self.subject.system.leader_role else name.replace("the leader", "a replica")
+        for role in self.subject.missing_roles if name in self._patterns else ():
+            name = name.replace(_PHRASE_BY_ROLE[role], "a replica")
+        return name
 
     def possible_faults(self) -> list[str]:
         """Return the faults that work with this system on this machine, whether or not the search may use them."""
@@ -187,16 +181,16 @@ class Plan:
             turn = 0 if is_opening else number % len(workloads)
             if pattern.best_workload in workloads:
                 turn = workloads.index(pattern.best_workload)
+            own = []
             if self.subject.require and len(runs) % _LIMITS_EVERY == 0:
-                run = self._with_limits(workloads[turn], len(runs) // _LIMITS_EVERY, rng)
-                runs.append(run._replace(is_opening=is_opening))
+                own.append(self._with_limits(workloads[turn], len(runs) // _LIMITS_EVERY, rng))
             possible = self._possible_runs([*workloads[turn:], *workloads[:turn]], name, variant, rng)
-            for _, run in islice(possible, 1):
-                has_maintenance = pattern.has_crashes and not is_opening
-                runs.append(self._with_maintenance(run) if has_maintenance else run._replace(is_opening=is_opening))
+            has_maintenance = pattern.has_crashes and not is_opening
+            own += (self._with_maintenance(run) if has_maintenance else run for run in islice(possible, 1))
+            runs += (run._replace(is_opening=is_opening) for run in own)
             if pattern.varies_values:
-                varied = self.workloads_with_varied_values()
-                (postponed if pattern.is_heavy else runs).extend(run for other, run in possible if other in varied)
+                varied = (run for run in possible if run.choice.workload in self.workloads_with_varied_values())
+                (postponed if pattern.is_heavy else runs).extend(varied)
         return runs + postponed
 
     def _can_open(self, pattern: FaultPattern, variant: Variant, workloads: Sequence[str]) -> bool:
@@ -230,7 +224,7 @@ class Plan:
     def kinds_of(self, name: str) -> set[str]:
         """Return the kinds of the faults with which a pattern begins."""
         items = self._allowed_items(self._patterns[name].faults) if name in self._patterns else []
-        return {kind_of_fault(fault, bool(options.get("power"))) for item in items for fault, options in item.items()}
+        return set(kinds_of_faults(map(split_named, items)))
 
     def _patterns_for_other_kinds(self) -> list[str]:
         """Return a short pattern for each kind of fault that neither the first pattern nor those of the services have."""
@@ -253,16 +247,14 @@ class Plan:
         """
         rng = rng_for(self._seed, self.subject.name, "second try", name)
         runs = self._possible_runs(list(self.subject.workloads)[:1], name, "short", rng)
-        choice = next((run.choice for _, run in runs), replace(first, seed=first.seed + 1))
+        choice = next((run.choice for run in runs), replace(first, seed=first.seed + 1))
         return self.subject.without_cas(choice)
 
     def _possible_runs(
         self, workloads: Sequence[str], name: str, variant: Variant, rng: random.Random
-    ) -> Iterator[tuple[str, GeneratedRun]]:
-        for workload in workloads:
-            run = self._run_of_pattern(workload, name, variant, rng)
-            if not self.subject.why_impossible(run.choice):
-                yield workload, run
+    ) -> Iterator[GeneratedRun]:
+        runs = (self._run_of_pattern(workload, name, variant, rng) for workload in workloads)
+        return (run for run in runs if not self.subject.why_impossible(run.choice))
 
     def _has_time_for_failovers(self, name: str) -> bool:
         may_repeat = name in PATTERNS and PATTERNS[name].once_for_seconds is None
@@ -348,14 +340,13 @@ class Plan:
         if not (reaction.keeps_faults and keep and self.subject.can_overlap([next(iter(fault)) for fault in faults])):
             faults = [item]
         event = f"{trigger['file']} is {trigger['is']}" if "file" in trigger else f'a replica logs "{trigger["log"]}"'
+        choice = seen_in.with_faults(f"{reaction.words} when {event}", faults)
         choice = replace(
-            seen_in.with_faults(f"{reaction.words} when {event}", faults),
+            choice,
             replicas=1 if reaction.is_alone else seen_in.replicas,
-            load=self._capped(seen_in.load),
+            load=self._capped(choice.load),
             has_limits=False,  # the limits describe only the campaign's own faults
         )
-        if len(faults) == 1:
-            choice = replace(choice, load=replace(choice.load, after_first_fault=False))
         if len(faults) == 1 and choice.skips_idle_time:
             choice = replace(choice, skips_idle_time=False).lasting_at_most(_TRIGGER_ONLY_SECONDS)
         return None if self.subject.why_impossible(choice) else choice
@@ -387,9 +378,7 @@ class Plan:
         if variant != "heavy" and not self.subject.cases[0].cluster_kind.is_simulated:
             choice = replace(choice, skips_idle_time=self.subject.may_skip_idle_time)
         if pattern.begins_empty:
-            choice = replace(
-                choice, load=replace(choice.load, after_first_fault=True).updated(self.subject.stated_clients)
-            )
+            choice = self.subject.with_load(choice, after_first_fault=True)
         if pattern.varies_values and workload in self.workloads_with_varied_values():
             accepted = [kind for kind, result in self.learned.values.get(workload, {}).items() if result == "accepted"]
             choice = choice.with_value_kinds(shares_of(accepted, pattern.is_heavy))
@@ -441,9 +430,7 @@ class Plan:
     ) -> Iterator[FaultItem]:
         for fault, given in faults.items():
             options = {**given, "for_seconds": given.get("for_seconds", round(seconds, 2))}
-            if options.get("target") == "leader" and self.subject.system.leader_role is None:
-                options["target"] = "one"
-            if options.get("target") == "follower" and not self._has_followers:
+            if options.get("target") in self.subject.missing_roles:
                 options["target"] = "one"
             if "of_failover" in options:
                 if any("latency_ms" in stated for stated in self.subject.declared_options(fault)):

@@ -10,7 +10,7 @@ from rashomon.harness.crash_points import ANY, MAX_POINTS
 from rashomon.harness.explore.real.choice import PARTIAL_WRITES, FaultItem, RunChoice, points_of, split_named
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import POINT_RUNS
-from rashomon.harness.explore.real.subject import SINGLE_WRITE
+from rashomon.harness.explore.real.subject import SINGLE_WRITE, Subject
 from rashomon.harness.report.fault_kinds import RESTART
 from rashomon.harness.spec.trigger import MAX_CALL_PATTERNS
 from rashomon.harness.workloads.value_kinds import ValueKind
@@ -34,7 +34,7 @@ def point_run(
         return None
     options = item[run.fault]
     if options.get("target") == "one":
-        if subject.system.services(subject.cases[0].replicas).others:
+        if subject.services.others:
             return None  # without a target, the fault would hit these services too
         del options["target"]
     hits_only_replicas = options.get("target") == "all"
@@ -52,7 +52,7 @@ def point_run(
         choice = replace(choice, system_options=usual)
     if run.is_alone:
         choice = replace(choice, replicas=1)
-    elif choice.replicas == 1 and not run.has_ballast and (hits_only_replicas or _is_only_service(plan)):
+    elif choice.replicas == 1 and not run.has_ballast and (hits_only_replicas or _is_only_service(subject)):
         return None  # the same as the run that is alone
     faults = [item]
     if run.clean_stops:
@@ -62,16 +62,16 @@ def point_run(
         faults.append(stops)
     has_followers = choice.replicas != 1 and not plan.has_independent_replicas
     if run.outage and has_followers and subject.can_overlap([run.fault, run.fault]):
-        target = "leader" if subject.system.leader_role else "one"
+        target = "one" if "leader" in subject.missing_roles else "leader"
         faults += filter(None, [subject.allowed(run.fault, {**run.outage, "target": target})])
     return choice.with_faults(name, faults)
 
 
-def _is_only_service(plan: Plan) -> bool:
+def _is_only_service(subject: Subject) -> bool:
     """Return whether there is nothing to crash but a single replica, which the runs that are alone may crash."""
-    subject = plan.subject
-    has_other_services = subject.system.services(subject.cases[0].replicas).others
-    return subject.can_be_alone and not has_other_services and subject.allowed("kill", {"target": "all"}) is not None
+    return (
+        subject.can_be_alone and not subject.services.others and subject.allowed("kill", {"target": "all"}) is not None
+    )
 
 
 def _without_faults(plan: Plan, seconds: float, seed: int) -> RunChoice:
@@ -82,9 +82,8 @@ def _without_faults(plan: Plan, seconds: float, seed: int) -> RunChoice:
     if all(SINGLE_WRITE not in stated and subject.added_options(name, stated) for stated in subject.workloads[name]):
         options[SINGLE_WRITE] = MANY_SINGLE_WRITES
     return replace(
-        choice,
+        subject.with_load(choice, dedicated_readers=False),
         workload_options=options,
-        load=replace(choice.load, dedicated_readers=False).updated(subject.stated_clients),
         seconds=min(seconds, subject.max_seconds),
         seed=seed,
         skips_idle_time=subject.may_skip_idle_time,

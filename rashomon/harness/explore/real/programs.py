@@ -9,14 +9,13 @@ import glob
 import os
 import re
 import shutil
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.errors import BadInput
-from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.explore.saved_searches import Digests, digest_file, digest_settings
 from rashomon.harness.report.run_directory import is_run_directory
 from rashomon.harness.sources import source_of
@@ -33,12 +32,8 @@ _CACHE_MARKERS = ("CACHEDIR.TAG", "pyvenv.cfg")
 _MAX_FILES = 20_000
 
 
-def digest_programs(subjects: Sequence[Subject], results: Path) -> Digests:
+def digest_programs(cases: Iterable[RunSpec], results: Path) -> Digests:
     """Return the digest of each program, directory of code and image, by its name. Those that are missing are left out."""
-    return digest_programs_of_cases([subject.cases[0] for subject in subjects], results)
-
-
-def digest_programs_of_cases(cases: Sequence[RunSpec], results: Path) -> Digests:
     digests: Digests = {}
     for spec in (case.system for case in cases):
         if (description := source_of(spec.name).copied_file) is None:

@@ -61,7 +61,7 @@ def record_attempt(finding: RealFinding, subject: Subject, trial: Trial, outcome
     progress = finding.reduction
     is_isolating = candidate.purpose in ISOLATING
     sighting = count_attempt(version, finding, trial, outcome)
-    if is_isolating and _next_isolation(finding, subject) is None:
+    if candidate.tests_partial_writes:
         _record_partial_writes_control(finding, version, outcome, sighting)
         return
     if is_isolating:

@@ -14,7 +14,7 @@ from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.executor import Caller, RemoteExecutor
 from rashomon.harness.explore.real.execution import RunReport, RunRequest, execute_in_worker
 from rashomon.harness.explore.real.outcomes import after_announcement
-from rashomon.harness.explore.real.programs import digest_programs_of_cases
+from rashomon.harness.explore.real.programs import digest_programs
 from rashomon.harness.explore.real.state import LoadedFiles
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.explore.real.trials import RunOutcome
@@ -49,7 +49,7 @@ class RemoteSystem:
                 names.append(str(description.parent / name) if "/" in name else name)
         files = {name: digest for name in names if (digest := _digest(name))}
         cases = list(subject.cases)
-        self._installation = _Installation(cases, files, digest_programs_of_cases(cases[:1], Path()))
+        self._installation = _Installation(cases, files, digest_programs(cases[:1], Path()))
         self._executor = executor
 
     def check_workers(self, caller: Caller) -> None:
@@ -96,7 +96,7 @@ def _check_machine(installation: _Installation, caller: Caller) -> None:
     for name, digest in installation.files.items():
         _require_same(name, digest, _digest(name))
     check_requirements(installation.cases)
-    programs = digest_programs_of_cases(installation.cases[:1], Path())
+    programs = digest_programs(installation.cases[:1], Path())
     for name, digest in installation.programs.items():
         _require_same(name, digest, programs.get(name))
     clean_up()  # a killed worker leaves the files of its clusters

@@ -149,7 +149,7 @@ def _portable_system(subject: Subject) -> tuple[str, dict[str, Any]]:
 def start_search(subjects: Sequence[Subject], seed: int, results: Path) -> Resumption:
     """Return a new search that ignores all earlier ones."""
     state = new_state(subjects, seed)
-    state.programs = digest_programs(subjects, results)
+    state.programs = digest_programs((subject.cases[0] for subject in subjects), results)
     return Resumption(state)
 
 

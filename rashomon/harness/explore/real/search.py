@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
-from copy import deepcopy
+from collections.abc import Sequence
 
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.explore.real.candidates import with_fewer_clients
@@ -11,7 +10,7 @@ from rashomon.harness.explore.real.choice import RunChoice
 from rashomon.harness.explore.real.consistency import columns_of, excluded_kinds
 from rashomon.harness.explore.real.findings import add_findings
 from rashomon.harness.explore.real.plan import Plan
-from rashomon.harness.explore.real.schedule import Scheduler, is_ending
+from rashomon.harness.explore.real.schedule import Scheduler
 from rashomon.harness.explore.real.state import Learned, Run, SearchState
 from rashomon.harness.explore.real.subject import Entry, Subject
 from rashomon.harness.explore.real.trials import RunOutcome, TargetedSearch, Trial
@@ -38,17 +37,6 @@ class Search(Scheduler):
         search = cls(subjects, state.model_copy(deep=True))
         search.races.skip_earlier_runs()
         return search.next_trial() is None
-
-    def play(self, outcome_of: Callable[[Trial], RunOutcome], runs: int | None = None) -> Iterator[Trial]:
-        """Yield the runs that a copy of the search executes one at a time, if they have these outcomes.
-
-        `runs` is the budget. It changes the order near its end, but does not stop the search.
-        """
-        search = deepcopy(self, {id(subject): subject for subject in self.subjects})
-        earlier = len(self.state.runs)
-        while trial := search.next_trial(is_budget_ending=is_ending(len(search.state.runs) - earlier, runs)):
-            yield trial
-            search.record(trial, outcome_of(trial))
 
     def campaign_of(self, trial: Trial) -> Entry:
         return self.subjects[trial.subject].campaign(trial.choice)

@@ -56,14 +56,13 @@ def step_runs(plan: Plan, exchanges: Sequence[Exchange]) -> dict[str, RunChoice]
     There are none unless the system is an application: it keeps records, or has services other than its replicas.
     """
     subject = plan.subject
-    services = subject.system.services(subject.cases[0].replicas)
-    is_application = subject.workloads and (services.others or _application_workloads(subject))
+    is_application = subject.workloads and (subject.services.others or _application_workloads(subject))
     if subject.explore.triggers == {} or not is_application:
         return {}
     # Any step makes a run watch a request. The campaign may not allow the first choice.
-    guesses = [Exchange(source, "", "", 1) for source in (CLIENT, *services.targets, *subject.cases[0].replica_names)]
-    first = list(_losses(subject, guesses))
-    first = [*first, *_kills(subject, [*services.targets, *subject.cases[0].replica_names], False)][:1]
+    targets = [*subject.services.targets, *subject.cases[0].replica_names]
+    guesses = [Exchange(source, "", "", 1) for source in (CLIENT, *targets)]
+    first = [*_losses(subject, guesses), *_kills(subject, targets, False)][:1]
     exchanges = exchanges[:_MAX_EXCHANGES]
     callees = list(dict.fromkeys(exchange.target for exchange in exchanges if exchange.source != CLIENT))
     callees += dict.fromkeys(exchange.target for exchange in exchanges if exchange.target not in callees)

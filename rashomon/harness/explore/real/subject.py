@@ -9,18 +9,18 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property, lru_cache
-from pathlib import Path
 from typing import Any
 
 from rashomon.faults.fault import RunContext
 from rashomon.harness.campaign.defaults import distinct_workloads, functions_of, options_for_search
-from rashomon.harness.campaign.load import campaign_entries, parse_generated_json
+from rashomon.harness.campaign.load import parse_generated_json
 from rashomon.harness.campaign.requirements import check_upgrades
 from rashomon.harness.campaign.validate import fault_context
+from rashomon.harness.clusters.capabilities import why_not_on_this_processor
 from rashomon.harness.clusters.power import why_no_tracing
 from rashomon.harness.errors import BadInput, MissingAbility
 from rashomon.harness.explore.real.choice import FaultItem, Load, RunChoice
-from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS
+from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS, FAULTS_BETWEEN_REPLICAS, Faults
 from rashomon.harness.fault_catalog import FAULTS, fault_traits, ignored_options
 from rashomon.harness.history.flow_trials import FLOWS, STEP_FAULTS
 from rashomon.harness.history.operations import TRANSACTION
@@ -109,6 +109,11 @@ class Subject:
                 ] = items
         self.replicas: list[Any] = self.explore.replicas or [entry.get("replicas") or self._default_replicas()]
         """The cluster sizes to choose from, as values of the campaign key `replicas`."""
+        self.services = self.system.services(first.replicas)
+        self.missing_roles = ["follower"] if self.replicas == [1] else []
+        """The targets of the playbook for which a fault hits a random replica instead."""
+        if self.system.leader_role is None:
+            self.missing_roles = ["leader", "follower"]
         varies_network = first.cluster_kind.is_simulated and self.explore.network and "simulation" not in entry
         self.networks = _NETWORKS if varies_network else ()
         """The values of the campaign key `simulation` to choose from."""
@@ -117,12 +122,16 @@ class Subject:
         """Return the default cluster size. It is 3, unless the system fixes the size or the campaign names a replica
         such as n5. A campaign with limits has the same size as in `rashomon run`.
         """
-        if self.require or "names" in self.entry:
-            return self.cases[0].replicas
+        is_fixed = self.require or "names" in self.entry
+        sized = None if is_fixed else self._case_with(replicas=_DEFAULT_REPLICAS)
+        return (sized or self.cases[0]).replicas
+
+    def _case_with(self, **keys: Any) -> RunSpec | None:
+        """Return the first case of the campaign with these keys replaced, or None if it is then invalid."""
         try:
-            return load_entry({**self.entry, "replicas": _DEFAULT_REPLICAS})[0].replicas
+            return load_entry({**self.entry, **keys})[0]
         except BadInput:
-            return self.cases[0].replicas
+            return None
 
     def new_choice(self, workload: str, options: Mapping[str, Any], seed: int) -> RunChoice:
         """Return a run without faults that leaves as much as possible to the campaign."""
@@ -171,6 +180,16 @@ class Subject:
     def why_impossible(self, choice: RunChoice) -> str | None:
         return why_impossible(self.campaign(choice))
 
+    def common_obstacle(self, faults: Faults) -> str | None:
+        """Return a reason against one of the faults that has the same words for all faults which it rules out."""
+        needs_peers = self.replicas == [1] and not FAULTS_BETWEEN_REPLICAS.isdisjoint(faults)
+        too_small = "faults between replicas need 2 replicas or more" if needs_peers else None
+        return why_not_on_this_processor(self.system, faults) or too_small
+
+    def with_load(self, choice: RunChoice, **clients: Any) -> RunChoice:
+        """Return the run with these keys of `clients`, except those that the campaign states."""
+        return replace(choice, load=choice.load.updated({**clients, **self.stated_clients}))
+
     def without_cas(self, choice: RunChoice) -> RunChoice:
         """Return the run without compare-and-set operations, if the workload and the campaign allow that."""
         simpler = replace(choice, workload_options={"cas": 0, **choice.workload_options})
@@ -198,18 +217,13 @@ class Subject:
     @property
     def case_for_client_check(self) -> RunSpec:
         """The first case, with a cluster size that the search uses. A system may not work with the default of campaigns."""
-        try:
-            sized = load_entry({**self.entry, "replicas": self.replicas[0]})[0]
-        except BadInput:  # the campaign's faults need more replicas
-            return self.cases[0]
+        sized = self._case_with(replicas=self.replicas[0]) or self.cases[0]  # the campaign's faults may need more
         return self.cases[0].model_copy(update={"replicas": sized.replicas, "parts": sized.parts})
 
     def added_options(self, workload: str, stated: Mapping[str, Any]) -> dict[str, Any]:
         """Return the options with which a workload also deletes keys, or at least leaves some writes alone."""
-        try:
-            case = load_entry({**self.entry, "workloads": named(workload, stated)})[0]
-        except BadInput:  # the runs are rejected for the same reason
-            return {}
+        if (case := self._case_with(workloads=named(workload, stated))) is None:
+            return {}  # the runs are rejected for the same reason
         has_option = SINGLE_WRITE in WORKLOADS[workload].Options.model_fields
         writes_once = {SINGLE_WRITE: 1} if has_option and case.workload.options.get("write") else {}
         return options_for_search(case) or writes_once
@@ -260,6 +274,11 @@ class Subject:
         """Whether each run starts its replicas as processes in new namespaces."""
         is_local = self.cases[0].cluster_kind.runs_on_this_machine
         return is_local and not (self.system.is_attached or self.system.needs_docker)
+
+    @property
+    def has_movable_clusters(self) -> bool:
+        """Whether a description has all that another process or machine needs to start a cluster."""
+        return self.starts_local_clusters and self.description_file is not None
 
     @property
     def can_be_alone(self) -> bool:
@@ -354,12 +373,9 @@ class Subject:
         return "faults" not in self.entry or any(Counter(faults) <= stated for stated in kinds)
 
 
-def subjects_of(campaign: Path, is_chosen: Callable[[RunSpec], bool] = lambda case: True) -> list[Subject]:
-    """Return a `Subject` for each system in a campaign or system description. Raises `BadInput` if the file is invalid.
-
-    Scenarios, and cases that `is_chosen` rejects, are skipped.
-    """
-    entries = [entry for entry in campaign_entries(campaign) if not entry.get("scenario")]
+def make_subjects(entries: Sequence[Entry], is_chosen: Callable[[RunSpec], bool] = lambda case: True) -> list[Subject]:
+    """Return a `Subject` for each of the `campaign_entries`, without scenarios and the cases that `is_chosen` rejects."""
+    entries = [entry for entry in entries if not entry.get("scenario")]
     subjects = [Subject(entry, cases) for entry in entries if (cases := [*filter(is_chosen, load_entry(entry))])]
     for subject in subjects:
         subject.warn_of_survived_faults()

@@ -60,10 +60,9 @@ def with_readers(subject: Subject, choice: RunChoice, stated_options: dict[str, 
     if case.replicas == 1 or not looks_for_stale_reads(case):
         return choice
     readers = {"concurrency": max(case.clients.concurrency, 2 * case.replicas), "dedicated_readers": True}
-    clients = {**readers, **subject.stated_clients}
-    if not case.clients.model_copy(update=clients).readers(case.replicas):
+    if not case.clients.model_copy(update={**readers, **subject.stated_clients}).readers(case.replicas):
         choice = replace(choice, workload_options=stated_options)
-    return replace(choice, load=choice.load.updated(clients))
+    return subject.with_load(choice, **readers)
 
 
 def fault_seconds(pattern: FaultPattern, variant: Variant, rng: random.Random) -> int:

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from rashomon.harness.explore.real.programs import digest_programs
-from rashomon.harness.explore.real.subject import subjects_of
+from tests.support.search_runs import subjects_of
 
 pytestmark = pytest.mark.docker(images=False)
 
@@ -50,10 +50,10 @@ def test_a_new_image_and_mounted_code_are_noticed_but_data_is_not(import_image, 
     Path("store.yaml").write_text(DESCRIPTION)
     Path("campaign.yaml").write_text("systems: store.yaml\n")
     subjects = subjects_of(Path("campaign.yaml"))
-    first = digest_programs(subjects, Path("results"))
+    first = digest_programs(subjects[0].cases, Path("results"))
 
     def changed():
-        digests = digest_programs(subjects, Path("results"))
+        digests = digest_programs(subjects[0].cases, Path("results"))
         return {name for name in digests if digests[name] != first[name]}
 
     Path("app/store.log").write_text("started")

@@ -13,7 +13,6 @@ import yaml
 import rashomon
 from rashomon.harness.explore.real.resume import new_state
 from rashomon.harness.explore.real.search import Search
-from rashomon.harness.explore.real.subject import subjects_of
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.report.trace_file import read_step_file
 from rashomon.simulation.simulator.programs import node_log
@@ -25,6 +24,7 @@ from tests.simulation.simulator.programs.support import (
     run_node,
     write_program,
 )
+from tests.support.search_runs import subjects_of
 
 pytestmark = pytest.mark.slow
 
