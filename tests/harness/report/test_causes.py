@@ -132,7 +132,7 @@ def test_more_copies_would_not_have_survived_a_restart_of_all_replicas(run):
     ("has_leader", "targets", "kind"),
     [(False, ["n1", "n2", "n3"], ""), (True, ["n1", "n2", "n3"], "too few copies"), (False, ["n1"], "too few copies")],
 )
-@pytest.mark.parametrize("anomaly", ["lost write", "missing write"])
+@pytest.mark.parametrize("anomaly", ["lost write", "missing write", "cas on a stale value"])
 def test_too_few_copies_explain_a_loss_after_a_restart_of_all_only_with_a_leader(
     run, has_leader, targets, kind, anomaly
 ):
@@ -142,6 +142,14 @@ def test_too_few_copies_explain_a_loss_after_a_restart_of_all_only_with_a_leader
     run.final_reads(8000, "n3", OLD)
     explanation = run.explanation(anomaly=anomaly)
     assert (explanation.cause, explanation.cause_kind) == (EARLY, kind)
+
+
+def test_too_few_copies_explain_a_stale_read_after_a_restart_of_all(run):
+    run.leaders = []
+    run.write(3000, "n1", NEW)
+    run.fault("kill", 3020, 5500, "n1", "n2", "n3")
+    run.read(8000, "n3", OLD)
+    assert run.explanation().cause_kind == "too few copies"
 
 
 def test_a_quorum_read_after_all_replicas_have_restarted(run):

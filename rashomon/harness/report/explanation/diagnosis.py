@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import sys
 
+from rashomon.harness.checkers.guarantees import READS_CURRENT, guarantee_of
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.report.explanation.path_cause import (
     ELECTION,
@@ -66,7 +67,8 @@ def _too_few_copies(path: WritePath) -> PathCause | None:
         return None
     verb = "acknowledged" if path.missed.witness is path.missed.write else "exposed"
     when = "before any other replica had it" if len(holders) == 1 else f"when only {name_replicas(holders)} had it"
-    kind = "" if path.is_gone and _only_restart_equal_replicas(path) else TOO_FEW_COPIES
+    is_damage = path.is_gone or guarantee_of(path.anomaly) != READS_CURRENT
+    kind = "" if is_damage and _only_restart_equal_replicas(path) else TOO_FEW_COPIES
     return PathCause(f"{path.origin} {verb} the write {when}{_describe_successor(path)}", kind=kind)
 
 

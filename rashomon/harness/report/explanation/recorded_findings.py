@@ -8,7 +8,6 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any
 
-from rashomon.harness.checkers.guarantees import MISSING_WRITE
 from rashomon.harness.checkers.result import Finding, MessageExplanation, is_lasting_damage
 from rashomon.harness.clusters.recording import RecordedTraffic
 from rashomon.harness.history.events import Event
@@ -144,8 +143,7 @@ class RecordingExplainer:
         if not (is_visible or is_alone or run.visibility.is_plain):
             return _no_path(_describe_invisible(run))
         may_lag = finding.checker in ALLOW_LAG
-        is_missing = finding.anomaly == MISSING_WRITE
-        explanation = explain_missed_write(WritePath(run, missed, value, reader, may_lag, is_lost, is_missing))
+        explanation = explain_missed_write(WritePath(run, missed, value, reader, may_lag, is_lost, finding.anomaly))
         served = {operation: run.clients.served(operation) for operation in (missed.write, missed.observer)}
         responses = [
             f"{node} to p{operation.process}'s {operation.f}: {response}"

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from itertools import zip_longest
 
+from rashomon.harness.checkers.guarantees import MISSING_DELETE, MISSING_WRITE
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.report.explanation.missing_update import MissingUpdate
 from rashomon.harness.report.explanation.packets.carriers import SightedValue
@@ -34,11 +35,11 @@ class WritePath:
     """Whether the system is allowed to acknowledge a write before it is replicated, so that this is no cause."""
     is_lost: bool
     """Whether the finding is that the write is gone, and not only that the read has missed it."""
-    is_missing: bool = False
-    """Whether the write would be lost, except that the run has stopped waiting for it."""
+    anomaly: str
 
     def __post_init__(self) -> None:
-        self.is_gone = self.is_lost or self.is_missing
+        self.is_gone = self.is_lost or self.anomaly in (MISSING_WRITE, MISSING_DELETE)
+        """Whether the write is lost, or was still missing when the run stopped waiting for it."""
         self.read = self.missed.observer
         self.read_end_ns = end_ns(self.read)
         self.proved_ns = end_ns(self.missed.witness)
