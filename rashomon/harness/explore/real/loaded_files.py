@@ -32,7 +32,7 @@ from rashomon.harness.errors import RashomonError
 from rashomon.harness.explore.real.choice import RunChoice
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import PATTERNS
-from rashomon.harness.explore.real.programs import is_code, is_skipped
+from rashomon.harness.explore.real.programs import digest_program, is_code, is_skipped
 from rashomon.harness.explore.real.state import LoadedFiles
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.explore.saved_searches import digest_file
@@ -120,7 +120,7 @@ def select_loaded_files(used: UsedFiles, here: Path, results: Path) -> LoadedFil
     loaded |= {path for path in read | inspected if path.suffix and is_code(path)}
     paths = sorted(loaded - written, key=lambda path: (not path.is_relative_to(project), path not in executed, path))
     return LoadedFiles(
-        digests={name_of(path): _short_digest(path) for path in paths[:_MAX_FILES]},
+        digests={name_of(path): digest_file(path)[:_DIGEST_LENGTH] for path in paths[:_MAX_FILES]},
         written=sorted(os.path.relpath(path, here) for path in written if path.is_relative_to(project)),
     )
 
@@ -159,13 +159,8 @@ def _has_program_header(path: Path) -> bool:
 
 def changed_files(loaded: LoadedFiles, here: Path) -> list[str]:
     """Return the names of the files with another content. A missing file may only be missing on this machine."""
-    changed = []
-    for name, digest in loaded.digests.items():
-        path = here / name if "/" in name else shutil.which(name)
-        if path and os.path.isfile(path) and _short_digest(Path(path)) != digest:  # noqa: PTH113
-            changed.append(os.path.normpath(name))
-    return changed
-
-
-def _short_digest(path: Path) -> str:
-    return digest_file(path)[:_DIGEST_LENGTH]
+    return [
+        os.path.normpath(name)
+        for name, digest in loaded.digests.items()
+        if (current := digest_program(name, here)) and current[:_DIGEST_LENGTH] != digest
+    ]

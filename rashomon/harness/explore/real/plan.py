@@ -108,15 +108,15 @@ class Plan:
         }
         self._patterns = service_patterns(self.used_services) | self._patterns
         self._add_survived_faults()
-        for name in self._patterns:
+        for name, pattern in self._patterns.items():
             reason = None
             for workload in subject.workloads:  # a fault may need a particular workload
-                choice = self._with_named_pattern(workload, name, "light", rng_for(seed, "possible"))
+                choice = self._with_pattern(workload, name, pattern, "light", rng_for(seed, "possible"))
                 if choice is not None and not (reason := self.subject.why_impossible(choice)):
                     self.pattern_names.append(name)
                     break
             if reason and not (may_be_application and name in CLUSTER_PATTERNS):
-                self.reason_by_skipped_pattern[name] = subject.common_obstacle(self._patterns[name].faults) or reason
+                self.reason_by_skipped_pattern[name] = subject.common_obstacle(pattern.faults) or reason
         self.pattern_names += [name for name in subject.campaign_faults if name not in self.pattern_names]
         self.pattern_names = (self.pattern_names or ["none"]) if subject.workloads else []
 
@@ -298,7 +298,9 @@ class Plan:
         return run._replace(choice=replace(run.choice, has_maintenance=self.subject.allows_maintenance))
 
     def _run_of_pattern(self, workload: str, name: str, variant: Variant, rng: random.Random) -> GeneratedRun:
-        choice = self._with_named_pattern(workload, name, variant, rng)
+        choice = (
+            self._with_pattern(workload, name, self._patterns[name], variant, rng) if name in self._patterns else None
+        )
         if choice is None or name in self.subject.campaign_faults:
             faults = self.subject.campaign_faults.get(name, [])
             load = "light" if any(case.needs_sync_tracing for case in self.subject.cases) else variant
@@ -351,18 +353,12 @@ class Plan:
             choice = replace(choice, skips_idle_time=False).lasting_at_most(_TRIGGER_ONLY_SECONDS)
         return None if self.subject.why_impossible(choice) else choice
 
-    def _with_named_pattern(self, workload: str, name: str, variant: Variant, rng: random.Random) -> RunChoice | None:
-        """Return a run with the given fault pattern, or None if the campaign does not allow that pattern."""
-        pattern = self._patterns.get(name)
-        return None if pattern is None else self._with_pattern(workload, name, pattern, variant, rng)
-
     def _with_pattern(
         self, workload: str, name: str, pattern: FaultPattern, variant: Variant, rng: random.Random
     ) -> RunChoice | None:
-        if not self.subject.can_overlap(list(pattern.faults)):
-            return None
+        """Return a run with a fault pattern, or None if the campaign does not allow that pattern."""
         tried = self._allowed_items(pattern.faults)
-        if len(tried) < len(pattern.faults):
+        if len(tried) < len(pattern.faults) or not self.subject.can_overlap(list(pattern.faults)):
             return None
         # A power loss needs strace, which is too slow for heavy load. It is injected only once, because discarding the
         # unsynced writes takes an unpredictable time.

@@ -47,6 +47,12 @@ def digest_programs(cases: Iterable[RunSpec], results: Path) -> Digests:
     return digests
 
 
+def digest_program(name: str, here: Path = Path()) -> str | None:
+    """Return the digest of a file, or None if it is missing. A name without a slash is a program on the `PATH`."""
+    path = here / name if "/" in name else shutil.which(name)
+    return digest_file(Path(path)) if path and os.path.isfile(path) else None  # noqa: PTH113 (it ignores all errors)
+
+
 def _of_client_programs(system: ExternalSystem) -> Digests:
     """Return the digests of the programs in `command`. They are part of the system, and a fix may change only them."""
     command = system.description.command

@@ -134,13 +134,9 @@ def _why_untested(earlier: EarlierFinding, outcome: RunOutcome) -> str:
     return f'"{guarantee}" was not shown to hold under {join_names(untested)}. {shortfall}'.rstrip(". ")
 
 
-def name_earlier_finding(earlier: EarlierFinding) -> str:
-    return f"Earlier finding {earlier.number + 1} ({', '.join(earlier.finding.anomalies)})"
-
-
 def describe_recheck(earlier: EarlierFinding) -> str:
     """Say how the repeats of an earlier finding have ended, and why some were not conclusive."""
-    name = name_earlier_finding(earlier)
+    name = f"Earlier finding {earlier.number + 1} ({', '.join(earlier.finding.anomalies)})"
     if earlier.recurred_as is not None:
         return f"{name} occurred again, and is now finding {earlier.recurred_as + 1}."
     absence = f"it was absent from {counted(earlier.valid, 'conclusive repeat')}"

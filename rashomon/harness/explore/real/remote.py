@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -14,11 +13,11 @@ from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.executor import Caller, RemoteExecutor
 from rashomon.harness.explore.real.execution import RunReport, RunRequest, execute_in_worker
 from rashomon.harness.explore.real.outcomes import after_announcement
-from rashomon.harness.explore.real.programs import digest_programs
+from rashomon.harness.explore.real.programs import digest_program, digest_programs
 from rashomon.harness.explore.real.state import LoadedFiles
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.explore.real.trials import RunOutcome
-from rashomon.harness.explore.saved_searches import Digests, digest_file
+from rashomon.harness.explore.saved_searches import Digests
 from rashomon.harness.files import PACKAGE_DIRECTORY, locked
 from rashomon.harness.runs.archive import pack_run, unpack_run
 from rashomon.harness.runs.directories import referenced_files
@@ -47,7 +46,7 @@ class RemoteSystem:
         for name in loaded.digests if loaded else ():
             if not Path(name).is_relative_to(PACKAGE_DIRECTORY):  # the executor compares Rashomon, wherever it is
                 names.append(str(description.parent / name) if "/" in name else name)
-        files = {name: digest for name in names if (digest := _digest(name))}
+        files = {name: digest for name in names if (digest := digest_program(name))}
         cases = list(subject.cases)
         self._installation = _Installation(cases, files, digest_programs(cases[:1], Path()))
         self._executor = executor
@@ -80,11 +79,6 @@ class RemoteSystem:
         return outcome
 
 
-def _digest(name: str) -> str | None:
-    path = name if "/" in name else shutil.which(name)
-    return digest_file(Path(path)) if path and Path(path).is_file() else None
-
-
 # On the workers
 
 _checked: list[_Installation] = []
@@ -94,7 +88,7 @@ def _check_machine(installation: _Installation, caller: Caller) -> None:
     if installation in _checked:
         return
     for name, digest in installation.files.items():
-        _require_same(name, digest, _digest(name))
+        _require_same(name, digest, digest_program(name))
     check_requirements(installation.cases)
     programs = digest_programs(installation.cases[:1], Path())
     for name, digest in installation.programs.items():
