@@ -46,7 +46,7 @@ TESTS_BY_MODULE = {
     "explore/real/point_search.py": ["explore/test_point_search.py"],
     "explore/real/rechecks.py": ["explore/test_real_rechecks.py"],
     "explore/real/reduce.py": ["explore/test_reduction.py"],
-    "explore/real/schedule.py": ["harness/explore/test_schedule_rows.py"],
+    "explore/real/schedule.py": ["explore/test_schedule_rows.py"],
     "explore/real/state.py": ["explore/test_real_state.py", "explore/test_reduction.py"],
     "call_server/files.py": ["clusters/test_changed_files.py"],
     "call_server/points.py": ["clusters/test_point_watch.py"],
