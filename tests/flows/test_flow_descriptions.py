@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 import yaml
 
+import rashomon
 from rashomon.harness.campaign.load import parse_campaign
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real.resume import new_state
@@ -35,6 +36,11 @@ def load(directory, flow=FLOW, **keys):
 def test_flows_are_the_default_workload_without_operations(tmp_path):
     (case,) = load(tmp_path)
     assert (case.workload.name, case.duration_seconds, case.clients.timeout_seconds) == ("flows", 600, 10)
+
+
+def test_flows_cannot_be_driven_step_by_step(tmp_path):
+    with pytest.raises(BadInput, match="flows cannot be driven step by step"):
+        rashomon.cluster(describe(tmp_path))
 
 
 @pytest.mark.slow
