@@ -5,40 +5,9 @@ carefully.
     trial = search.next_trial()          # a `RunChoice`, and the purpose of running it
     search.record(trial, outcome)
 
-The modules:
+One run passes through these modules. The first line of each module says what it does.
 
-    subject          a system, with the workloads and faults that its campaign allows
-    choice           what a search chooses about a run
-    playbook         the fault patterns, and the faults that follow trigger events
-    plan             the runs that are generated from the playbook
-    flow_search      the interface to the runs that search the flows of an application
-    steps            the runs that try every step of an application's request
-    point_runs       the runs that crash replicas at their crash points
-    point_search     tries those runs
-    point_suspects   the points that the timing of a finding suggests
-    trigger_events   patterns of log lines and file changes, learned while replicas run
-    candidates       smaller versions of a finding's run
-    reduce           tries them in turn, and keeps those that show the finding
-    trials           a requested run, and its outcome
-    sightings        the damage of one run, with the key by which it is grouped
-    grouping         groups all sightings, whatever their order
-    findings         gives each group a stable number and an example
-    pattern_search   tries the fault patterns
-    trigger_search   tries faults at trigger events
-    repeats          repeats and reduces findings
-    confirmations    repeats alone the runs that other clusters may have disturbed
-    execution        executes one run
-    remote           executes it on another machine
-    schedule         decides which run is next
-    search           records the outcome of each run
-    state            the runs and findings so far, as they are stored
-    estimate         how many fault patterns fit into the budget
-    resume           saves a search, and decides which one is resumed and which earlier findings are tried first
-    loaded_files     observes which files the replicas execute and load
-    programs         the digests of declared programs and images
-    rechecks         repeats earlier findings after a change
-    saved_choices    fits the runs of a saved search to the current campaign
-    earlier_formats  reads saved searches, and translates those of earlier versions
+    subject -> plan -> schedule -> execution -> outcomes -> search -> sightings -> grouping -> findings -> state
 
 The path of a search:
 

@@ -60,9 +60,8 @@ class Reaction(NamedTuple):
 
 
 class PointRun(NamedTuple):
-    """A run whose fault is triggered at crash points."""
+    """A run in which a `kill` with these options is triggered at crash points."""
 
-    fault: str
     options: Mapping[str, Any]
     turns: Sequence[int]
     """The positions of such runs in each round."""
@@ -101,7 +100,6 @@ PATTERNS = {
 OPTIONAL_PATTERNS = {name: FaultPattern(**fields) for name, fields in _PLAYBOOK["optional_patterns"].items()}
 (BALLAST_RUN,) = _PLAYBOOK["ballast_run"]
 BALLAST_PATTERNS = [FaultPattern(**fields) for fields in _PLAYBOOK["ballast_run"][BALLAST_RUN]]
-SERVICE_PATTERNS: Mapping[str, Faults] = _PLAYBOOK["service_patterns"]
 FIRST_OF_THEIR_KIND: Sequence[str] = _PLAYBOOK["first_of_their_kind"]
 SINGLE_OUTAGES: Sequence[str] = _PLAYBOOK["single_outages"]
 CLUSTER_PATTERNS = frozenset(_PLAYBOOK["cluster_patterns"])
@@ -122,7 +120,7 @@ def service_patterns(services: Sequence[str]) -> dict[str, FaultPattern]:
         name.format(name_of(service)): FaultPattern(
             {fault: {**options, "target": service} for fault, options in faults.items()}
         )
-        for name, faults in SERVICE_PATTERNS.items()
+        for name, faults in _PLAYBOOK["service_patterns"].items()
         for service in services
     }
 
