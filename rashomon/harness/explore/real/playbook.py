@@ -60,8 +60,9 @@ class Reaction(NamedTuple):
 
 
 class PointRun(NamedTuple):
-    """A run in which a `kill` with these options is triggered at crash points."""
+    """A run whose fault is triggered at crash points."""
 
+    fault: str
     options: Mapping[str, Any]
     turns: Sequence[int]
     """The positions of such runs in each round."""

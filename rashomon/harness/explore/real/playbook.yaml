@@ -249,23 +249,25 @@ reactions:
 # lowest of all `turns` comes first.
 point_runs:
   the only replica crashes at each point:
-    {options: &crash {target: all, power: false, for_seconds: 0.05}, is_alone: true, turns: [1, 3, 4]}
+    {fault: kill, options: &crash {target: all, power: false, for_seconds: 0.05}, is_alone: true, turns: [1, 3, 4]}
   the only replica loses power at each point:
-    {options: &power-loss {target: all, power: true, for_seconds: 0.05}, is_alone: true, turns: [2]}
+    {fault: kill, options: &power-loss {target: all, power: true, for_seconds: 0.05}, is_alone: true, turns: [2]}
   one replica crashes at each point:
+    fault: kill
     options: {power: false, for_seconds: 0.05}
     outage: {power: false, first_seconds: 1, every_seconds: 7, for_seconds: 4}
     turns: [5, 8]
-  all crash at each point: {options: *crash, avoids_transfers: true, turns: [7]}
-  all lose power at each point: {options: *power-loss, turns: [9]}
+  all crash at each point: {fault: kill, options: *crash, avoids_transfers: true, turns: [7]}
+  all lose power at each point: {fault: kill, options: *power-loss, turns: [9]}
   the only replica loses power between clean stops:
+    fault: kill
     options: *power-loss
     is_alone: true
     clean_stops: {target: all, rolling: false, first_seconds: 0.5, every_seconds: 7, for_seconds: 0.05}
     turns: [6]
   # Only an append that crosses a page boundary can be left in these states.
-  the only replica tears long writes: {options: *power-loss, is_alone: true, state: torn, turns: [10]}
-  the only replica leaves holes in long writes: {options: *power-loss, is_alone: true, state: hole, turns: [11]}
+  the only replica tears long writes: {fault: kill, options: *power-loss, is_alone: true, state: torn, turns: [10]}
+  the only replica leaves holes in long writes: {fault: kill, options: *power-loss, is_alone: true, state: hole, turns: [11]}
   # These runs wait for the `ballast_run`, and then come first.
-  crashes while ballast is written: {options: *crash, has_ballast: true, turns: [-1]}
-  power losses while ballast is written: {options: *power-loss, has_ballast: true, turns: [0]}
+  crashes while ballast is written: {fault: kill, options: *crash, has_ballast: true, turns: [-1]}
+  power losses while ballast is written: {fault: kill, options: *power-loss, has_ballast: true, turns: [0]}

@@ -29,10 +29,10 @@ def point_run(
     """Return a run of `POINT_RUNS`, or None if the campaign or the system rules it out."""
     subject = plan.subject
     run = POINT_RUNS[name]
-    item = subject.allowed("kill", run.options)
+    item = subject.allowed(run.fault, run.options)
     if item is None or not subject.workloads or subject.explore.triggers == {}:
         return None
-    options = item["kill"]
+    options = item[run.fault]
     if options.get("target") == "one":
         if subject.services.others:
             return None  # without a target, the fault would hit these services too
@@ -57,13 +57,13 @@ def point_run(
     faults = [item]
     if run.clean_stops:
         stops = subject.allowed("restart", run.clean_stops)
-        if stops is None or not subject.can_overlap(["kill", *stops]):
+        if stops is None or not subject.can_overlap([run.fault, *stops]):
             return None
         faults.append(stops)
     has_followers = choice.replicas != 1 and not plan.has_independent_replicas
-    if run.outage and has_followers and subject.can_overlap(["kill", "kill"]):
+    if run.outage and has_followers and subject.can_overlap([run.fault, run.fault]):
         target = "one" if "leader" in subject.missing_roles else "leader"
-        faults += filter(None, [subject.allowed("kill", {**run.outage, "target": target})])
+        faults += filter(None, [subject.allowed(run.fault, {**run.outage, "target": target})])
     return choice.with_faults(name, faults)
 
 
