@@ -14,18 +14,20 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
-from tests.support import end_to_end, long_sample, parts
+from tests.support import end_to_end, long_sample, parts, phases
 from tests.support.tiers import has_only_slow_tests
 
 # A busy machine may take long for one example, and that proves nothing.
 settings.register_profile("rashomon", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("rashomon")
 
+GC_THRESHOLD = 20_000
+"""Allocations between two garbage collections. The default of 700 slows down tests that build large histories."""
 SHUFFLE_SEED = os.environ.get("RASHOMON_SHUFFLE")
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--containers", choices=["only", "none"], help="run only the tests with containers, or all others")
+    parser.addoption("--phase", action="append", choices=phases.PHASES, help="run only these phases of scripts/test")
     parser.addoption("--skip-slow-files", action="store_true", help="do not import files without unit or smoke tests")
     parser.addoption("--part", type=int, choices=range(parts.PARTS), help="import only this part of the test files")
     parser.addoption("--sample", metavar="COMMIT", help="run only the long tests that CI runs for this commit hash")
@@ -35,7 +37,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
     """Record the requirement of each test that skipped with the reason `needs REQUIREMENT` or `needs REQUIREMENT: DETAILS`.
 
-    `scripts/test` runs pytest twice, and prints the requirements of both runs in one line.
+    `scripts/test` runs pytest several times, and prints the requirements of all runs in one line.
     """
     if config.option.missing_requirements is None:
         return
@@ -60,7 +62,7 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     """Save the time for importing test modules whose tests would all be deselected."""
     if not collection_path.match("test_*.py"):
         return None
-    if config.option.containers == "only" and not end_to_end.is_end_to_end(collection_path):
+    if config.option.phase and phases.phases_of_file(collection_path).isdisjoint(config.option.phase):
         return True
     if config.option.part not in (None, parts.part_of(collection_path)):
         return True
@@ -74,15 +76,16 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         items[:] = [item for item in items if parts.part_of(item.path) == config.option.part]
     if config.option.sample is not None:
         long_tests = (item for item in items if item.get_closest_marker("long"))
-        chosen = long_sample.choose(long_tests, long_sample.share_of(config.option.sample))
-        config.hook.pytest_deselected(items=[item for item in items if item not in chosen])
-        items[:] = [item for item in items if item in chosen]
-    if config.option.containers:
-        wanted = config.option.containers == "only"
-        config.hook.pytest_deselected(items=[item for item in items if end_to_end.uses_containers(item) != wanted])
-        items[:] = [item for item in items if end_to_end.uses_containers(item) == wanted]
+        keep_only(config, items, long_sample.choose(long_tests, long_sample.share_of(config.option.sample)))
+    if config.option.phase:
+        keep_only(config, items, {item for item in items if phases.phase_of(item) in config.option.phase})
     if SHUFFLE_SEED:
         items.sort(key=shuffled_position)
+
+
+def keep_only(config: pytest.Config, items: list[pytest.Item], chosen: set[pytest.Item]) -> None:
+    config.hook.pytest_deselected(items=[item for item in items if item not in chosen])
+    items[:] = [item for item in items if item in chosen]
 
 
 def shuffled_position(item: pytest.Item) -> tuple[float, float]:
@@ -125,4 +128,5 @@ def pytest_collection() -> Generator[None, object, object]:
             return (yield)
         finally:
             gc.freeze()
+            gc.set_threshold(GC_THRESHOLD)
             gc.enable()

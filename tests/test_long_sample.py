@@ -37,7 +37,7 @@ def test_each_ordinary_test_is_in_exactly_one_share_and_a_file_is_spread_evenly(
 
 
 def test_small_files_are_spread_over_the_shares():
-    assert all(shares([item for number in range(100) for item in cases(f"test_{number}.py", 1)]))
+    assert all(shares([item for number in range(8 * SHARES) for item in cases(f"test_{number}.py", 1)]))
 
 
 @pytest.mark.parametrize("count", [1, 5, SHARES, 30])

@@ -2,37 +2,75 @@
 
 from __future__ import annotations
 
+import json
 import re
 import shlex
 import subprocess
 import sys
-from collections import Counter
+from collections import Counter, defaultdict
 from functools import cache
 
 import pytest
 
-from tests.support import ROOT, parts
+from tests.support import ROOT, parts, phases
+from tests.support.tiers import has_only_slow_tests
 
-pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("tiers")]  # the tests share the collections
+pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("tiers")]  # the tests share the collection
 
 TARGETS_OF_CI = ["lint", "test", "test-rest", "test-long"]
+SOME_FILES = [
+    "-o",
+    "python_files=test_text.py test_tally.py test_tiers.py test_quickstart.py test_describe.py test_parts.py",
+]
+"""Options that select files of all phases and parts. Collecting all files for each of these would take minutes."""
+
+LIST_MARKERS = """
+import json, sys, pytest
+
+class Lister:
+    def pytest_collection_finish(self, session):
+        print(json.dumps({item.nodeid: [mark.name for mark in item.iter_markers()] for item in session.items}), file=sys.stderr)
+
+sys.exit(pytest.main(["--collect-only", "-qq", *sys.argv[1:]], plugins=[Lister()]))
+"""
 
 
 @cache
 def collect(*arguments):
-    command = [sys.executable, "-m", "pytest", "--collect-only", "--quiet", *arguments]
-    output = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True).stdout
-    return Counter(line for line in output.splitlines() if line.startswith("tests/"))
+    """Return the markers of each test that the arguments select."""
+    command = [sys.executable, "-c", LIST_MARKERS, *arguments]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
+    assert done.returncode in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED), done.stdout + done.stderr
+    return json.loads(done.stderr.splitlines()[-1])
 
 
-def selected_by(target):
-    """Collect the tests of a target with the arguments that the Makefile gives to pytest."""
+def file_of(test):
+    return ROOT / test.partition("::")[0]
+
+
+def arguments_of(target):
+    """Return the arguments that the Makefile gives to pytest, beginning with the expression of markers."""
     recipe = subprocess.run(["make", "--dry-run", target], cwd=ROOT, capture_output=True, text=True, check=True).stdout
-    (arguments,) = re.findall(r"(?:pytest|scripts/test) .*?(-m .*)", recipe)
-    expanded = []
-    for argument in shlex.split(arguments):
-        expanded += map(str, ROOT.glob(argument)) if "*" in argument else [argument]
-    return collect(*expanded)
+    (arguments,) = re.findall(r"(?:pytest|scripts/test) .*?-m (.*)", recipe)
+    return shlex.split(arguments)
+
+
+@cache
+def selected_by(target):
+    """Apply the arguments of a target to the collection of all tests."""
+    expression, *others = arguments_of(target)
+    condition = compile(expression, target, "eval")
+    files = set(map(file_of, collect()))
+    for argument in others:
+        if argument == "--skip-slow-files":
+            files = {file for file in files if not has_only_slow_tests(file)}
+        else:
+            files &= set(ROOT.glob(argument))
+    return Counter(
+        test
+        for test, markers in collect().items()
+        if eval(condition, {}, defaultdict(bool, dict.fromkeys(markers, True))) and file_of(test) in files
+    )
 
 
 def test_ci_calls_the_targets():
@@ -40,34 +78,33 @@ def test_ci_calls_the_targets():
     assert set(re.findall(r"(?:make |long_tests=)([a-z][a-z-]+)", script)) >= set(TARGETS_OF_CI)
 
 
-@pytest.mark.parametrize("target", TARGETS_OF_CI)
-def test_a_target_selects_tests(target):
-    """On a busy machine, a collection takes a minute, so the next test could not do all of them within its time limit."""
-    assert selected_by(target)
-
-
 def test_the_targets_of_ci_select_each_test_once():
-    assert sum(map(selected_by, TARGETS_OF_CI), Counter()) == collect()
+    assert all(map(selected_by, TARGETS_OF_CI))
+    assert sum(map(selected_by, TARGETS_OF_CI), Counter()) == Counter(list(collect()))
 
 
 def test_the_full_target_is_the_quick_one_and_the_rest():
     assert selected_by("test-full") == selected_by("test") + selected_by("test-rest")
 
 
-def test_each_test_runs_either_with_containers_or_without():
-    assert collect("--containers", "only") + collect("--containers", "none") == collect()
+def test_make_test_has_tests_of_every_package():
+    packages = {path.parent.relative_to(ROOT / "rashomon") for path in (ROOT / "rashomon").rglob("__init__.py")}
+    directories = {ROOT / "tests" / package for package in packages if len(package.parts) <= 2}
+    directories &= {file_of(test).parent for test in collect()}
+    assert len(directories) > 15
+    assert {file_of(test).parent for test in selected_by("test")} >= directories
+
+
+def assert_partition(selections, whole):
+    assert all(selections)
+    assert Counter(test for selection in selections for test in selection) == Counter(list(whole))
+
+
+def test_each_test_runs_in_one_phase():
+    assert_partition([collect(f"--phase={phase}", *SOME_FILES) for phase in phases.PHASES], collect(*SOME_FILES))
 
 
 def test_the_parts_of_make_test_have_each_test_once():
-    by_part = [collect("--skip-slow-files", f"--part={part}") for part in range(parts.PARTS)]
-    assert all(by_part)
-    assert sum(by_part, Counter()) == collect("--skip-slow-files")
-
-
-def test_make_test_has_tests_of_every_package():
-    packages = [path.parent.relative_to(ROOT / "rashomon") for path in (ROOT / "rashomon").rglob("__init__.py")]
-    directories = {f"tests/{package}/" for package in packages if any(ROOT.glob(f"tests/{package}/test_*.py"))}
-    directories = {directory for directory in directories if directory.count("/") in (2, 3)}
-    assert len(directories) > 15
-    tests = selected_by("test")
-    assert {directory for directory in directories if not any(test.startswith(directory) for test in tests)} == set()
+    options = ["-m", *arguments_of("test"), *SOME_FILES]
+    expected = [test for test in selected_by("test") if test in collect(*SOME_FILES)]
+    assert_partition([collect(f"--part={part}", *options) for part in range(parts.PARTS)], expected)

@@ -12,7 +12,7 @@ from collections.abc import Iterable
 
 import pytest
 
-SHARES = 12
+SHARES = 36
 
 
 def share_of(commit: str) -> int:
