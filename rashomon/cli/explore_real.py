@@ -86,7 +86,9 @@ def explore_real(
         for number, trial in enumerate(islice(trials, budget.runs or _PLANNED_RUNS)):
             entry = search.campaign_of(trial)
             fields["planned"].append(entry)
-            click.echo(f"--- # run {number + 1}: {trial.phase}")
+            if number:
+                click.echo("---")
+            click.echo(f"# run {number + 1}: {trial.phase}")
             click.echo(yaml.safe_dump(entry, sort_keys=False, default_flow_style=None, width=120), nl=False)
         return EXIT_AS_EXPECTED
     announce_exploration(first.campaign, [subject.name for subject in subjects], results)
