@@ -25,6 +25,13 @@ from rashomon.cli.output.ci import (
 )
 from rashomon.cli.output.consistency import print_consistency
 from rashomon.cli.output.json_document import JsonFields
+from rashomon.cli.output.real_coverage import (
+    describe_ballast,
+    describe_changed_values,
+    describe_points,
+    describe_recheck,
+    describe_unused_faults,
+)
 from rashomon.cli.output.real_findings import FindingPrinter, describe_trial, repeat_command
 from rashomon.cli.output.real_progress import describe_failures
 from rashomon.cli.output.terminal import console, print_indented, print_plain
@@ -34,11 +41,8 @@ from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.checkers.guarantees import READS_CURRENT
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, BadInput
 from rashomon.harness.explore.budget import ExplorationBudget
-from rashomon.harness.explore.real.ballast_runs import describe_ballast
 from rashomon.harness.explore.real.consistency import table_of_search
-from rashomon.harness.explore.real.coverage import describe_changed_values, describe_unused_faults
 from rashomon.harness.explore.real.estimate import predict_trials
-from rashomon.harness.explore.real.rechecks import describe_recheck
 from rashomon.harness.explore.real.resume import STATE, Resumption, find_resumption, new_state, start_search
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.subject import Entry, Subject, load_entry, make_subjects
@@ -311,7 +315,7 @@ def _describe_untried(search: Search) -> Iterator[str]:
             yield f"Not tried yet on {plan.subject.name}: {join_names(flows)}."
         if steps := [trial.words for trial in pending if trial.purpose == "step"]:
             yield f"Not tried yet on {plan.subject.name}: the steps of a request ({', '.join(steps)})."
-        yield from filter(None, [search.points.describe_coverage(number)])
+        yield from filter(None, [describe_points(search.points, search.plans, number)])
         yield from describe_changed_values(plan)
         yield from describe_ballast(plan, search.state, number)
         valid = [run for run in search.state.runs if run.subject == number and run.verdict == "valid"]

@@ -8,6 +8,7 @@ from typing import NamedTuple
 from rich.console import Console
 from rich.markup import escape
 
+from rashomon.cli.output.real_coverage import describe_kinds, describe_left_out
 from rashomon.cli.output.story import print_crash_evidence
 from rashomon.cli.output.terminal import VERDICT_STYLE, print_finding, print_indented, print_plain
 from rashomon.harness.checkers.guarantees import LOSSES, READS_CURRENT, WRITES_KEPT
@@ -21,7 +22,6 @@ from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import RealFinding, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
-from rashomon.harness.explore.real.values import describe_kinds, describe_left_out
 from rashomon.harness.history.request_steps import describe_request, name_of
 from rashomon.harness.report.explanation.path_cause import NOT_RECEIVED
 from rashomon.harness.report.run_directory import read_results

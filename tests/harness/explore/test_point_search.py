@@ -8,6 +8,7 @@ from functools import cache
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.cli.output.real_coverage import describe_points
 from rashomon.harness.crash_points import HeldCall
 from rashomon.harness.explore.real import subject
 from rashomon.harness.explore.real.plan import Plan
@@ -197,13 +198,17 @@ def test_a_cluster_that_failed_gets_a_second_try():
 
 def test_the_summary_says_what_was_tried_or_why_nothing_was():
     search, _ = search_of(systems=2)
-    assert search.describe_coverage(0) == ""
+    assert describe_points(search, 2 * [plan_of()], 0) == ""
     record(search, ALONE, tried=[A], seen=[B.point])
     record(search, ALONE, tried=[A])
     record(search, ALL, tried=[C])
     record(search, ALL, FAILED, system=1)
-    assert search.describe_coverage(0) == snapshot("Replicas in store were killed at 2 of the 3 points that were seen.")
-    assert search.describe_coverage(1) == snapshot("No crash point was tried in store: n1 did not start")
+    assert describe_points(search, 2 * [plan_of()], 0) == snapshot(
+        "Replicas in store were killed at 2 of the 3 points that were seen."
+    )
+    assert describe_points(search, 2 * [plan_of()], 1) == snapshot(
+        "No crash point was tried in store: n1 did not start"
+    )
 
 
 def test_a_system_keeps_its_points_when_its_runs_have_ended():
@@ -211,7 +216,7 @@ def test_a_system_keeps_its_points_when_its_runs_have_ended():
     record(search, ALONE, tried=[A])
     only(state, None)
     assert search.has_points(0)
-    assert search.describe_coverage(0) == snapshot("Replicas were killed at the only point that was seen.")
+    assert describe_points(search, [plan_of()], 0) == snapshot("Replicas were killed at the only point that was seen.")
 
 
 def test_missed_points_are_preferred_after_five_runs():

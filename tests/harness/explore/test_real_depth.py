@@ -8,12 +8,13 @@ import pytest
 from inline_snapshot import snapshot
 from pydantic import TypeAdapter
 
+from rashomon.cli.output.real_coverage import describe_changed_values, describe_left_out, describe_unused_faults
 from rashomon.harness.explore.real.candidates import smaller_versions
-from rashomon.harness.explore.real.coverage import describe_changed_values, describe_unused_faults, measure_coverage
+from rashomon.harness.explore.real.coverage import measure_coverage
 from rashomon.harness.explore.real.load import is_overwhelmed
 from rashomon.harness.explore.real.saved_choices import fit_choice
 from rashomon.harness.explore.real.state import RunCoverage
-from rashomon.harness.explore.real.values import Acceptance, describe_left_out, learn_acceptance
+from rashomon.harness.explore.real.values import Acceptance, learn_acceptance
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.workloads.value_kinds import value_of_kind

@@ -9,10 +9,11 @@ from itertools import product
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.cli.output.real_coverage import describe_recheck
 from rashomon.harness.checkers.guarantees import READS_CURRENT, WRITES_KEPT
 from rashomon.harness.crash_points import ANY, HeldCall
 from rashomon.harness.explore.real.findings import add_findings, count_attempt
-from rashomon.harness.explore.real.rechecks import Rechecks, describe_recheck
+from rashomon.harness.explore.real.rechecks import Rechecks
 from rashomon.harness.explore.real.state import (
     REPETITIONS,
     EarlierFinding,

@@ -51,17 +51,3 @@ def mib_between_crashes(plan: Plan, state: SearchState, subject: int) -> int:
     if record is None or record.end in ("refused", "vanished", "stopped") or record.mib < _MIN_MIB:
         return 0
     return 0 if f"{subject} {BALLAST_RUN}" in state.shapes_with_findings else int(record.mib * _SAFE_SHARE)
-
-
-def describe_ballast(plan: Plan, state: SearchState, subject: int) -> Iterator[str]:
-    """Yield a sentence if the store has not been tested with all the ballast."""
-    record = plan.learned.ballast
-    if record is None and any(ballast_trials(plan, state, subject)):
-        yield f"Not tried yet on {plan.subject.name}: {plan.subject.explore.ballast_mib} MiB of ballast."
-    elif record is None and (plan.subject.entry.get("explore") or {}).get(BALLAST_MIB):
-        yield (
-            f"{plan.subject.name} has had no run with ballast. That needs `register` as the first workload, a test that has "
-            "accepted strings of 64 KiB, and `kill` or `restart`."
-        )
-    elif record and record.end != "stopped" and record.mib < plan.subject.explore.ballast_mib:
-        yield f"In {plan.subject.name}, {record}."

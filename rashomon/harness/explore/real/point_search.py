@@ -46,13 +46,9 @@ class PointSearch:
     def coverage(self, subject: int) -> PointCoverage:
         return sum((self._progress(subject, name).coverage for name in POINT_RUNS), PointCoverage())
 
-    def describe_coverage(self, subject: int) -> str:
-        """Return a sentence for the summary, or an empty string if there has been no run at crash points."""
-        system = f" in {self._plans[subject].subject.name}" if len(self._plans) > 1 else ""
-        if (coverage := self.coverage(subject)).seen:
-            return f"Replicas{system} were killed at {coverage}."
-        reasons = filter(None, (self._progress(subject, name).why_no_points for name in POINT_RUNS))
-        return next((f"No crash point was tried{system}: {reason}" for reason in reasons), "")
+    def why_none_seen(self, subject: int) -> str | None:
+        """Return why a run at crash points has seen none, if such a run has ended."""
+        return next(filter(None, (self._progress(subject, name).why_no_points for name in POINT_RUNS)), None)
 
     def trials(self) -> Iterator[Trial]:
         """Yield the next run of each kind, in the order of their turns."""

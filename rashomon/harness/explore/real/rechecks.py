@@ -22,11 +22,10 @@ from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.report.fault_kinds import NO_FAULT
 from rashomon.harness.report.held_rules import RULE_BY_NAME, explain_shortfall
-from rashomon.harness.text import counted, join_names
+from rashomon.harness.text import join_names
 
 _ATTEMPTS_PER_REPEAT = 2
 """An invocation gives up on a finding after this many attempts for each repeat that it needs, and goes on searching."""
-_MAX_LISTED_REASONS = 3
 
 
 class Rechecks:
@@ -132,22 +131,3 @@ def _why_untested(earlier: EarlierFinding, outcome: RunOutcome) -> str:
         return ""
     shortfall = explain_shortfall(outcome.guarantees, guarantee, untested[0])
     return f'"{guarantee}" was not shown to hold under {join_names(untested)}. {shortfall}'.rstrip(". ")
-
-
-def describe_recheck(earlier: EarlierFinding) -> str:
-    """Say how the repeats of an earlier finding have ended, and why some were not conclusive."""
-    name = f"Earlier finding {earlier.number + 1} ({', '.join(earlier.finding.anomalies)})"
-    if earlier.recurred_as is not None:
-        return f"{name} occurred again, and is now finding {earlier.recurred_as + 1}."
-    absence = f"it was absent from {counted(earlier.valid, 'conclusive repeat')}"
-    if not earlier.is_pending:
-        best = earlier.finding.best
-        rate = f" Before the change, it occurred in {len(best.showed)} of {counted(best.tried, 'repeat')}."
-        return f"{name} no longer counts: {absence}.{rate if best.tried else ''}"
-    sentences = [f"{name} still counts: {absence}, and needs {earlier.needed - earlier.valid} more."]
-    reasons = Counter(earlier.inconclusive_by_reason).most_common(_MAX_LISTED_REASONS)
-    sentences += [f"In {counted(repeats, 'repeat')}, {reason}." for reason, repeats in reasons]
-    sentences.append("Run the same command again to continue.")
-    if reasons:
-        sentences.append("If its condition can no longer occur, dismiss the earlier findings with --seed N.")
-    return " ".join(sentences)

@@ -7,13 +7,13 @@ the ordinary checkers then find a violation. A crash is a finding. After a stall
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Literal
 
 from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.history.operations import HistoryOperation
-from rashomon.harness.text import join_names, shorten
+from rashomon.harness.text import shorten
 from rashomon.harness.workloads.value_kinds import LENGTH_BY_KIND, ValueKind, kind_of
 
 
@@ -37,12 +37,6 @@ SHARES_FOR_LEARNING = dict.fromkeys(_SHARE_BY_KIND, 0.1)
 _MAX_LENGTH_UNDER_HEAVY_LOAD = 1024  # longer values would fill the history with hundreds of megabytes
 _MIN_WRITES = 8  # many values are overwritten before they are read
 _MAX_NAME_LENGTH = 60
-_REASONS: dict[Acceptance, str] = {
-    "refused": "no such write succeeded",
-    "changed": "no replica returned them unchanged",
-    "undecided": "too few were written and read",
-    "harmful": "the cluster failed while they were written",
-}
 
 
 def shares_of(kinds: Collection[ValueKind], is_heavy: bool) -> dict[ValueKind, float]:
@@ -114,23 +108,3 @@ def _scalars(result: Any) -> Iterator[int | str]:
     for value in result if isinstance(result, list | tuple) else [result]:
         if isinstance(value, int | str):
             yield value
-
-
-def describe_kinds(kinds: Iterable[ValueKind]) -> list[str]:
-    """Return phrases such as `Unicode` and `strings of 1 and 8 KiB`."""
-    kinds = set(kinds)
-    names = {"large-integers": "large integers", "unicode": "Unicode"}
-    phrases = [name for kind, name in names.items() if kind in kinds]
-    if sizes := [str(length // 1024) for kind, length in LENGTH_BY_KIND.items() if kind in kinds]:
-        phrases.append(f"strings of {join_names(sizes)} KiB")
-    return phrases
-
-
-def describe_left_out(acceptance: dict[ValueKind, Acceptance]) -> list[str]:
-    """Return a phrase for each reason why kinds of value are left out."""
-    reasons = _REASONS | {result: result.reason for result in acceptance.values() if isinstance(result, Unusable)}
-    return [
-        f"{', '.join(describe_kinds(kinds))} ({reason})"
-        for result, reason in reasons.items()
-        if (kinds := [kind for kind in acceptance if acceptance[kind] == result])
-    ]
