@@ -123,6 +123,11 @@ def _restarted(path: WritePath, last_ns: float) -> list[str]:
     return [node for node, since in path.holders(last_ns).items() if path.run.states.restart(node, since, last_ns)]
 
 
+def _may_have_lost(path: WritePath, last_ns: float) -> list[str]:
+    """Return the nodes that got the write and then restarted, both by a time, unless they turned out to have kept it."""
+    return [node for node in _restarted(path, last_ns) if not path.has_kept(node)]
+
+
 def _never_repaired(path: WritePath) -> PathCause | None:
     """The write did not reach the source after a fault, although a replica that has it never restarted."""
     if len(_restarted(path, path.read_end_ns)) == len(path.holders(path.read_end_ns)):
@@ -138,7 +143,7 @@ def _election(path: WritePath) -> PathCause | None:
     if (takeover := path.takeover) is None:
         return None
     holders = {node: since for node, since in path.holders(takeover.noticed_ns).items() if node in path.peers}
-    restarted = [node for node in _restarted(path, takeover.noticed_ns) if node in holders]
+    restarted = [node for node in _may_have_lost(path, takeover.noticed_ns) if node in holders]
     phrase = f"{takeover.replica} took over without the write"
     kind = ""
     if restarted:
@@ -157,7 +162,7 @@ def _lost_by_all(path: WritePath) -> PathCause | None:
     holders = path.holders(path.read_end_ns)
     if not path.is_gone or path.source in path.since_by_holder or not holders.keys() & {*path.heard}:
         return None
-    if len(_restarted(path, path.read.call_ns)) < len(holders):
+    if len(_may_have_lost(path, path.read.call_ns)) < len(holders):
         return None
     if not (path.is_source_known and path.lacks(path.source, path.read_end_ns)):
         return None
@@ -181,7 +186,12 @@ def _backlog(path: WritePath) -> PathCause | None:
 def _missing_after_restarts(path: WritePath) -> PathCause | None:
     """All nodes with the write have restarted since it was last seen. It is gone, or one of them responded without it."""
     holders = path.holders(path.read_end_ns)
-    if not (path.is_gone or any(path.has_responded(node) for node in path.consulted if node in holders)):
+    suspects = [node for node in holders if not path.has_kept(node)]
+    responders = [node for node in suspects if node in path.consulted and path.has_responded_without_write(node)]
+    is_gone = path.is_gone and len(suspects) == len(holders)
+    blamed = [node for node in suspects if is_gone or node in (*responders, path.reader)]
+    keepers = [node for node in path.keepers(path.read_end_ns) if node in blamed]
+    if not (keepers and (is_gone or responders)):
         return None
     sent = (message.time_ns for message in path.value.messages if message.time_ns <= path.read_end_ns)
     seen_ns = max([path.origin_ns, *sent, *(read.call_ns for read in path.earlier_reads)])
@@ -189,7 +199,6 @@ def _missing_after_restarts(path: WritePath) -> PathCause | None:
     stops = [stop for node in holders if (stop := states.restart(node, seen_ns, path.read_end_ns))]
     if len(stops) < len(holders):
         return None
-    keepers = path.keepers(path.read_end_ns)
     phrase = f"{name_replicas(keepers)} had received the write, and it was missing after"
     if all(_has_discarded(path, stop) for stop in stops if stop.node in keepers):
         return PathCause(f"{phrase} a power loss had discarded unsynced writes", kind=RESTART)
@@ -240,8 +249,12 @@ def _outdated_quorum(path: WritePath) -> PathCause | None:
     responders = path.run.responders(path.read, path.reader)
     if not all(path.lacks(node, path.read_end_ns) for node in (path.reader, *responders)):
         return None
+    failed = name_replicas(path.run.failed_responders(path.read, path.reader))
     if responders:
         phrase = f"{path.reader} answered after hearing only from {name_replicas(responders)}, which the write had not reached"
+        phrase += f", apart from an error from {failed}" if failed else ""
+    elif failed:
+        phrase = f"{path.reader} answered from its own copy after an error from {failed}"
     else:
         phrase = (
             f"{path.reader} answered from its own copy {_describe_outage(path) or 'without waiting for a response'}"
@@ -294,7 +307,7 @@ def _after_receipt(path: WritePath) -> PathCause | None:
     own_reads = (read for read in path.earlier_reads if read.replica == source)
     shown = [read.call_ns for read in own_reads if read.f != "cas" and not path.run.receivers_of_key(read, source)]
     last_ns = max([holders[source], *arrivals, *shown])
-    if stop := states.restart(source, last_ns, path.read_end_ns):
+    if (stop := states.restart(source, last_ns, path.read_end_ns)) and not path.has_kept(source):
         others = {node: holders[node] for node in path.keepers(read_ns) if node != source}
         phrase = f"{source} had received the write, restarted, and then lacked it"
         if _has_discarded(path, stop):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from functools import cached_property
@@ -54,20 +55,45 @@ class WritePath:
     def has_responded(self, node: str) -> bool:
         """Return whether a node responded to the reader during the read, and with the read's result if that is visible."""
         first_ns, last_ns = self.read.call_ns, self.read_end_ns
-        sent = (
-            message
-            for message in self.value.traffic.messages
-            if (message.source, message.target) == (node, self.reader)
-        )
-        if self.read.value is None and any(first_ns <= message.time_ns <= last_ns + LATE_REPLY_NS for message in sent):
-            return False  # the node may have responded with the write, so the result came from elsewhere
         if self.read.value is not None:
-            return node in self.run.senders(self.reader, first_ns, last_ns)
+            return node in self.run.responders(self.read, self.reader)
+        if self._has_sent_write(node):
+            return False  # the result came from elsewhere
         if self.older is None:
             has_other_result = self.read.result is None and self.run.has_got_value(self.read, self.reader, node)
             return node in self.run.responders(self.read, self.reader) and not has_other_result
         messages = (message for message in self.older.traffic.messages if first_ns <= message.arrival_ns <= last_ns)
         return any((message.source, message.target) == (node, self.reader) for message in messages)
+
+    def has_responded_without_write(self, node: str) -> bool:
+        """Return whether a node's response shows that it lacked the write. The reader may have returned another value."""
+        if self.has_responded(node):
+            return True
+        is_read = self.read.value is None
+        return is_read and self.run.has_got_state(self.read, self.reader, node) and not self._has_sent_write(node)
+
+    def _has_sent_write(self, node: str) -> bool:
+        """Return whether a node may have responded to the read with the write."""
+        return any(
+            (message.source, message.target) == (node, self.reader)
+            and self.read.call_ns <= message.time_ns <= self.read_end_ns + LATE_REPLY_NS
+            for message in self.value.traffic.messages
+        )
+
+    def has_kept(self, node: str) -> bool:
+        """Return whether a node served or sent the write after its last restart before the read, without receiving it again."""
+        stops = (stop for stop in self.run.states.stops if stop.node == node and stop.back_ns <= self.read_end_ns)
+        stop_ns = max((stop.time_ns for stop in stops), default=math.inf)
+        copies = [message for message in self.value.traffic.messages if not self.value.is_with_other_use(message)]
+        arrivals = (message.arrival_ns for message in (*copies, *self.value.messages) if message.target == node)
+        received_ns = min((arrival_ns for arrival_ns in arrivals if arrival_ns > stop_ns), default=math.inf)
+        if any(message.source == node and stop_ns < message.time_ns < received_ns for message in copies):
+            return True
+        reads = self.run.values.reads_of(self.missed.tracer, received_ns)
+        return any(
+            read.value is None and read.call_ns > stop_ns and self.run.clients.served(read).node == node
+            for read in reads
+        )
 
     @cached_property
     def since_by_holder(self) -> dict[str, float]:

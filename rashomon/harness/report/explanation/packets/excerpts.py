@@ -167,6 +167,12 @@ def is_http_response(segment: Segment) -> bool:
     return _STATUS_LINE.match(segment.stream.data) is not None
 
 
+def split_http_response(data: bytes) -> tuple[int | None, bytes]:
+    """Return the status and the body of an HTTP response. Other data has no status, and is returned whole."""
+    status = _STATUS_LINE.match(data)
+    return (int(status[1]), data.partition(_END_OF_HEADERS)[2]) if status else (None, data)
+
+
 def response_to(request: Segment) -> list[Segment]:
     """Return what arrived in the other direction after a segment, until the sender continued."""
     stream = request.stream

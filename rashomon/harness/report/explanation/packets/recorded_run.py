@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from statistics import median_low
 
 from rashomon.faults.cluster import CLIENT
@@ -19,6 +19,7 @@ from rashomon.harness.report.explanation.packets.excerpts import (
     is_http_response,
     response_to,
 )
+from rashomon.harness.report.explanation.packets.responses import Response
 from rashomon.harness.report.explanation.packets.search import SegmentIndex
 from rashomon.harness.report.explanation.packets.segments import Segment, read_segments
 from rashomon.harness.report.explanation.packets.visibility import ValueVisibility
@@ -126,29 +127,47 @@ class RecordedRun:
         return list(dict.fromkeys(request.stream.target for request in self._requests_for(read, reader)))
 
     def responders(self, read: HistoryOperation, reader: str) -> list[str]:
-        """Return the nodes whose response to a request with the key may have reached a reader during its operation."""
-        requests = self._requests_for(read, reader)
-        return list(dict.fromkeys(request.stream.target for request in requests if self._is_answered(request, read)))
+        """Return the nodes whose answer to a request for an operation may have reached its reader in time."""
+        responses = self._responses(read, reader)
+        return list(dict.fromkeys(node for node, response in responses if not response.is_error_for(read)))
+
+    def failed_responders(self, read: HistoryOperation, reader: str) -> list[str]:
+        """Return the nodes that responded to the requests for an operation only with errors."""
+        responders = self.responders(read, reader)
+        return list(dict.fromkeys(node for node, _ in self._responses(read, reader) if node not in responders))
 
     def has_got_value(self, read: HistoryOperation, reader: str, node: str) -> bool:
         """Return whether a node's HTTP response to a request with the key had any written value."""
-        requests = (request for request in self._requests_for(read, reader) if request.stream.target == node)
-        responses = (segment for request in requests for segment in self._http_response(request, read))
-        return any(self.visibility.shows_any_value(segment.data) for segment in responses)
+        answers = (answer for answer in self._answers(read, reader, node) if answer.status is not None)
+        return any(self.visibility.shows_any_value(answer.body) for answer in answers)
 
-    def _is_answered(self, request: Segment, read: HistoryOperation) -> bool:
-        """Other protocols than HTTP may respond on another connection, so any data from the receiver counts."""
-        if is_http_request(request):
-            return bool(self._http_response(request, read))
-        senders = self.senders(request.stream.source, request.time_ns, end_ns(read))
-        return request.arrival_ns is not None and request.stream.target in senders
+    def has_got_state(self, read: HistoryOperation, reader: str, node: str) -> bool:
+        """Return whether a node answered with a value, or that it has none. A read index, for example, is neither."""
+        is_empty = any(answer.may_be_empty() for answer in self._answers(read, reader, node))
+        return is_empty or self.has_got_value(read, reader, node)
 
-    def _http_response(self, request: Segment, read: HistoryOperation) -> list[Segment]:
-        """Return the part of the response to an HTTP request that arrived during an operation."""
-        response = response_to(request) if is_http_request(request) else []
-        return [segment for segment in response if segment.time_ns <= end_ns(read) + self.uncertainty_ns]
+    def _answers(self, read: HistoryOperation, reader: str, node: str) -> list[Response]:
+        responses = (response for sender, response in self._responses(read, reader) if sender == node)
+        return [response for response in responses if not response.is_error_for(read)]
+
+    def _responses(self, read: HistoryOperation, reader: str) -> Iterator[tuple[str, Response]]:
+        """Yield the responses that reached a reader during its operation, each with its sender.
+
+        Other protocols than HTTP may respond on another connection, so any data from the receiver counts, with an empty body.
+        """
+        last_ns = end_ns(read)
+        for request in self._requests_for(read, reader):
+            node = request.stream.target
+            segments = [part for part in response_to(request) if part.time_ns <= last_ns + self.uncertainty_ns]
+            may_use_other_connection = request.arrival_ns is not None and not is_http_request(request)
+            if segments or (may_use_other_connection and node in self.senders(reader, request.time_ns, last_ns)):
+                yield node, Response.parse(segments)
 
     def _requests_for(self, read: HistoryOperation, reader: str) -> list[Segment]:
+        """Return what a reader sent during an operation: the value that the operation writes, or else its key."""
+        if (tracer := self.values.tracer_of(read)) and (value := self.follow(tracer)):
+            sent = (message for message in value.traffic.messages if message.source == reader)
+            return [value.sighting(message).segment for message in sent if message.time_ns <= end_ns(read)]
         return [
             segment
             for segment in self._index.between(read.call_ns, end_ns(read))
