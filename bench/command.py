@@ -41,7 +41,7 @@ ROOT = Path(__file__).resolve().parent.parent
 LONG_LIST_TRANSACTIONS = 3000
 PROGRAM = """
 import sys
-from rashomon.cli.main import main
+from rashomon.__main__ import main  # unlike the module that defines it, this name is the same in every checkout
 try:
     main(sys.argv[1:])
 finally:
