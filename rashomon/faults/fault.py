@@ -13,8 +13,8 @@ active. For each injection, the nemesis calls::
 should therefore change the cluster only through the claims of its `FaultContext`, which are registered before anything
 changes. Claims also keep overlapping faults from hiding or healing each other.
 
-A few faults, such as membership changes, must wait for the cluster to agree. They continue their work in
-`finish_injecting` and `finish_healing`.
+A few faults take several steps, such as a rolling restart, or must wait for the cluster to agree, such as a membership
+change. They continue their work in `finish_injecting` and `finish_healing`.
 
 For maintainers: adding a built-in fault
 
@@ -26,6 +26,9 @@ For maintainers: adding a built-in fault
     `MessageFault`   in `faults/messages.py`, affects single messages
     `DiskFault`      in `faults/disks.py`, changes disks
 
+   `Reset` shows the methods that a `LinkFault` implements. A fault that changes over time takes its steps in
+   `finish_injecting`, where it may release and claim again, and has `is_gradual` in its traits.
+
 2. Set `name`, `summary` and `traits` (`faults/traits.py`). Traits are not inherited. Without a `category` in them, the
    consistency report lists the fault under "other". The class's docstring is published in the manual and by
    `rashomon fault NAME --help`.
@@ -33,6 +36,8 @@ For maintainers: adding a built-in fault
    that other options or the cluster leave without effect. `unsupported_reason` says where the fault does not work, and
    what to use instead.
 4. Measure the effect in `verify`. If it cannot be measured, return `effective=None`, never a guess.
+   `measure_links` and `measure_replicas` in `faults/probing.py` skip the targets that other faults affect, and their
+   `evidence` writes a sentence such as "2 of 2 links ...".
 5. Add the fault to `FAULTS` in `harness/fault_catalog.py`, next to the others of its category.
 6. In `tests/faults/test_faults.py`, add the fault's name at the same position in `test_names_and_summaries`, or in a
    list that this test uses, such as `LINK_FAULTS`. Also add the fault to `EVERY_FAULT`. Those tests inject and heal it
@@ -40,13 +45,15 @@ For maintainers: adding a built-in fault
 7. `tests/faults/test_every_option.py` fails for an option that is silently ignored. If the type of an option suggests
    no values, add two to `SAMPLES` there. A fault that cannot run with its defaults also needs an entry in `REQUIRED`
    there, and in `_OPTIONS` in `docs/tools/fault_support.py`.
-8. Run `make reference`, which updates `docs/reference/faults.md`, and add a line to CHANGELOG.md.
+8. Run `make reference`, which updates `docs/reference/faults.md`, and add a line under "Unreleased" in CHANGELOG.md.
 
-The job is done when these commands pass, and the run says that the fault was verified:
+The job is done when these commands pass, and both runs say that the fault was verified:
 
     .venv/bin/pytest tests/faults/test_faults.py tests/faults/test_every_option.py tests/cli/test_fault_options.py
     .venv/bin/pytest tests/simulation/simulator/test_nemesis.py tests/simulation/generate/test_generate_run.py
-    echo '{systems: raft, cluster: simulated, faults: NAME}' > /tmp/try.yaml && .venv/bin/rashomon run /tmp/try.yaml
+    echo '{systems: raft, replicas: 3, duration_seconds: 10, faults: NAME}' > /tmp/try.yaml
+    .venv/bin/rashomon run /tmp/try.yaml --cluster simulated
+    .venv/bin/rashomon run /tmp/try.yaml --cluster local
     make lint test-fast
 
 The search in real systems uses the fault only once `harness/explore/real/playbook.yaml` has a pattern for it. A fault
@@ -246,8 +253,11 @@ class Fault(ABC):
         """
 
     def finish_injecting(self, context: FaultContext, injection: Injection) -> Iterator[float]:
-        """Complete any slow work after `inject`. This generator yields the seconds to wait, and is abandoned if the run
-        ends.
+        """Complete any slow work after `inject`. This generator yields the seconds to wait.
+
+        Healing waits for the last step, even beyond `for_seconds`. `verify` also runs only after that step, so the fault must
+        be in effect then. If the run ends first, the remaining steps are skipped, and `verify` sees the state that the last
+        executed step has left. Record the progress in `injection.details`, so that `verify` reports only what has happened.
         """
         return iter(())
 

@@ -68,7 +68,9 @@ class LinkFault(Fault):
     Options = LinkFaultOptions
     options: LinkFaultOptions
     acts_on_data: ClassVar[bool] = True
-    """Whether the fault affects data whichever side connected. Otherwise it affects the connections of its links."""
+    """Whether the fault affects data whichever side connected, as latency does. Otherwise it affects only the connections
+    that the sender of a link has opened, as a lost response does.
+    """
 
     def unsupported_reason(self, run: RunContext) -> str | None:
         return links_problem(self.name, self.options, run)

@@ -22,8 +22,9 @@ For maintainers: adding a built-in workload
    example. Its base class, `KeyedWorkload`, chooses the keys and the final reads.
 2. Set `name`, `machine`, `model`, `checkers`, and a `summary` that ends with a period. Include the checkers
    `availability` and `faults`. The class's docstring and the descriptions of its options are published in the manual.
-   Each numeric option needs an upper limit. For a new service, first add its state machine (`node/machine.py`) and its
-   model (`harness/checkers/models/model.py`).
+   Each numeric option needs an upper limit. `rashomon list machines` and `rashomon list models` show the names, which can
+   differ: registers use the machine `kv` and the model `register`. For a new service, first add its state machine
+   (`node/machine.py`) and its model (`harness/checkers/models/model.py`).
 3. Implement `plan`. An operation must follow from the seed, the client and its number alone, so that `rashomon replay`
    can repeat it. Write each value only once if the state machine allows it, since such histories are checked fastest.
 4. List each function in `operation_needs`, against which an `http` description is validated. Declare `traits` with the
@@ -37,17 +38,19 @@ For maintainers: adding a built-in workload
 7. If the workload leaves out functions of its state machine, list them in `LEFT_ALONE` in
    `tests/harness/workloads/test_workloads.py`.
 8. `tests/harness/runs/test_broken_stores.py` runs the workload against stores that forget, drop, invent and repeat
-   writes. Each must be a violation, or be listed in `UNOBSERVABLE` with the reason. A workload without a state machine
-   needs an entry in `STAND_INS` in `tests/support/broken_stores.py`, and a workload of transactions an entry in
-   `KIND_OF_WORKLOAD` in `tests/harness/history/test_defect_matrix.py`.
-9. Run `make reference`, which updates `docs/reference/workloads.md`, and add a line to CHANGELOG.md.
+   writes. Each must be a violation, or be listed in `UNOBSERVABLE` with the reason. For example, a workload that
+   overwrites values cannot observe `AppliesWritesTwice`. A workload without a state machine needs an entry in
+   `STAND_INS` in `tests/support/broken_stores.py`, and a workload of transactions an entry in `KIND_OF_WORKLOAD` in
+   `tests/harness/history/test_defect_matrix.py`.
+9. Run `make reference`, which updates `docs/reference/workloads.md`, and add a line under "Unreleased" in CHANGELOG.md.
 
 The job is done when these commands pass, and the run is `valid`. They include tests that `make test` leaves out.
 
     .venv/bin/pytest tests/harness/workloads/test_workloads.py tests/harness/history/test_directories.py
     .venv/bin/pytest -k NAME tests/harness/runs/test_broken_stores.py tests/node/test_every_machine.py
     .venv/bin/pytest -k NAME tests/simulation/generate/test_generate_run.py
-    echo '{systems: raft, cluster: simulated, workloads: NAME}' > /tmp/try.yaml && .venv/bin/rashomon run /tmp/try.yaml
+    echo '{systems: raft, replicas: 3, duration_seconds: 10, workloads: NAME, faults: kill}' > /tmp/try.yaml
+    .venv/bin/rashomon run /tmp/try.yaml --cluster simulated
     make lint test-fast
 
 If a later option changes the operations of a seed, put the value that stored runs had into `values_in_older_runs`.

@@ -73,7 +73,9 @@ def test_a_broken_store_is_a_violation_and_a_correct_one_is_valid(tmp_path, work
         results = check_store(tmp_path, store, STAND_INS[workload], rate=30, kills=store in (Correct, ForgetsOnRestart))
     else:
         results = check_store(tmp_path, store, workload)
-    assert worst(result.verdict for result in results) == expected, [result.sentence for result in results]
+    sentences = [result.sentence for result in results]
+    advice = "if the workload cannot observe this defect, list it in UNOBSERVABLE"
+    assert worst(result.verdict for result in results) == expected, (advice, sentences)
 
 
 @pytest.mark.long
