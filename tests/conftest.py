@@ -21,8 +21,6 @@ from tests.support.tiers import has_only_slow_tests
 settings.register_profile("rashomon", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("rashomon")
 
-GC_THRESHOLD = 20_000
-"""Allocations between two garbage collections. The default of 700 slows down tests that build large histories."""
 SHUFFLE_SEED = os.environ.get("RASHOMON_SHUFFLE")
 
 
@@ -128,5 +126,4 @@ def pytest_collection() -> Generator[None, object, object]:
             return (yield)
         finally:
             gc.freeze()
-            gc.set_threshold(GC_THRESHOLD)
             gc.enable()
