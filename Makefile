@@ -15,7 +15,7 @@ QUICK_BENCHMARKS := checker kafka simulated clients proxy pytest_plugin
 # Tests start thousands of processes. Without stored bytecode, each of them would compile its modules again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: demo test-fast test test-full test-rest test-sample test-long coverage update-snapshots test-soundness test-fuzz test-mutants test-false-alarms test-systems lint docs reference bench images clean help
+.PHONY: demo test-fast test test-full test-rest test-sample test-long coverage update-snapshots test-soundness test-fuzz test-mutants test-false-alarms test-systems lint lint-types lint-structure docs reference bench images clean help
 
 help:  ## list the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 18
@@ -87,10 +87,15 @@ test-systems: $(VENV)/.dev  ## all built-in system descriptions, as root on Debi
 	@RASHOMON_ALL_SYSTEMS=1 $(BIN)/pytest -q tests/*/end_to_end/test_database_*.py tests/harness/systems/end_to_end/test_database_url.py \
 		tests/flows/end_to_end/test_row_checkpoints.py tests/flows/end_to_end/test_recording_search.py -k mariadb
 
-lint: $(VENV)/.dev docs  ## ruff, mypy, the structure of the source, and the build of the manual
+lint: $(VENV)/.dev  ## ruff, mypy, the structure of the source, and the build of the manual
 	@$(BIN)/ruff check .
 	@$(BIN)/ruff format --check .
+	@$(MAKE) --no-print-directory --jobs 2 lint-types lint-structure
+
+lint-types: $(VENV)/.dev
 	@$(BIN)/mypy
+
+lint-structure: $(VENV)/.dev docs
 	@$(BIN)/lint-imports --no-logo --no-cache
 	@$(BIN)/pytest -q -m lint tests/test_*.py
 
