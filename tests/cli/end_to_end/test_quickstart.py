@@ -135,16 +135,13 @@ def nothing_left_running() -> Iterator[None]:
     assert wording(rashomon("status", "--cluster", "docker").stdout).startswith(snapshot("no docker cluster is up"))
 
 
+@pytest.mark.long
 @pytest.mark.docker
 @pytest.mark.usefixtures("nothing_left_running")
 def test_the_quickstart_in_containers(tmp_path: Path) -> None:
-    done = rashomon("run", "campaigns/quickstart.yaml", "--cluster", "docker", "--results", tmp_path, "-v")
+    done = rashomon("run", "campaigns/quickstart.yaml", "--cluster", "docker", "--results", tmp_path)
     assert done.returncode == 0
     assert_quickstart_output(tmp_path / "quickstart")
-    proxy = json.loads((tmp_path / "latest" / "results.json").read_text("utf-8"))["proxy"]
-    assert "Toxiproxy" in proxy
-    assert done.stdout.count(f"proxy: {proxy}\n") == 3
-    assert proxy in html.unescape((tmp_path / "latest" / "report.html").read_text("utf-8"))
 
 
 @pytest.mark.smoke
@@ -154,7 +151,11 @@ def test_the_first_case_of_the_quickstart_in_containers(tmp_path: Path) -> None:
     campaign = yaml.safe_load((ROOT / "campaigns" / "quickstart.yaml").read_text("utf-8"))
     del campaign["cases"][1:]
     (path := tmp_path / "quickstart.yaml").write_text(yaml.safe_dump(campaign, sort_keys=False))
-    assert rashomon("run", path, "--cluster", "docker", "--results", tmp_path).returncode == 0
+    done = rashomon("run", path, "--cluster", "docker", "--results", tmp_path, "-v")
+    assert done.returncode == 0
     (asynchronous,) = results_of(tmp_path / "quickstart").values()
     assert_failover_lost_writes(asynchronous)
-    assert "Toxiproxy" in asynchronous["proxy"]
+    proxy = asynchronous["proxy"]
+    assert "Toxiproxy" in proxy
+    assert done.stdout.count(f"proxy: {proxy}\n") == 1
+    assert proxy in html.unescape((tmp_path / "latest" / "report.html").read_text("utf-8"))

@@ -35,7 +35,8 @@ RACES = {
     ),
     "lock within one replica": Race("local locks", f"The second redeem ran between the first one's {READ_THEN_UPDATE}"),
 }
-QUICK = ("check then insert", "stale cache refill")
+QUICK = ("stale cache refill",)
+"""CI always runs this race, because it involves both PostgreSQL and Redis."""
 if ALL_SYSTEMS:
     RACES["lost update in MariaDB"] = RACES["lost update"]._replace(database="mariadb")
 
