@@ -158,7 +158,8 @@ def test_ptrace_is_forbidden() -> None:
     """The harness runs under a seccomp filter that rejects ptrace, as in some containers."""
     source = """if True:
         import ctypes, struct
-        from rashomon.simulation.virtual_time import seccomp, support, x86_64
+        from rashomon.harness.linux import seccomp, x86_64
+        from rashomon.simulation.virtual_time import support
         code = seccomp.build_filter([], [x86_64.Syscall.PTRACE], {})
         buffer, prctl = ctypes.create_string_buffer(code), ctypes.CDLL(None).prctl
         NO_NEW_PRIVS, SET_SECCOMP, FILTER = 38, 22, 2
