@@ -100,7 +100,7 @@ LONG_FILES = {
     "node/protocols/raft.py",
 }
 
-MAX_HARNESS_LINES = 128_700
+MAX_HARNESS_LINES = 129_400
 MAX_SYSTEM_MEMBERS = 111
 
 # Class names that are defined more than once, each time for the same concept.

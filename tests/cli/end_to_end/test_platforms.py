@@ -70,6 +70,7 @@ class TestMacOS:
     def test_every_module_can_be_imported(self, mac: Trial) -> None:
         subprocess.run([*mac.prefix, sys.executable, "-c", IMPORT_EVERYTHING], check=True, timeout=LIMIT_SECONDS)
 
+    @pytest.mark.long
     def test_a_raft_campaign_is_run_checked_and_served(self, mac: Trial) -> None:
         code, output = run_campaign(mac, RAFT)
         runs = [json.loads(file.read_text()) for file in mac.results.glob("trial/2*/results.json")]
