@@ -29,6 +29,10 @@ import json, sys, pytest
 
 class Lister:
     def pytest_collection_finish(self, session):
+        from tests.support.phases import phase_of, phases_of_file
+
+        for item in session.items:
+            assert phase_of(item) in phases_of_file(item.path), f"the phase of {item.nodeid} does not import its file"
         print(json.dumps({item.nodeid: [mark.name for mark in item.iter_markers()] for item in session.items}), file=sys.stderr)
 
 sys.exit(pytest.main(["--collect-only", "-qq", *sys.argv[1:]], plugins=[Lister()]))
@@ -102,6 +106,13 @@ def assert_partition(selections, whole):
 
 def test_each_test_runs_in_one_phase():
     assert_partition([collect(f"--phase={phase}", *SOME_FILES) for phase in phases.PHASES], collect(*SOME_FILES))
+
+
+@pytest.mark.parametrize("function", ["run_quick_phases", "run_all_phases"])
+def test_the_script_runs_each_phase_once(function):
+    body = (ROOT / "scripts" / "test").read_text("utf-8").partition(f"{function}() {{")[2].partition("\n}")[0]
+    calls = [shlex.split(line) for line in body.splitlines() if line.lstrip().startswith("run_tests ")]
+    assert sorted(phase for call in calls for phase in call[2].split()) == sorted(phases.PHASES)
 
 
 def test_the_parts_of_make_test_have_each_test_once():

@@ -24,10 +24,12 @@ from rashomon.harness.history.flow_trials import (
     as_json,
     flow_event,
 )
+from tests.support.snapshots import wording
 
 PREFIX = "u1abcdef"
 REDEEM = PlannedRequest("redeem", "n1")
 SELECT, UPDATE = (HoldPoint("api", "db", text, 1) for text in ("SELECT FROM coupons", "UPDATE coupons"))
+COMMIT = HoldPoint("api", "db", "COMMIT", 1)
 HOLD = Schedule("hold", (REDEEM, REDEEM), UPDATE)
 
 
@@ -46,7 +48,7 @@ class Run:
         unique = f"{PREFIX}{next(self.numbers):05}"
         messages = [
             TrialMessage(0, point, 0, ("coupons",), point is UPDATE, point is schedule.hold)
-            for point in (SELECT, UPDATE)
+            for point in (SELECT, UPDATE, COMMIT)
         ]
         responses = [ActionResponse(status, body, 0, 1) for status in statuses]
         state = {"coupon": ObservedValue(200, self.show(credits, unique))}
@@ -70,6 +72,14 @@ class Run:
 
     def check(self, end=FlowEnd("coupons")):  # noqa: B008
         return FlowsChecker().check([*self.events, *([flow_event(end)] if end else [])], CheckOptions())
+
+
+def test_the_window_begins_before_the_earliest_hold_that_shows_the_race():
+    run = Run()
+    for _ in range(2):
+        run.trial(Schedule("hold", HOLD.requests, COMMIT), (200, 200), 2, "ran").serial()
+    (finding,) = run.repeated((200, 200), 2).findings
+    assert snapshot("`SELECT FROM coupons` and its `UPDATE coupons`") in wording(finding.sentence)
 
 
 def test_a_race_is_explained_by_its_statements_and_fields():
@@ -289,3 +299,15 @@ def test_a_finding_does_not_hide_that_the_search_ended_early():
 def test_a_response_may_end_within_a_surrogate_pair():
     run = Run(lambda credits, unique: {"credits": credits, "preview": "nice \ud83d"})
     assert run.repeated((200, 409), 1).verdict == "valid"
+
+
+def test_two_actions_that_send_the_same_statements_have_one_finding():
+    run, mail = Run(), PlannedRequest("mail", REDEEM.replica)
+    pairs = ("redeem", "redeem"), ("mail", "mail")
+    run.events[0] = flow_event(FlowPlan("coupons", PREFIX, pairs, {"redeem": "POST", "mail": "POST"}, ()))
+    for _ in range(3):
+        run.hold((200, 200), 2).trial(Schedule("hold", (mail, mail), UPDATE), (200, 200), 2, "ran")
+        run.serial().trial(Schedule("serial", (mail,)), (200,), 1).trial(
+            Schedule("serial", (mail, mail)), (200, 409), 1
+        )
+    assert len(run.check().findings) == 1
