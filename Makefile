@@ -5,7 +5,9 @@ VENV := .venv
 BIN := $(VENV)/bin
 # The commit that chooses the tests of `make test-sample`. A copy without git always gets the first share.
 COMMIT ?= $(shell git rev-parse --short HEAD 2>/dev/null || echo 0000000)
-# The selections of tests. `make test`, `make test-rest`, `make test-long` and `make lint` together run each test once.
+# `make test-ci SAMPLE=` runs all long tests.
+SAMPLE = --sample $(COMMIT)
+# The selections of tests. `make test`, `make lint` and `make test-ci SAMPLE=` together run each test once.
 UNIT := not (slow or long or docker or lint)
 QUICK := (smoke and not long) or $(UNIT)
 FULL := not (long or lint)
@@ -15,7 +17,7 @@ QUICK_BENCHMARKS := checker kafka simulated clients proxy pytest_plugin
 # Tests start thousands of processes. Without stored bytecode, each of them would compile its modules again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: demo test-fast test test-full test-rest test-sample test-long coverage update-snapshots test-soundness test-fuzz test-mutants test-false-alarms test-systems lint lint-types lint-structure docs reference bench images clean help
+.PHONY: demo test-fast test test-full test-ci test-sample test-long coverage update-snapshots test-soundness test-fuzz test-mutants test-false-alarms test-systems lint lint-types lint-structure docs reference bench images clean help
 
 help:  ## list the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 18
@@ -50,11 +52,12 @@ test:  ## unit tests, and smoke tests on real processes and in containers: four 
 test-full: $(VENV)/.dev  ## also the slower tests, with real servers, a browser and Compose projects
 	@scripts/test -m "$(FULL)"
 
-test-rest: $(VENV)/.dev  ## the part of test-full that `make test` does not run
-	@scripts/test -m "$(FULL) and not ($(QUICK))"
+# In one run, the short tests use the time in which the long ones wait.
+test-ci: $(VENV)/.dev  ## test-sample, and the part of test-full that `make test` does not run
+	@scripts/test $(SAMPLE) -m "not (lint or $(QUICK))"
 
 test-sample: $(VENV)/.dev  ## the part of test-long that CI runs for this commit, or for COMMIT=HASH
-	@scripts/test --sample $(COMMIT)
+	@scripts/test $(SAMPLE) -m long
 
 test-long: $(VENV)/.dev  ## all other tests: long randomized and end-to-end tests, every protocol in containers
 	@scripts/test -m long

@@ -28,7 +28,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--phase", action="append", choices=phases.PHASES, help="run only these phases of scripts/test")
     parser.addoption("--skip-slow-files", action="store_true", help="do not import files without unit or smoke tests")
     parser.addoption("--part", type=int, choices=range(parts.PARTS), help="import only this part of the test files")
-    parser.addoption("--sample", metavar="COMMIT", help="run only the long tests that CI runs for this commit hash")
+    parser.addoption("--sample", metavar="COMMIT", help="of the long tests, run those that CI runs for this commit")
     parser.addoption("--missing-requirements", metavar="FILE", type=Path, help="append what the skipped tests need")
 
 
@@ -73,8 +73,9 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     if config.option.part is not None:  # `pytest_ignore_collect` does not see the files that the command line names
         items[:] = [item for item in items if parts.part_of(item.path) == config.option.part]
     if config.option.sample is not None:
-        long_tests = (item for item in items if item.get_closest_marker("long"))
-        keep_only(config, items, long_sample.choose(long_tests, long_sample.share_of(config.option.sample)))
+        long_tests = {item for item in items if item.get_closest_marker("long")}
+        chosen = long_sample.choose(long_tests, long_sample.share_of(config.option.sample))
+        keep_only(config, items, ({*items} - long_tests) | chosen)
     if config.option.phase:
         keep_only(config, items, {item for item in items if phases.phase_of(item) in config.option.phase})
     if SHUFFLE_SEED:

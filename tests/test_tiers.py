@@ -17,7 +17,7 @@ from tests.support.tiers import has_only_slow_tests
 
 pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("tiers")]  # the tests share the collection
 
-TARGETS_OF_CI = ["lint", "test", "test-rest", "test-long"]
+TARGETS_OF_CI = ["lint", "test", "test-ci"]
 SOME_FILES = [
     "-o",
     "python_files=test_text.py test_tally.py test_tiers.py test_quickstart.py test_describe.py test_parts.py",
@@ -79,7 +79,7 @@ def selected_by(target):
 
 def test_ci_calls_the_targets():
     script = re.sub(r"#.*", "", (ROOT / ".ci" / "run").read_text("utf-8"))
-    assert set(re.findall(r"(?:make |long_tests=)([a-z][a-z-]+)", script)) >= set(TARGETS_OF_CI)
+    assert set(re.findall(r"make ([a-z][a-z-]+)", script)) >= set(TARGETS_OF_CI)
 
 
 def test_the_targets_of_ci_select_each_test_once():
@@ -87,8 +87,14 @@ def test_the_targets_of_ci_select_each_test_once():
     assert sum(map(selected_by, TARGETS_OF_CI), Counter()) == Counter(list(collect()))
 
 
-def test_the_full_target_is_the_quick_one_and_the_rest():
-    assert selected_by("test-full") == selected_by("test") + selected_by("test-rest")
+def test_the_full_and_the_long_target_have_the_same_tests_as_ci():
+    assert selected_by("test-full") + selected_by("test-long") == selected_by("test") + selected_by("test-ci")
+
+
+def test_a_sample_leaves_out_only_long_tests():
+    markers_by_test = collect(*SOME_FILES)
+    left_out = markers_by_test.keys() - collect("--sample=0", *SOME_FILES)
+    assert left_out and all("long" in markers_by_test[test] for test in left_out)
 
 
 def test_make_test_has_tests_of_every_package():
