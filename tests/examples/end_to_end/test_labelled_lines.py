@@ -76,7 +76,6 @@ def test_a_table_without_a_unique_key_is_rejected(trial):
     assert code == 3 and "has two values" in " ".join(output.split()), output
 
 
-@pytest.mark.every_commit
 def test_a_standby_of_postgresql_serves_stale_reads(trial):
     programs = max(Path("/usr/lib/postgresql").glob("*/bin/postgres"), default=None)
     if programs is None or os.getuid():
