@@ -28,6 +28,17 @@ class PartialFile(NamedTuple):
     state: FileState
     start: int
     end: int
+    is_replacement: bool = False
+    """Whether the missing bytes were written before the file was renamed over another one."""
+
+    def describe_file_systems(self) -> str:
+        """Return a sentence that says where this state can occur."""
+        if not self.is_replacement:
+            return f"This state was seen on {FILE_SYSTEMS_BY_STATE[self.state]}."
+        return (
+            "The file had replaced another one by a rename, without a sync. POSIX allows this state, but ext4 prevents it "
+            "unless it is mounted with `noauto_da_alloc`."
+        )
 
     def describe(self, name: str) -> str:
         """Return a phrase such as `log with a 20-byte tail of zeros at offset 100`."""

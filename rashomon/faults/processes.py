@@ -203,6 +203,8 @@ class Kill(ProcessFault):
         for row in rows:
             if part := injection.details["partial_files"][row["replica"]].get(row["file"]):
                 row.update(left=part.state, start=part.start, end=part.end)
+                if part.is_replacement:
+                    row["is_replacement"] = True
                 left.append(f"; {row['replica']} has {part.describe(row['file'])}")
         lost += left[:_MAX_FILES_LISTED]
         return replace(evidence, detail=evidence.detail + "".join(lost), measurements=[*evidence.measurements, *rows])

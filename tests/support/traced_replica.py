@@ -6,6 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+from rashomon.faults.partial_writes import NO_PARTIAL_WRITES, PartialWrites
 from rashomon.harness.clusters.executables.traced_start import STRACE, begin_record
 from rashomon.harness.clusters.power import Loss, lose_unsynced
 from tests.support.wired import require_strace
@@ -41,12 +42,12 @@ class Replica:
         subprocess.run(["sh", "-euc", prepare], cwd=self.folder, check=True)
         begin_record(self.record, str(self.folder))
 
-    def run(self, *programs: str) -> Loss:
+    def run(self, *programs: str, partial: PartialWrites = NO_PARTIAL_WRITES) -> Loss:
         require_strace()
         for number, program in enumerate(programs):
             tracing = [*STRACE, "-o", str(self.record / f"{number}.calls")]
             subprocess.run([*tracing, sys.executable, "-ISc", PRELUDE + program], cwd=self.folder, check=True)
-        return lose_unsynced(self.folder, self.record)
+        return lose_unsynced(self.folder, self.record, partial=partial)
 
     def was_noted(self, *lines: str, only_failed: bool = False) -> Loss:
         """Write `lines` as the recorded system calls. In each line, `@` stands for the data directory."""

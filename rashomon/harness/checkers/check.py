@@ -55,14 +55,14 @@ from rashomon.harness.checkers.text.maelstrom_remarks import add_maelstrom_remar
 from rashomon.harness.checkers.text.other_keys import with_other_keys
 from rashomon.harness.checkers.text.reading_notes import add_reading_notes, name_positions
 from rashomon.harness.checkers.unrecorded import check_what_was_recorded
-from rashomon.harness.checkers.value_suggestions import suggest_initial_value, suggest_null
+from rashomon.harness.checkers.value_suggestions import suggest_initial_value, suggest_other_readings
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats import open_history
 from rashomon.harness.history.formats.directories import is_history_of_maelstrom, is_history_of_run, read_run_settings
 from rashomon.harness.history.formats.jepsen import JEPSEN_FORMATS, is_read_of_nil
 from rashomon.harness.history.formats.python import record_from
 from rashomon.harness.history.formats.reader import HistoryReader
-from rashomon.harness.history.formats.results import interpret_results
+from rashomon.harness.history.formats.results import interpret_empty_queues, interpret_results
 from rashomon.harness.history.formats.transactions import look_for_transactions
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, describe_missing_processes
 from rashomon.node.registry import unknown_name
@@ -232,18 +232,20 @@ class _HistoryCheck:
     def _of_record(
         self, record: PairedOperations, name: str, locate: Locate, reader: HistoryReader | None = None
     ) -> Result:
+        is_run = record.is_from_run or (reader is not None and is_history_of_run(reader.path))
         if _is_builtin(self.model):
             _lowercase_function_names(record)
             if record.is_from_rows:
                 name_of_model = self.model if isinstance(self.model, str) else getattr(self.model, "name", "")
                 interpret_results(record, self.initial, traits_by_name(name_of_model).write_may_be_rejected)
+            elif not is_run:
+                interpret_empty_queues(record)
         is_from_maelstrom = record.is_from_programs or (reader is not None and _is_from_maelstrom(reader, record))
         chosen = self._choose_model(record, locate, reader, is_from_maelstrom)
         if self.consistency not in (None, "linearizable") and not record.has_processes:
             raise BadInput(f"{name}: {describe_missing_processes(f'{self.consistency} consistency')}")
         run_checker = partial(_run_checker, locate=locate, model=chosen, checker=self.checker, limits=self.limits)
         # Runs record every response, but leave out most results of null.
-        is_run = record.is_from_run or (reader is not None and is_history_of_run(reader.path))
         may_have_gaps = _is_builtin(self.model) and not is_run
         result = check_what_was_recorded(record, locate, run_checker) if may_have_gaps else run_checker(record)
         if result.verdict != "violation":
@@ -263,7 +265,7 @@ class _HistoryCheck:
         if self.initial is None and traits.has_initial_value:
             suggest_initial_value(result, record, type(chosen), self.limits)
         if not is_run and not is_from_maelstrom:
-            suggest_null(result, record, run_checker)
+            suggest_other_readings(result, record, run_checker)
         return add_maelstrom_remarks(result) if is_from_maelstrom else result
 
     def _choose_model(

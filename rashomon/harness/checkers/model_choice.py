@@ -11,6 +11,7 @@ from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.rule_model import RuleModel
 from rashomon.harness.checkers.models.shared.convergence import HAS_FINAL_PHASE
+from rashomon.harness.checkers.models.shared.queue_or_stack import DRAIN_LIMIT
 from rashomon.harness.checkers.models.traits import load_part, traits_of
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.rule_checker import check_by_rules
@@ -81,6 +82,8 @@ def detect_model(
     foreign = [operation for operation in (*record.operations, *record.failed) if operation.f not in all_functions]
     if foreign:
         first = min(foreign, key=lambda operation: operation.began)
+        if first.f == "drain":
+            raise BadInput(f"{locate(first)}: {DRAIN_LIMIT}")
         raise BadInput(f"{locate(first)}: no built-in model supports the operation {first.f} {hint}")
     raise BadInput(f"no built-in model supports all of the operations {listed} {hint}")
 

@@ -168,6 +168,8 @@ def roll_back_files(
             status = paths[0].stat()
             size = file.synced.stat().st_size
             left = partial.choose(name, size, status.st_size) if _are_appends(lost, size) else None
+            if left and left.start < file.size_at_replacement:
+                left = left._replace(is_replacement=True)
             lost_bytes = _keep_part(left, paths[0], file.synced) if left else sum(change.length or 0 for change in lost)
             lost_files.append(LostFile(name, lost_bytes, status.st_mtime, left))
     for synced, path in rollbacks:

@@ -119,7 +119,7 @@ class RecordedInjection:
     def partial_files(self, replica: str) -> dict[str, PartialFile]:
         """Return the files that a power loss left partly written, other than logs of messages."""
         return {
-            str(row.get("file")): PartialFile(row["left"], row["start"], row["end"])
+            str(row.get("file")): PartialFile(row["left"], row["start"], row["end"], "is_replacement" in row)
             for row in self.measurements
             if row.get("replica") == replica and str(row.get("left")) in FILE_SYSTEMS_BY_STATE
             if type(row.get("start")) is type(row.get("end")) is int

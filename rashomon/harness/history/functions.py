@@ -94,6 +94,8 @@ RETURNS_VALUE = _names(lambda traits: traits.reads and not traits.takes_value)
 """The functions that return a previously written value."""
 READS = _names(lambda traits: traits.reads and not (traits.changes or traits.takes_value))
 """The functions that return the whole state of a key."""
+TAKES_ELEMENT = _names(lambda traits: traits.reads and traits.changes)
+"""The functions that remove and return an element, or return null if there is none."""
 UPDATES = _names(lambda traits: traits.changes and not traits.reads)
 """The functions whose only purpose is to change the state."""
 TAKES_VALUE = _names(lambda traits: traits.changes and traits.takes_value)

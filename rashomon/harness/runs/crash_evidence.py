@@ -8,7 +8,6 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from rashomon.faults.partial_writes import FILE_SYSTEMS_BY_STATE
 from rashomon.harness.checkers.result import CheckResult, CrashEvidence, Finding, KeptFiles
 from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
 from rashomon.harness.clusters.disks.restart_files import RestartArchive
@@ -77,8 +76,7 @@ class _Outages:
         losses = [fault for fault in self._earlier if any(map(fault.partial_files, self._replicas(fault)))]
         before = [fault for fault in losses if fault.began < self._since]
         sentences = [
-            f"{fault.fault} #{fault.number} left {replica}'s {file.describe(name)}. "
-            f"This state was seen on {FILE_SYSTEMS_BY_STATE[file.state]}."
+            f"{fault.fault} #{fault.number} left {replica}'s {file.describe(name)}. {file.describe_file_systems()}"
             for fault in (*before[-1:], *losses[len(before) :][:1])
             for replica in self._replicas(fault)
             for name, file in fault.partial_files(replica).items()

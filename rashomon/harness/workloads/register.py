@@ -180,7 +180,7 @@ class Register(KeyedWorkload):
     operation_needs = {
         "read": RETURNS_RESULT,
         "write": SENDS_VALUE,
-        "cas": OperationNeeds(("key", "old", "new"), True),
+        "cas": OperationNeeds(("key", "old", "new"), has_result=True, is_boolean=True),
         DELETE: SENDS_KEY,
     }
     model = "register"

@@ -61,7 +61,7 @@ class Set(KeyedWorkload):
     operation_needs = {
         "add": SENDS_KEY,
         "remove": SENDS_VALUE,
-        "contains": OperationNeeds(("key", "value"), True),
+        "contains": OperationNeeds(("key", "value"), has_result=True, is_boolean=True),
         "read": RETURNS_RESULT,
     }
     model = "set"

@@ -120,6 +120,8 @@ class OperationNeeds(NamedTuple):
     """The function whose result is this operation's value. The request must use a value that the other one saves."""
     optional: tuple[str, ...] = ()
     """The `arguments` that the request may leave out."""
+    is_boolean: bool = False
+    """Whether the result is true or false, so that the kind of response can stand for it."""
 
     @property
     def required(self) -> list[str]:

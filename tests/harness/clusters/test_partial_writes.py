@@ -9,6 +9,7 @@ import pytest
 from rashomon.faults.partial_writes import PAGE_BYTES, PartialWrites
 from rashomon.harness.clusters.power import roll_back_files
 from rashomon.harness.clusters.tracing.files import File, FileChange, apply_changes
+from tests.support.traced_replica import Replica
 
 
 class TrackedFile:
@@ -61,6 +62,20 @@ def test_an_append_whose_sync_failed_is_lost_completely(tmp_path):
     file.model.fail_sync(1, 2)
     file.lose_power("torn")
     assert file.path.read_bytes() == b"s"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("program", "is_replacement"),
+    [
+        ("write(new('t'), bytes(9000)); rename('t', 'old')", True),
+        ("write(new('t'), bytes(9000)); rename('t', 'other')", False),
+        ("write(f := new('t'), b'a'); rename('t', 'old'); write(f, bytes(9000))", False),
+    ],
+)
+def test_data_that_a_rename_has_put_in_place_of_another_file_is_marked(tmp_path, program, is_replacement):
+    (file,) = Replica(tmp_path).run(program, partial=PartialWrites("torn")).files
+    assert file.partial.is_replacement is is_replacement
 
 
 def test_the_state_follows_from_the_seed_and_the_name():

@@ -80,6 +80,13 @@ def test_a_loss_keeps_the_first_and_the_last_restart_between_its_write_and_its_r
     )
 
 
+def test_a_torn_file_that_has_replaced_another_is_not_blamed_on_ext4(replica):
+    replica.kill(b"a", left="torn", start=4096, end=5000, is_replacement=True)
+    (state,) = replica.evidence().states
+    assert "ext4 prevents it" in state
+    assert "was seen on" not in state
+
+
 @pytest.mark.parametrize("finding", [loss(1, 2), replace(CRASH, sentence="n2 crashed.")])
 def test_a_finding_that_follows_no_kill_keeps_nothing(replica, finding):
     replica.kill(b"a", left="zeros", start=1, end=2)

@@ -123,6 +123,13 @@ def test_the_replicas_themselves_are_left_alone(tmp_path: Path, campaign: str, s
         ("run: ls", "add: {request: POST /{key}}, " + READ, snapshot("a string that contains braces needs quotes")),
         ("run: ls\nleader_role: leader", READ, snapshot("mine.yaml:2: `leader_role` needs an operation `role`")),
         ("run: ls", 'read: {request: "GET /{key}"}', snapshot("'read' has no `result`")),
+        ("run: ls", 'read: {request: "GET /{key}", results: {404: null}}', snapshot("'read' has no `result`")),
+        ("run: ls", 'read: {request: "GET /{key}", results: {200: 1, 404: null}}', snapshot("'read' has no `result`")),
+        (
+            "run: ls",
+            READ + ', cas: {request: "POST /{key}/{old}/{new}", results: {412: false}}',
+            snapshot("'cas' has no `result` for a success"),
+        ),
         (
             "run: ls",
             READ + ', cas: {request: "POST /{key}", body: "{new}", result: ""}',

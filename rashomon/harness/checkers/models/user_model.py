@@ -21,6 +21,9 @@ from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import show
 from rashomon.node.registry import UnknownName, unknown_name
 
+AT_LEAST_ONCE_LIMIT = (
+    "At-least-once delivery can be checked only in Rashomon's own runs, whose description has `delivery: at-least-once`"
+)
 _MODEL_EXCEPTIONS = (Exception, SystemExit)
 """The exceptions that are caught from a user's model. `SystemExit` is included because the model may call `sys.exit`."""
 _UNHASHABLE = "which is not hashable; use tuples and frozensets instead of lists, dicts and sets"
@@ -36,6 +39,8 @@ def model_by_name(name: str, initial: Any = None) -> Model:
     Modules are also looked up in the working directory. `initial` is the initial value, for models that accept one.
     Raises `BadInput` if the model does not exist or does not accept `initial`.
     """
+    if name not in MODELS and name.lower().replace("_", "-") in ("at-least-once", "total-queue"):
+        raise BadInput(f"there is no model {name}. {AT_LEAST_ONCE_LIMIT}")
     if ":" not in name and name not in MODELS:
         unknown = unknown_name("model", name, [*MODELS, *MODEL_NAMES])
         raise BadInput(f"{unknown}; specify your own model as package.module:Class or file.py:Class")

@@ -61,6 +61,8 @@ class File:
     """
     created_at: float | None = None
     """The time of the call that created the file. None if it existed at the start."""
+    size_at_replacement: int = 0
+    """The size with which the file was last renamed over another file."""
     is_changed: bool = False
     uses_direct_io: bool = False
     has_races: bool = False

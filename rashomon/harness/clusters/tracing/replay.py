@@ -553,7 +553,10 @@ class Replay:
             self.names.put(target, entry)
         elif entry is not target.entry:  # renaming a hard link onto another link to the same file does nothing
             replaced = target.entry or File(unknown=NOT_CREATED)
-            self.names.put(source, replaced if b"RENAME_EXCHANGE" in flags.split(b"|") else None)
+            is_exchange = b"RENAME_EXCHANGE" in flags.split(b"|")
+            if isinstance(entry, File) and target.entry and not is_exchange:
+                entry.size_at_replacement = entry.size
+            self.names.put(source, replaced if is_exchange else None)
             self.names.put(target, entry)
 
     def _file_linked_by_descriptor(self, call: LoggedCall, thread: Thread, source: str) -> File | None:

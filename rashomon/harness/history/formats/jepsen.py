@@ -9,9 +9,10 @@ these separately, as `value` and `result`:
     :write nil, then :ok :write 5           value 5, no result
     :cas [1 2], then :ok :cas [1 2]         value [1, 2], result true
 
-`:fail` means that the operation did not happen, with one exception. In logs from 2014, whose lines begin with
+`:fail` means that the operation did not happen, with two exceptions. In logs from 2014, whose lines begin with
 `INFO  jepsen.util - `, a `cas` that fails without an error found a different value. It is read as an `ok` with the
-result false, which is also how Porcupine interprets these logs.
+result false, which is also how Porcupine interprets these logs. `results.py` also interprets a `dequeue` that
+fails because the queue is empty.
 
 `jepsen.independent` tests many objects at once, and makes every value a pair `[key value]`. `has_keys` detects this.
 
@@ -32,6 +33,7 @@ from typing import Any
 from rashomon.harness.history.events import NEMESIS, Event
 from rashomon.harness.history.formats import edn
 from rashomon.harness.history.formats.text import BadLine, numbered_lines, open_text
+from rashomon.harness.history.functions import TAKES_ELEMENT
 from rashomon.harness.history.operations import FINAL, TRANSACTION, HistoryOperation, PairedOperations, fills_in
 from rashomon.harness.history.values import canonical, show
 
@@ -150,6 +152,8 @@ class ResultTracker:
                 event["result"] = value
         elif event.pop("refused", False) and canonical(value) == canonical(event["value"]):
             event["type"], event["result"] = "ok", False
+        elif kind == "fail" and event["f"] in TAKES_ELEMENT and type(value) is str:  # as in `:value :exhausted`
+            event.setdefault("error", value)
         return event
 
 

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import replace
 from typing import Any
+
+from msgspec import structs
 
 from rashomon.harness.history.events import HARNESS, NEMESIS, Event
 from rashomon.harness.history.formats.jepsen import RETURNING, ResultTracker
 from rashomon.harness.history.formats.text import BadLine
-from rashomon.harness.history.functions import RETURNS_VALUE
-from rashomon.harness.history.operations import PairedOperations, fills_in
+from rashomon.harness.history.functions import RETURNS_VALUE, TAKES_ELEMENT
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations, fills_in
 from rashomon.harness.history.values import canonical, show
 
 TAKES_NO_VALUE = RETURNS_VALUE | {"delete", "acquire", "release"}
@@ -21,7 +24,8 @@ _NEVER_RETURN_FALSE = frozenset(("put", "append", "enqueue", "push"))
 """The functions that never return false in any built-in model, so that a result of false indicates an error."""
 _ACKNOWLEDGED = frozenset(("ok", "success", "done"))
 _ERROR = re.compile(
-    r"time[sd]?[ _-]?out|error|exception|fail|refused|reset|unavailable|unreachable|abort|cancel|broken pipe|closed|lost",
+    r"time[sd]?[ _-]?out|error|exception|fail|refused|reset|unavailable|unreachable|abort|cancel|broken pipe|closed|lost"
+    r"|(?<!s)full|reject|denied|busy|overflow",
     re.IGNORECASE,
 )
 """Matches an error word anywhere in a result. It is used only for functions that do not return strings."""
@@ -33,6 +37,12 @@ _ERROR_OF_READ = re.compile(
 
 This pattern is stricter than `_ERROR`, because a read may legitimately return a string.
 """
+_EMPTY = re.compile(
+    r"[\W_]*(err(or)?[\W_]*)?((the |asyncio\.)?(queue|stack)[\W_]*(is |was )?)?"
+    r"(empty|exhausted|no[\W_]*(such[\W_]*)?(message|item|element|job)s?)[\W_]*(queue|stack)?(error|exception)?[\W_]*",
+    re.IGNORECASE,
+)
+"""Matches a whole result or error that says that a queue was empty. `Empty reply from server` says something else."""
 _MAX_NOTES_LENGTH = 200
 
 
@@ -49,6 +59,7 @@ def interpret_results(record: PairedOperations, initial: Any = None, write_may_r
             read.value, read.result = None, read.value if read.type == "ok" else None
             read.has_result = True
     _interpret_delete_counts(record)
+    interpret_empty_queues(record)
     written: set[str] | None = None
     for operation in record.operations:
         result = operation.result
@@ -71,22 +82,65 @@ def interpret_results(record: PairedOperations, initial: Any = None, write_may_r
         if is_error:
             operation.type, operation.result, operation.error = "info", None, str(result)
             operation.return_ns = operation.ended = None
-            note = f"result {show(result)} = unknown outcome"
-            if note not in record.notes and len(record.notes) < _MAX_NOTES_LENGTH:
-                record.notes += f"{'; ' if record.notes else ''}{note}"
+            _add_note(record, f"result {show(result)} = unknown outcome")
+
+
+def _add_note(record: PairedOperations, note: str) -> None:
+    if note not in record.notes and len(record.notes) < _MAX_NOTES_LENGTH:
+        record.notes += f"{'; ' if record.notes else ''}{note}"
+
+
+def says_empty(f: str, text: Any) -> bool:
+    """Return whether the result or the error of an operation says that a queue or a stack was empty."""
+    return type(text) is str and f.lower() in TAKES_ELEMENT and _EMPTY.fullmatch(text) is not None
+
+
+def interpret_empty_queues(record: PairedOperations) -> None:
+    """Give the result null to the dequeues and pops that report an empty container by a failure or by a word."""
+    worded = [take for take in record.operations if type(take.result) is str and says_empty(take.f, take.result)]
+    if worded:
+        written = {other.value for other in (*record.operations, *record.failed) if type(other.value) is str}
+        for take in (take for take in worded if take.result not in written):
+            _add_note(record, f"result {show(take.result)} = null")
+            take.result = None
+    failures = [take for take in record.failed if take.ended is not None and says_empty(take.f, take.error)]
+    for take in failures:
+        _add_note(record, f"error {show(take.error)} = result null")
+    if failures:
+        interpreted = with_null_results(record, failures)
+        record.operations = interpreted.operations
+        record.failed = interpreted.failed
+
+
+def with_null_results(record: PairedOperations, failures: Collection[HistoryOperation]) -> PairedOperations:
+    """Return a history in which some failed operations have instead returned null."""
+    successes = [structs.replace(failure, type="ok", value=None, error=None, has_result=True) for failure in failures]
+    operations = sorted([*record.operations, *successes], key=lambda operation: operation.began)
+    converted = set(failures)
+    return replace(record, operations=operations, failed=[other for other in record.failed if other not in converted])
 
 
 def _interpret_delete_counts(record: PairedOperations) -> None:
-    """Convert the counts that the deletes of a key-value store return. A number that never varies may be a status instead."""
+    """Convert the counts that the deletes of a key-value store return. A number that puts return too is a status."""
     deletes = [
         operation
         for operation in record.operations
         if type(operation.result) is int and operation.f.lower() == "delete"
     ]
-    if {delete.result for delete in deletes} == {0, 1} and any(other.f.lower() == "put" for other in record.operations):
+    if not deletes or not any(other.f.lower() in ("put", "get", "append") for other in record.operations):
+        return
+    numbers = {delete.result for delete in deletes}
+    put_results = [put.result for put in record.operations if put.f.lower() == "put" and put.type == "ok"]
+    may_be_exit_code = numbers == {0} and not any(type(result) is str for result in put_results)
+    if len(numbers) == 1 and numbers == {result for result in put_results if type(result) is int}:
+        for delete in deletes:
+            delete.result = None
+    elif numbers <= {0, 1} and not may_be_exit_code:
         for delete in deletes:
             delete.result = bool(delete.result)
-        record.notes += f"{'; ' if record.notes else ''}result 1 of a delete = the key existed"
+        meaning = "1 of a delete = the key existed" if 1 in numbers else "0 of a delete = the key did not exist"
+        advice = " (if it is only a status, record no result)" if len(numbers) == 1 else ""
+        _add_note(record, f"result {meaning}{advice}")
 
 
 def is_error_result(result: Any) -> bool:

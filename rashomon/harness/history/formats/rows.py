@@ -19,6 +19,7 @@ from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.formats.never import is_never
 from rashomon.harness.history.formats.results import (
     TAKES_NO_VALUE,
+    says_empty,
 )
 from rashomon.harness.history.formats.steps import StepParser
 from rashomon.harness.history.formats.text import MAX_TIME_NS, NULL_WORDS, SECOND, BadLine, in_seconds
@@ -469,6 +470,8 @@ def make_operation(
         raise BadLine(line, f"the time {in_seconds(max(call, returned or 0))} is too large")
     if type != "ok":
         result = None
+    if type == "info" and says_empty(f, error) and returned is not None:
+        type = "fail"
     if type == "info":
         returned = None
     return HistoryOperation(

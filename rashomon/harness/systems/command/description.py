@@ -289,7 +289,7 @@ class CommandDescription(BaseModel):
         unmet = []
         for needs in needs_of(name, self.operations):
             lacking = [f"{{{argument}}}" for argument in needs.required if argument not in operation.placeholders]
-            if needs.has_result and operation.result is None and not operation.mismatch:
+            if needs.has_result and operation.result is None and not (needs.is_boolean and operation.mismatch):
                 lacking.append("`result`")
             unmet.append(lacking)
         return f"has no {unmet[0][0]}: add it" if unmet and all(unmet) else None

@@ -60,8 +60,8 @@ class HttpOperation(HttpRequest):
         description="The location of the operation's result in the JSON response, as a dotted path such as `data.value`. "
         "A number selects an element of an array, and `*` every element, so `orders.*.item` is the array of the orders' items. "
         'An empty string (`""`) selects the whole response, and `{key}` a field that is named after the key. '
-        "By default, the operation has no result. Operations that "
-        "return a value, such as `read` and `cas`, need `result` or `results`.",
+        "By default, the operation has no result. An operation that "
+        "returns a value, such as `read`, needs `result`. For `cas` and `contains`, `results` is enough.",
     )
     results: dict[int, Any] = Field(
         default={},
@@ -146,9 +146,12 @@ class HttpOperation(HttpRequest):
         for argument in needs.required:
             if argument not in self._arguments_outside_strings | placeholders_in(self.body):
                 return f"{{{argument}}}: add it to `request` or `body`"
-        if needs.has_result and self.result is None and not (self.results or self.mismatch):
-            return '`result`: give its path in the response, or `result: ""` for the whole response'
-        return None
+        can_return_true = bool(self.mismatch) or any(self.results.values())
+        if not needs.has_result or self.result is not None or (needs.is_boolean and can_return_true):
+            return None
+        if needs.is_boolean and self.results:
+            return "`result` for a success: add its status to `results`, as in `200: true`"
+        return '`result`: give its path in the response, or `result: ""` for the whole response'
 
     @field_validator("results", mode="before")
     @classmethod

@@ -9,6 +9,11 @@ from rashomon.harness.checkers.models.model import Model, State
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical, describe_unexpected_value
 
+DRAIN_LIMIT = (
+    "Jepsen's `:drain` is not supported: replace it with one dequeue for each of its values, and a last dequeue that returns "
+    "nil. The model `queue` then also requires order, and allows no redelivery"
+)
+
 
 class QueueOrStack(Model):
     """The base class of the `queue` and `stack` models. The state is a tuple of values, the oldest first."""
@@ -47,4 +52,4 @@ class QueueOrStack(Model):
             return f"cannot {self.put} null, because {self.take} returns null when the {self.name} is empty"
         if operation.f == self.take and operation.value is not None:
             return describe_unexpected_value(self.take, operation.value)
-        return super().problem(operation)
+        return DRAIN_LIMIT if operation.f == "drain" else super().problem(operation)
