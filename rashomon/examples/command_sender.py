@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
+from contextlib import AbstractContextManager, closing, suppress
 from functools import partial
 from itertools import cycle, product
 from typing import Any
@@ -14,7 +14,6 @@ from rashomon.examples.forms import LearnedOperation
 from rashomon.examples.ignored_lines import IgnoredLines, UsualResponses
 from rashomon.examples.lines import Candidate, LabelledLines
 from rashomon.examples.sender import TIMEOUT_SECONDS, Attempt, ExampleSender
-from rashomon.examples.session_pool import SessionPool
 from rashomon.faults import timing
 from rashomon.faults.cluster import CLEAR, CLIENT, Condition, Link, Mode
 from rashomon.faults.parallel import in_parallel
@@ -26,7 +25,7 @@ from rashomon.harness.systems.client import RequestId
 from rashomon.harness.systems.command.client import timeout_for
 from rashomon.harness.systems.command.description import CommandDescription
 from rashomon.harness.systems.death import last_lines
-from rashomon.harness.systems.executables.command_operations import CPU_SECONDS, DESCRIBE, GREETING, IGNORED
+from rashomon.harness.systems.executables.command_operations import CPU_SECONDS, GREETING, IGNORED
 from rashomon.harness.systems.external_client import ExternalClient
 from rashomon.harness.systems.http.observed import ObservedResponse
 
@@ -38,7 +37,7 @@ _MAX_DEFAULT_PORTS = 4
 _KEYS_PER_ROUTE = 5
 """A program that distributes the keys itself contacts one replica for each key."""
 _MAX_CPU_SECONDS_OF_ROLE = 0.06
-_SLOW_START_CPU_SECONDS = 0.25
+_SLOW_START_CPU_SECONDS = 0.05
 """The cost from which the experiments reuse their sessions."""
 _PAUSE_SECONDS = 0.3
 _PATIENT_SECONDS = 0.5
@@ -83,27 +82,7 @@ class CommandExampleSender(ExampleSender):
         self._last_listened: dict[str, float] = {}
         self._starts = 0
         self._session_cpu_seconds = 0.0
-        self._pool = SessionPool()
-
-    @contextmanager
-    def started(self) -> Iterator[None]:
-        with super().started(), closing(self._pool):
-            yield
-
-    @contextmanager
-    def _connected(self, replica: str, section: Mapping[str, Any], seconds: float) -> Iterator[ExternalClient]:
-        with ExitStack() as closer:
-            if client := self._pool.take(replica):
-                closer.callback(client.close)
-                options = CommandDescription.model_validate(section).for_client()
-                client.invoke({"f": DESCRIBE, "key": "", "value": options}, RequestId("examples", 0))
-            else:
-                client = closer.enter_context(closing(self._client(section)))
-                client.open(replica, seconds)
-            yield client
-            if self._pool.is_enabled:
-                closer.pop_all()
-                self._pool.give_back(replica, client)
+        self._keeps_sessions = False
 
     @property
     def settings(self) -> dict[str, Any]:
@@ -145,6 +124,9 @@ class CommandExampleSender(ExampleSender):
     def _client(self, section: Mapping[str, Any]) -> ExternalClient:
         assert self._system.socket_path
         options = CommandDescription.model_validate(section).for_client()
+        options["restart_seconds"] = 0  # the experiments have their own pauses
+        if not self._keeps_sessions:
+            options["keep_seconds"] = 0
         return ExternalClient(self._system.socket_path, options=options, run=self._run)
 
     def _call(self, function: str, value: Any = None) -> Any:
@@ -212,20 +194,22 @@ class CommandExampleSender(ExampleSender):
             if not self._has_route and timing.monotonic() > deadline:
                 raise BadInput(self._describe_silence(write, attempt))
             timing.sleep(_PAUSE_SECONDS)
-        self._pool.is_enabled = self._session_cpu_seconds > _SLOW_START_CPU_SECONDS and bool(
-            self._learned.get("prompt")
-        )
+        self._keeps_sessions = self._session_cpu_seconds > _SLOW_START_CPU_SECONDS and bool(self._learned.get("prompt"))
         return death
 
     # ---- the way to a replica
 
     def _contacted_by(self, send: Callable[[], object]) -> set[str]:
         """Return the replicas to which the clients send data during a call."""
-        with self._pool.disabled():
-            if self._session_cpu_seconds > _SLOW_START_CPU_SECONDS:
-                timing.sleep(_PAUSE_SECONDS)  # until it has ended, an idle session may send heartbeats
-            before = self._cluster.max_requests() or {}
-            send()
+        keeps_sessions = self._keeps_sessions
+        self._keeps_sessions = False
+        if keeps_sessions:
+            self._call(CPU_SECONDS)  # this closes the idle sessions
+        if self._session_cpu_seconds > _SLOW_START_CPU_SECONDS:
+            timing.sleep(_PAUSE_SECONDS)  # until it has ended, a session may send heartbeats
+        before = self._cluster.max_requests() or {}
+        send()
+        self._keeps_sessions = keeps_sessions
         after = self._cluster.max_requests() or {}
         return {replica for replica in before if after[replica] > before[replica]}
 

@@ -222,7 +222,8 @@ class ExampleSender:
         self._sent.append(section["operations"][f]["request"])
         seconds = setup_requests.TIMEOUT_SECONDS if f == "setup" else self.timeout_seconds
         try:
-            with self._connected(replica, {**section, **self.settings}, seconds) as client:
+            with closing(self._client({**section, **self.settings})) as client:
+                client.open(replica, seconds)
                 attempt = self._invoke(client, replica, f, key, value)
         except OSError as error:
             attempt = Attempt(replica, Outcome.info(str(error)), None)
@@ -231,12 +232,6 @@ class ExampleSender:
         if attempt.outcome.type == "ok":
             self._successful_requests.add(request)
         return attempt
-
-    @contextmanager
-    def _connected(self, replica: str, section: Mapping[str, Any], seconds: float) -> Iterator[ExternalClient]:
-        with closing(self._client(section)) as client:
-            client.open(replica, seconds)
-            yield client
 
     def _invoke(self, client: ExternalClient, replica: str, f: str, key: str, value: Any) -> Attempt:
         """Send an operation through an open client. Raises `OSError`."""

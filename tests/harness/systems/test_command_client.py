@@ -6,8 +6,10 @@ import json
 import os
 import shlex
 import socket
+import time
 from contextlib import closing
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from inline_snapshot import snapshot
@@ -19,7 +21,8 @@ from rashomon.harness.engine.addressing import addressed_replica, recorder_of_cl
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.executables import command_launcher, command_processes
+from rashomon.harness.systems.command import description
+from rashomon.harness.systems.executables import command_launcher, command_operations, command_processes
 from rashomon.harness.systems.executables.clients import Session
 from rashomon.harness.systems.executables.command_operations import CommandOperations
 from tests.support.http_service import call
@@ -43,6 +46,7 @@ def client(tmp_path, monkeypatch):
     """Return a connected session. The commands need no server."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(command_launcher, "_launchers", {})
+    monkeypatch.setattr(command_operations, "_idle_sessions", idle := command_processes.IdleSessions())
 
     def client(operations, timeout=30.0, **keys):
         system = make_system(describe(tmp_path, operations, **{"chooses_server": True, **keys}))
@@ -50,7 +54,8 @@ def client(tmp_path, monkeypatch):
         assert json.loads(session.handle({"connect": ["127.0.0.1", timeout]})) == {"ok": None}
         return closing(session)
 
-    return client
+    yield client
+    idle.close_useless(0)
 
 
 def script(text, arguments=""):
@@ -227,6 +232,71 @@ def test_a_long_response_is_decoded_only_a_few_times(client, tmp_path, monkeypat
     assert sum(sizes) < 10 * len(log)
 
 
+def logging_write(prompt, reply):
+    """Return a write whose session logs its start, and gives every request the same reply."""
+    loop = f"echo started >> log; while printf '{prompt}'; read -r line; do echo {reply}; done"
+    refused = [{"status": "reply", "like": {"stdout": "follower"}}]
+    return {"session": script(loop), "request": "put {key} {value}", "acknowledged": REPLY, "refused": refused}
+
+
+def starts_in(directory):
+    return (directory / "log").read_text().count("started")
+
+
+@pytest.mark.parametrize(
+    ("prompt", "reply", "starts"),
+    [("> ", "OK", 1), ("> ", "follower", 1), ("> ", "redirecting", 3), ("> ", "OK queued", 3), ("", "follower", 3)],
+)
+def test_a_session_serves_the_next_client_unless_a_response_may_follow(client, tmp_path, prompt, reply, starts):
+    for _ in range(3):
+        write = logging_write(prompt, reply)
+        with client({"write": write}, prompt=prompt, learned=True, cpu_seconds=0.001) as session:
+            call(session, "write", 1)
+    assert starts_in(tmp_path) == starts
+
+
+def test_a_session_that_only_refuses_is_replaced_in_the_end(client, tmp_path, monkeypatch):
+    monkeypatch.setattr(description, "_KEEP_SECONDS", -1)
+    for _ in range(2):
+        with client({"write": logging_write("> ", "follower")}, prompt="> ") as session:
+            call(session, "write", 1)
+    assert starts_in(tmp_path) == 2
+
+
+def test_a_failing_session_is_not_restarted_at_once(client, monkeypatch):
+    pauses = []
+    monkeypatch.setattr(command_operations, "time", SimpleNamespace(monotonic=time.monotonic, sleep=pauses.append))
+    for reply in ("follower", "unheard-of"):
+        with client({"write": logging_write("> ", reply)}, prompt="> ", cpu_seconds=1.0) as session:
+            call(session, "write", 1)
+    assert len(pauses) == 1 and 0 < pauses[0] <= 15
+
+
+@pytest.mark.slow
+def test_a_slow_start_is_continued_but_a_late_response_is_dropped(client, tmp_path):
+    os.mkfifo(gate := tmp_path / "gate")
+    loop = "echo started >> log; while read -r line < gate; printf '> '; read -r line; do echo OK; done"
+    write = {"session": script(loop), "request": "put {key} {value}", "acknowledged": REPLY}
+    with client({"write": write}, timeout=0.5, prompt="> ") as session:
+        assert "no prompt" in call(session, "write", 1)["fail"]
+        gate.write_text("\n")
+        assert "timed out" in call(session, "write", 2)["info"]
+        assert starts_in(tmp_path) == 1
+        assert "no prompt" in call(session, "write", 3)["fail"]
+    wait_for(lambda: starts_in(tmp_path) == 2)
+
+
+def test_polls_of_the_role_share_a_session_until_the_role_changes(client, tmp_path):
+    loop = "echo started >> log; while printf '> '; read -r line; do cat role; done"
+    role = {"session": script(loop), "request": "role", "result": "words.w1"}
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        for reported, starts in [("leader", 1), ("leader", 1), ("disconnected", 1), ("leader", 2)]:
+            (tmp_path / "role").write_text(f"{reported}\n")
+            with client({"role": role}, port=server.getsockname()[1], prompt="> ") as session:
+                assert json.loads(session.handle({"role": True})) == {"ok": reported}
+            assert starts_in(tmp_path) == starts
+
+
 def test_a_session_gets_its_input_once(client, tmp_path):
     loop = 'while printf "> "; read -r line; do echo "$line" >> log; echo OK; done'
     write = {"session": script(loop), "input": "connect {port}", "request": "put {key} {value}", "acknowledged": REPLY}
@@ -317,6 +387,12 @@ def test_the_default_load_follows_the_cost_of_a_start(tmp_path, monkeypatch):
     clients = case_of(path).clients
     assert (clients.concurrency, clients.rate_per_second, clients.timeout_seconds) == (6, 2.0, 4.0)
     assert case_of(path, clients={"rate_per_second": 50}).clients.rate_per_second == 50
+    write = logging_write("> ", "OK")
+    typed = {"write": write, "read": {**write, "request": "get {key}", "result": "stdout"}}
+    assert (
+        case_of(describe(tmp_path, typed, prompt="> ", cpu_seconds=0.4, chooses_server=True)).clients.rate_per_second
+        == 200
+    )
 
 
 @pytest.mark.parametrize("chooses_server", [False, True])

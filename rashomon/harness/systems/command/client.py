@@ -18,8 +18,8 @@ from rashomon.harness.systems.http.header_variables import problem_of_variable
 from rashomon.harness.systems.redact import is_secret_name, reread_environment
 
 _SHARE_OF_CORES = 0.4
-_OPERATIONS_PER_SESSION = 3
-"""A session is restarted after each unknown outcome, and a follower may refuse every write."""
+_CPU_SECONDS_OF_LINE = 0.004
+"""The most that a request in a session is assumed to cost. `command_operations.py` limits the cost of restarts."""
 _BURST_SECONDS = 0.5
 """How long the machine may need to start the programs of all clients at once."""
 _STARTS_PER_TIMEOUT = 10
@@ -92,8 +92,8 @@ class CommandClient(ClientInterface):
     def fitted_load(self, clients: Mapping[str, Any], replicas: int) -> dict[str, Any]:
         cost = self._command.cpu_seconds
         cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
-        operations_per_start = _OPERATIONS_PER_SESSION if self._command.has_sessions else 1
-        rate = round(operations_per_start * _SHARE_OF_CORES * cores / cost, 2)
+        cost_of_operation = min(cost / 3, _CPU_SECONDS_OF_LINE) if self._command.operates_in_sessions else cost
+        rate = round(_SHARE_OF_CORES * cores / cost_of_operation, 2)
         concurrency = max(2 * replicas, int(_BURST_SECONDS * cores / cost))  # a writer and a reader for each replica
         return {
             "concurrency": min(clients["concurrency"], concurrency),

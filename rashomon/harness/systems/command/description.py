@@ -17,6 +17,10 @@ from rashomon.harness.yaml_document import validation_error
 
 _SERVER = ("host", "port")
 _RESPONSE_LISTS = ("acknowledged", "missing", "mismatch", "refused", "exists")
+_KEEP_SECONDS = 10.0
+"""How long a session is kept while it is idle, starting or refusing, in addition to the time for a restart."""
+_STARTS_PER_RESTART = 15
+"""A client whose sessions keep failing spends at most one part in this many of its time on starting them."""
 
 
 class CommandResponse(BaseModel):
@@ -49,7 +53,7 @@ class CommandRequest(BaseModel):
     session: str = Field(
         default="",
         description="The command that starts an interactive program, such as `redis-cli -h {host}`. Each client keeps that "
-        "program running, and restarts it after an unknown outcome.",
+        "program running, and restarts it after an unknown outcome, unless a prompt has followed a response in `refused`.",
     )
     input: str = Field(
         default="",
@@ -221,6 +225,11 @@ class CommandDescription(BaseModel):
     def has_sessions(self) -> bool:
         return any(operation.session for operation in self.requests().values())
 
+    @property
+    def operates_in_sessions(self) -> bool:
+        """Whether no operation of a workload starts a program."""
+        return all(operation.session for name, operation in self.operations.items() if name != "role")
+
     def requests(self) -> dict[str, CommandRequest]:
         """Return all requests, by their names in messages."""
         creations = {
@@ -240,6 +249,8 @@ class CommandDescription(BaseModel):
         return {
             **self.model_dump(exclude={"cpu_seconds", "setup"}),
             "operations": operations,
+            "restart_seconds": _STARTS_PER_RESTART * self.cpu_seconds,
+            "keep_seconds": _KEEP_SECONDS + _STARTS_PER_RESTART * self.cpu_seconds,
             "refused": [],
             "not_done": [],
         }

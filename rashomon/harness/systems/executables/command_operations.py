@@ -44,12 +44,11 @@ CPU_SECONDS = "command cpu seconds"
 """The function of an operation that returns the CPU time of all programs that have ended."""
 IGNORED = "command ignored lines"
 """The function of an operation that returns the patterns in `ignore` which have matched a line of the last response."""
-DESCRIBE = "command description"
-"""The function of an operation that replaces options by those in its value, and keeps the sessions running."""
 _ASSIGNMENT = re.compile(r"[A-Za-z_]\w*=")
 _IN_QUOTES = re.compile(r'"\{(key|value|old|new)\}"')
 _LABELED_WORD = re.compile(r"""([A-Za-z_][\w-]*)"?[ \t]*[:=][ \t]*"?([^\s",]+)""")
 _MAX_WORDS = 100
+_idle_sessions = command_processes.IdleSessions()
 
 
 def split_command(command: str) -> tuple[list[str], list[str]]:
@@ -62,7 +61,11 @@ def split_command(command: str) -> tuple[list[str], list[str]]:
 class CommandOperations(http_operations.DescribedOperations):
     def connect(self, host: str, timeout: float) -> None:
         self._timeout = timeout
-        self._sessions: dict[tuple[str, str], command_processes.TerminalSession] = {}
+        self._session: command_processes.TerminalSession | None = None
+        self._session_key: object = None
+        self._owes_response = False
+        """Whether the session may still print a response to its last request."""
+        _idle_sessions.close_useless(self.options["keep_seconds"])
         ports = self.options["port"]
         port = ports[int(host[1:]) - 1] if isinstance(ports, list) else ports
         self._server = host, port
@@ -75,8 +78,13 @@ class CommandOperations(http_operations.DescribedOperations):
         command_launcher.refresh_shared_directory()
 
     def close(self) -> None:
-        while self._sessions:
-            self._sessions.popitem()[1].close()
+        """Leave the session to the next client of this replica, unless a late response could reach that client."""
+        session, self._session = self._session, None
+        if session and self.options["keep_seconds"] and not (self._owes_response or session.has_ended):
+            _idle_sessions.add(self._session_key, session)
+        elif session:
+            session.close()
+        self._owes_response = False
 
     def _check_port(self) -> None:
         try:
@@ -101,21 +109,48 @@ class CommandOperations(http_operations.DescribedOperations):
         if function == IGNORED:
             lines = list(map(str.strip, self._last_output.split("\n")))
             return [like for like in self.options["ignore"] if any(map(self._matcher_of(like), lines))]
-        if function == DESCRIBE:
-            self.options = {**self.options, **arguments["value"]}
-            return None
         if function == GREETING:
             start = self._starter(arguments["value"], self._with_settings({}), is_session=True)
             with closing(command_processes.TerminalSession(start)) as session:
                 return {"text": session.greeting(self._deadline), "cpu_seconds": session.cpu_seconds()}
         try:
             result = super().perform(function, arguments)
-        except (NotDone, OSError):
-            self.close()
+        except Exception:
+            self._close_after_error()
             raise
-        if self._new_response:
-            self.close()  # the real response may still follow
+        if self._session and self._owes_response:
+            self._note_result(self._session, result)
         return result
+
+    # ---- sessions
+
+    def _note_result(self, session: command_processes.TerminalSession, result: Any) -> None:
+        session.useful_at = time.monotonic()
+        # Any text passes for a role, so a new session has to confirm a change.
+        has_new_role = self._function == "role" and session.role not in (None, result)
+        if self._function == "role":
+            session.role = result
+        if self._new_response or has_new_role:
+            self.close()  # the real response may still follow
+        self._owes_response = False
+
+    def _check_refusal(self, function: str, response: ServiceResponse, key: str) -> None:
+        try:
+            super()._check_refusal(function, response, key)
+        except RuntimeError:
+            if self.options["prompt"]:  # otherwise only a pause has ended the response
+                self._owes_response = False
+            raise
+
+    def _close_after_error(self) -> None:
+        """Give up a session that is not ready for a request. Wait before its restart, to leave the CPU to the replicas."""
+        session = self._session
+        if session and (self._owes_response or session.has_ended):
+            self.close()
+            next_start = min(session.started_at + self.options["restart_seconds"], self._deadline)
+            time.sleep(max(0.0, next_start - time.monotonic()))
+        elif session and session.is_starting:
+            self.close()
 
     # ---- requests
 
@@ -159,12 +194,8 @@ class CommandOperations(http_operations.DescribedOperations):
         if len(line.encode()) > command_processes.MAX_LINE_BYTES:
             raise NotDone("not sent, because the line is too long for a terminal")
         command, opening = operation["session"], _fill(operation["input"], values)
-        if session := self._sessions.get((command, opening)):
-            session.discard_output()
-        if session is None or session.has_ended:
-            self.close()
-            start = self._starter(command, values, is_session=True)
-            session = self._sessions[command, opening] = command_processes.TerminalSession(start)
+        session = self._session_for(command, opening, values)
+        if session.is_starting:
             try:
                 session.await_prompt(self.options["prompt"], self._deadline)
                 for opening_line in opening.splitlines():
@@ -173,7 +204,24 @@ class CommandOperations(http_operations.DescribedOperations):
                 raise NotDone(operation_errors.connect_failure(f"{type(error).__name__}: no prompt: {error}")) from None
         return self._exchange(session, line)
 
+    def _session_for(self, command: str, opening: str, values: Mapping[str, Any]) -> command_processes.TerminalSession:
+        """Return the client's session, or an idle one, or a new one. A start that has timed out is continued."""
+        key = self._server, self._relay, command, opening
+        if key != self._session_key:
+            self.close()
+            self._session_key = key
+        if self._session is None:
+            _idle_sessions.close_useless(self.options["keep_seconds"])
+            self._session = _idle_sessions.take(key)
+        if self._session and not self._session.is_starting:
+            self._session.discard_output()
+        if self._session is None or self._session.has_ended:
+            self.close()
+            self._session = command_processes.TerminalSession(self._starter(command, values, is_session=True))
+        return self._session
+
     def _exchange(self, session: command_processes.TerminalSession, line: str) -> str:
+        self._owes_response = True
         return session.exchange(
             line,
             self.options["prompt"],

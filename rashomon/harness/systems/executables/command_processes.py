@@ -10,8 +10,9 @@ import re
 import select
 import signal
 import subprocess
+import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -108,7 +109,7 @@ def _communicate(process: subprocess.Popen[bytes], data: bytes, deadline: float)
 class TerminalSession:
     """A running program that reads one request per line. It has a terminal, because programs buffer output in a pipe.
 
-    After an exception, the session must be closed, so that a late response cannot reach the next request.
+    After an exception in `exchange`, the session must be closed, so that a late response cannot reach the next request.
     """
 
     def __init__(self, start: Start) -> None:
@@ -127,6 +128,12 @@ class TerminalSession:
         self._output = bytearray()
         self._first_prompt = ""
         self.has_ended = False
+        self.is_starting = True
+        """Whether nothing has been typed yet."""
+        self.started_at = time.monotonic()
+        self.useful_at = self.started_at
+        """When the program last returned a result."""
+        self.role: object = None
 
     def close(self) -> None:
         _kill(self._process)
@@ -214,6 +221,7 @@ class TerminalSession:
             return self._ends_with(prompt) and (b"\n" in self._output or b"\r" not in self._output)
 
         self.discard_output()
+        self.is_starting = False
         os.write(self._terminal, f"{line}\n".encode())
         self._read_until(is_complete, deadline)
         while not prompt and time.monotonic() < deadline and self._read(quiet_seconds):
@@ -231,3 +239,28 @@ class TerminalSession:
         with_any_numbers = r"\d+".join(map(re.escape, re.split(r"\d+", self._first_prompt)))
         prompt = re.search(f"{with_any_numbers}$", last_line[-_TAIL_BYTES:])
         return text[: len(text) - len(prompt[0] if prompt else last_line)]
+
+
+class IdleSessions:
+    """The sessions that owe no response, and that their clients have left behind. All threads share them."""
+
+    def __init__(self) -> None:
+        self._entries: list[tuple[Hashable, TerminalSession]] = []
+        self._lock = threading.Lock()
+
+    def add(self, key: Hashable, session: TerminalSession) -> None:
+        with self._lock:
+            self._entries.append((key, session))
+
+    def take(self, key: Hashable) -> TerminalSession | None:
+        with self._lock:
+            indexes = [index for index, (other, _) in enumerate(self._entries) if other == key]
+            return self._entries.pop(indexes[-1])[1] if indexes else None
+
+    def close_useless(self, seconds: float) -> None:
+        """Close the sessions without a result for this long. A program that has lost its connection may refuse forever."""
+        with self._lock:
+            useless = [entry for entry in self._entries if time.monotonic() - entry[1].useful_at >= seconds]
+            self._entries = [entry for entry in self._entries if entry not in useless]
+        for _, session in useless:
+            session.close()
