@@ -25,14 +25,14 @@ def test_a_crash_is_not_hidden_by_the_findings_of_another_checker(
     result = RunRecord(spec_of(), tmp_path, datetime.now(UTC), checks=checks).results()
     print_verdict(console(), result)
     assert capsys.readouterr().out.splitlines()[1:] == [
-        "    stale read: Read 0 was stale.",
-        "    also found: replica crashed",
+        "    replica crashed: n1 crashed.",
+        "    also found: stale read",
     ]
     print_verdict(console(), result, verbose=True)
-    assert capsys.readouterr().out.splitlines()[1:6] == [
-        *(f"    stale read: Read {index} was stale." for index in range(3)),
-        "    replica crashed: n1 crashed.",
-        "    and 3 more in the report",
+    assert capsys.readouterr().out.splitlines()[1:5] == [
+        *(f"    replica crashed: {replica} crashed." for replica in ("n1", "n2")),
+        "    stale read: Read 0 was stale.",
+        "    and 4 more in the report",
     ]
 
 

@@ -24,6 +24,7 @@ from rashomon.harness.explore.real.state import RealFinding, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.request_steps import describe_request, name_of
 from rashomon.harness.report.explanation.path_cause import NOT_RECEIVED
+from rashomon.harness.report.finding_order import worst_first
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.text import counted, join_names
@@ -133,7 +134,7 @@ def describe_finding(finding: RealFinding, result: RunResult) -> str:
     """Return the anomalies of a finding and their cause, as the result of the finding's run shows it."""
     explanation = _explanation_of(finding, result)
     cause = explanation.cause if explanation else ""
-    if not cause and finding.proof == 0:  # the headline is about the run's first finding
+    if not cause and worst_first(result)[:1] in ([], [finding.proof]):  # the headline is about the worst finding
         cause = result.headline_detail
     if explanation and explanation.cause_kind == NOT_RECEIVED and finding.guarantee == WRITES_KEPT:
         cause = ""  # it explains only the first read that missed the write

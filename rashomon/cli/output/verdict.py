@@ -37,6 +37,7 @@ from rashomon.harness.checkers.run.fault_evidence import FaultsChecker
 from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.errors import announced
 from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.report.finding_order import worst_first
 from rashomon.harness.report.log_summary import warning_sentences
 from rashomon.harness.report.maelstrom_figures import maelstrom_figures
 from rashomon.harness.report.narration.point import CheckedPoint
@@ -184,7 +185,8 @@ def _print_findings(
     printed: Sequence[Finding],
 ) -> None:
     """Print the first finding, and name the other kinds. With `verbose`, print several findings."""
-    findings = [finding for finding in result.findings if finding not in printed]
+    ordered = map(result.findings.__getitem__, worst_first(result))
+    findings = [finding for finding in ordered if finding not in printed]
     shown = _findings_to_print(_first_of_each_anomaly(findings) if result.system.command else findings)
     shown = shown if verbose else shown[:1]
     for index, finding in enumerate(shown):

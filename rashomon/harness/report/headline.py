@@ -28,6 +28,7 @@ from rashomon.harness.history.flow_trials import FLOWS
 from rashomon.harness.history.functions import DELETE, OVERWRITES
 from rashomon.harness.report.explanation.path_cause import ALLOW_LAG
 from rashomon.harness.report.fault_timeline import RoleInterval, has_no_majority, read_roles, replica_order
+from rashomon.harness.report.finding_order import worst_first
 from rashomon.harness.report.narration.point import CheckedPoint
 from rashomon.harness.report.operations import DisplayedOperation, last_time, read_operations
 from rashomon.harness.report.pictures.finding import FindingView, read_findings
@@ -250,10 +251,11 @@ class Causes:
 
 
 def read_causes(run: RunDirectory, operations: Sequence[DisplayedOperation] = ()) -> Causes:
-    """Read the findings, faults and roles of a run. The findings' pictures also show nearby `operations`."""
+    """Read the worst findings, the faults and the roles of a run. The findings' pictures also show nearby `operations`."""
     end = last_time([*run.events, *run.statuses])
     faults = find_injections(run.events)
-    findings = read_findings(run.results.checks, operations, faults, end)[:_MAX_FINDINGS]
+    views = read_findings(run.results.checks, operations, faults, end)
+    findings = [views[index] for index in worst_first(run.results)[:_MAX_FINDINGS]]
     lost_by_key = _lost_counts_by_key(run.results)
     if any(finding.anomaly == "stale read" and finding.key in lost_by_key for finding in findings):
         lost = _lost_write_indexes(read_operations(run.events), lost_by_key)
@@ -270,20 +272,25 @@ def headline(result: RunResult, causes: Causes, point: CheckedPoint | None = Non
         return Headline("No verdict")
     if not causes.findings:
         return Headline("A violation was found")
-    first = causes.findings[0]  # the report shows this finding below the headline, so the two must agree
-    if cause := causes.describe_cause(first):
+    # The report shows this finding below the headline, so the two must agree.
+    return headline_of_finding(causes.findings[0], causes, result.gone)
+
+
+def headline_of_finding(finding: FindingView, causes: Causes, gone: str | None = None) -> Headline:
+    """Return the headline of one finding. Without a cause, `gone` is used, which counts the lost operations."""
+    if cause := causes.describe_cause(finding):
         return cause
-    first_line = first.lines.headline.rstrip(".")
-    if causes.has_steps or first.checker == FLOWS:
+    first_line = finding.lines.headline.rstrip(".")
+    if causes.has_steps or finding.checker == FLOWS:
         return Headline(first_line)
-    if result.gone and first.anomaly != RESURRECTED_KEY:
-        return Headline(_first_clause(result.gone))
-    if is_invariant(first.checker):
+    if gone and finding.anomaly != RESURRECTED_KEY:
+        return Headline(_first_clause(gone))
+    if is_invariant(finding.checker):
         # The anomaly's name is the rule that was violated. A finding with a single line is too long for a headline.
-        return Headline(first_line if "\n" in first.sentence else "A protocol invariant was violated")
-    if first.checker in (REQUIREMENTS, Conditions.name):
+        return Headline(first_line if "\n" in finding.sentence else "A protocol invariant was violated")
+    if finding.checker in (REQUIREMENTS, Conditions.name):
         return Headline(detail=first_line)
-    return Headline(_describe_symptom(first))
+    return Headline(_describe_symptom(finding))
 
 
 def _describe_valid_run(result: RunResult, point: CheckedPoint | None) -> str:

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from rashomon.harness.report.consistency import ConsistencyTable
-from rashomon.harness.report.markdown import literal, literal_block, markdown_table
+from rashomon.harness.report.markdown import literal, literal_block, markdown_table, prose
 
 SUMMARY_FILE = "summary.md"
 MAX_STEP_SUMMARY_BYTES = 1024 * 1024
@@ -23,6 +23,18 @@ class SummaryRow(NamedTuple):
     as_expected: bool = True
 
 
+class SectionPart(NamedTuple):
+    """A labeled paragraph, which lines of code can follow."""
+
+    label: str
+    text: str
+    code: Sequence[str] = ()
+
+    def as_markdown(self) -> str:
+        paragraph = f"**{self.label}:** {prose(self.text)}".rstrip()
+        return f"{paragraph}\n\n{literal_block(self.code)}" if self.code else paragraph
+
+
 class SummarySection(NamedTuple):
     """A finding or a failure, with the lines that explain and reproduce it. If it was expected, it is collapsed."""
 
@@ -31,6 +43,8 @@ class SummarySection(NamedTuple):
     as_expected: bool = False
     case: str = ""
     """The name of the case that the section is about. Empty if it concerns all cases."""
+    parts: Sequence[SectionPart] = ()
+    """The paragraphs that precede `lines`."""
 
 
 @dataclass
@@ -43,6 +57,8 @@ class JobSummary:
     notes: list[str] = field(default_factory=list)
     sections: list[SummarySection] = field(default_factory=list)
     consistency: Sequence[ConsistencyTable] = ()
+    lead: Sequence[str] = ()
+    """The paragraphs below the heading."""
 
     def as_markdown(self, outcome: str, max_bytes: int | None = None) -> str:
         """Render the summary, with `outcome` in its heading.
@@ -50,7 +66,7 @@ class JobSummary:
         To fit into `max_bytes`, rows and sections are left out, starting with those that are as expected. The result is
         empty if not even the heading fits.
         """
-        limit = max(len(self.rows), len(self.sections), len(self.notes))
+        limit = self._longest_list
         while True:
             text = self._render(outcome, limit)
             if max_bytes is None or len(text.encode()) <= max_bytes:
@@ -59,9 +75,13 @@ class JobSummary:
                 return ""
             limit //= 2
 
+    @property
+    def _longest_list(self) -> int:
+        return max(map(len, (self.rows, self.sections, self.notes, self.lead, self.consistency)))
+
     def _render(self, outcome: str, limit: int) -> str:
         rows = self.rows if len(self.rows) <= limit else sorted(self.rows, key=lambda row: row.as_expected)[:limit]
-        blocks = [f"## {literal(self.title)}: {outcome}"]
+        blocks = [f"## {literal(self.title)}: {outcome}", *map(prose, self.lead[:limit])]
         if rows:
             blocks.append(markdown_table(self.columns, ([*map(literal, row.cells)] for row in rows)))
         for table in self.consistency[:limit]:
@@ -69,15 +89,16 @@ class JobSummary:
             headings = [literal(table.system), *table.columns]
             blocks.append(markdown_table(headings, ([*map(literal, line)] for line in lines)))
             if table.reasons:
-                blocks.append("\n".join(f"- {literal(str(reason))}" for reason in table.reasons))
+                blocks.append("\n".join(f"- {prose(str(reason))}" for reason in table.reasons))
         if notes := self.notes[:limit]:
-            blocks.append("\n".join(f"- {literal(note)}" for note in notes))
+            blocks.append("\n".join(f"- {prose(note)}" for note in notes))
         for section in sorted(self.sections, key=lambda section: section.as_expected)[:limit]:
-            block = literal_block(section.lines)
+            code = [literal_block(section.lines)] if section.lines or not section.parts else []
+            block = "\n\n".join([*(part.as_markdown() for part in section.parts), *code])
             if section.as_expected:
                 block = f"<details><summary>Details</summary>\n\n{block}\n\n</details>"
-            blocks += [f"### {literal(section.title)}", block]
-        if max(len(self.rows), len(self.sections), len(self.notes)) > limit:
+            blocks += [f"### {prose(section.title)}", block]
+        if self._longest_list > limit:
             blocks.append(f"This summary was shortened to fit the page. `{SUMMARY_FILE}` in the results is complete.")
         return "\n\n".join(blocks) + "\n"
 

@@ -10,6 +10,9 @@ from rashomon.harness.history.values import visible
 
 # Text that neither Markdown nor GitHub interprets. A colon inside a word could start an emoji or be part of a URL.
 _PLAIN = re.compile(r"""(?!.*www\.)(?:[^\W_]|[ ,.;()='"%/+-]|:(?= ))*""", re.IGNORECASE)
+_CODE_SPAN = re.compile(r"\(?`[^`]+`[,.;:)]*")
+_WORD = re.compile(rf"{_CODE_SPAN.pattern}(?!\S)|\S+")
+_LIST_NUMBER = re.compile(r"^(\d+)(?=[.)]( |$))")
 _ENTITIES = {ord(character): f"&#{ord(character)};" for character in string.punctuation}
 
 
@@ -41,8 +44,26 @@ def literal(text: str) -> str:
     return f"<code>{text.translate(_ENTITIES)}</code>" if "`" in text or "|" in text else f"`{text}`"
 
 
+def prose(text: str) -> str:
+    """Return Markdown for a sentence outside a table. Only its code spans, and words with special characters, become code."""
+    words = _WORD.findall(" ".join(visible(text).split()))
+    shown = " ".join(map(_word, words))
+    return f"\\{shown}" if shown.startswith(("+", "-")) else _LIST_NUMBER.sub(r"\1\\", shown)
+
+
+def _word(word: str) -> str:
+    if _PLAIN.fullmatch(f"{word} ") or _CODE_SPAN.fullmatch(word):
+        return word
+    fence = "`" * _longer_than_backticks(word)
+    return f"{fence} {word} {fence}" if "`" in word else f"`{word}`"
+
+
+def _longer_than_backticks(text: str) -> int:
+    return 1 + max(map(len, re.findall("`+", text)), default=0)
+
+
 def literal_block(lines: Iterable[str]) -> str:
     """Return a code block that shows `lines` unchanged. Its fence is longer than any run of backticks in the text."""
     text = visible("\n".join(lines))
-    fence = "`" * max([3, *(len(backticks) + 1 for backticks in re.findall("`+", text))])
+    fence = "`" * max(3, _longer_than_backticks(text))
     return f"{fence}text\n{text}\n{fence}"

@@ -26,6 +26,7 @@ from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.flow_trials import FLOWS
 from rashomon.harness.history.operations import OperationCounts
 from rashomon.harness.report.fault_timeline import read_notes, replica_order
+from rashomon.harness.report.finding_order import worst_first
 from rashomon.harness.report.headline import Causes, headline, read_causes, why_lost
 from rashomon.harness.report.log_lines import Entry, LogLine, LogLines, merge_with_events, read_log_lines
 from rashomon.harness.report.log_summary import warning_sentences
@@ -170,7 +171,7 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
         has_timeline=bool(operations or faults or intervals),
         story=story,
         messages=story and lay_out(story),
-        finding_messages=list(_finding_messages(run, causes, log)),
+        finding_messages=finding_messages(run, causes, log),
         narrative=narrative(run, story),
     )
     return html, result
@@ -187,7 +188,8 @@ def _operations_to_show(run: RunDirectory, limit: int) -> list[DisplayedOperatio
     findings = read_findings(run.results.checks, (), (), 0)
     index = 0
     if findings:
-        index = bisect_left(run.events, findings[0].began, key=lambda event: as_integer(event.get("time")) or 0)
+        worst = findings[worst_first(run.results)[0]]
+        index = bisect_left(run.events, worst.began, key=lambda event: as_integer(event.get("time")) or 0)
     first = max(0, min(index - limit, len(run.events) - 2 * limit))
     # Drop the operations whose completions lie outside the slice. They would look as if they had never returned.
     return [
@@ -275,7 +277,7 @@ def _key_counts(data: dict[str, Any]) -> list[tuple[str, int]]:
     ]
 
 
-class _FindingMessages(NamedTuple):
+class FindingMessages(NamedTuple):
     """What the report shows below the proof of a finding."""
 
     diagram: Diagram | None
@@ -283,17 +285,21 @@ class _FindingMessages(NamedTuple):
     log_lines: list[LogLine]
 
 
-def _finding_messages(run: RunDirectory, causes: Causes, log: LogLines) -> Iterator[_FindingMessages]:
+def finding_messages(run: RunDirectory, causes: Causes, log: LogLines) -> dict[int, FindingMessages]:
+    """Return the messages and log lines of each finding, by its number."""
     has_paths = any(view.facts for view in causes.findings)
     lines = with_exceptions_on_one_line(log.all_lines) if has_paths else []
-    for finding, view in zip(run.results.findings, causes.findings, strict=False):
+    findings = run.results.findings
+    messages_by_number = {}
+    for view in causes.findings:
+        finding = findings[view.number]
         story = story_of_finding(finding, causes.faults, run.statuses)
-        diagram = lay_out(story) if story else None
-        if finding.explanation is None or not view.facts:
-            yield _FindingMessages(diagram, [], [])
-        else:
+        messages = FindingMessages(lay_out(story) if story else None, [], [])
+        if finding.explanation is not None and view.facts:
             proof_lines = lines_of_proof(lines, finding.explanation, view.began, view.ended)
-            yield _FindingMessages(diagram, as_sentences(finding.explanation.responses), proof_lines)
+            messages = FindingMessages(messages.diagram, as_sentences(finding.explanation.responses), proof_lines)
+        messages_by_number[view.number] = messages
+    return messages_by_number
 
 
 def narrative(run: RunDirectory, story: Story | None) -> list[str]:

@@ -41,6 +41,8 @@ def lead_lines(result: RunResult, findings: Sequence[FindingView], why: str) -> 
 
     The proof follows directly, so the lines of its text are omitted here.
     """
+    if findings and findings[0].number:  # the reason is the text of a milder finding
+        return list(filter(None, [why]))
     in_proof = {line for finding in findings for line in finding.sentence.split("\n")}
     reason = [line for line in reason_lines(result, result.headline) if line not in in_proof]
     if findings and reason:  # the summary of a check may begin with the first line of its finding

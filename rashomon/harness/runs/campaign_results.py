@@ -11,6 +11,7 @@ from rashomon.harness.checkers.text.finding_text import render_bars
 from rashomon.harness.errors import UnexpectedVerdict
 from rashomon.harness.history.values import visible
 from rashomon.harness.outcome import conclude_runs
+from rashomon.harness.report.finding_order import worst_first
 from rashomon.harness.report.summary import describe_unexpected
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.text import counted
@@ -73,7 +74,7 @@ class CampaignResults:
 def explain_run(run: RunResult, index: int | None = None) -> Iterator[str]:
     """Yield the lines that show a run's finding with its proof, its report, and the command that repeats it.
 
-    `index` selects the finding. The default is the first finding that the case does not expect.
+    `index` selects the finding. The default is the worst finding that the case does not expect.
     """
     if run.verdict == "violation" and run.findings:
         yield from _describe_finding(run, index)
@@ -91,7 +92,8 @@ def explain_run(run: RunResult, index: int | None = None) -> Iterator[str]:
 def _describe_finding(run: RunResult, index: int | None) -> Iterator[str]:
     """Yield the lines of a finding, with a timeline of its operations."""
     unexpected = run.expectation.unexpected(run.anomalies)
-    finding = next((finding for finding in run.findings if finding.anomaly in unexpected), run.findings[0])
+    findings = list(map(run.findings.__getitem__, worst_first(run)))
+    finding = next((finding for finding in findings if finding.anomaly in unexpected), findings[0])
     if index is not None and index < len(run.findings):
         finding = run.findings[index]
     text = split_finding(finding.checker, finding.anomaly, finding.sentence)

@@ -13,6 +13,7 @@ from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.explanation.failed_starts import explain_failed_starts
 from rashomon.harness.report.fault_timeline import RoleInterval, has_no_majority
 from rashomon.harness.report.headline import Causes, headline, read_causes
+from rashomon.harness.report.page import report_page
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.report.pictures.finding import read_findings
 from rashomon.harness.report.run_directory import RunDirectory
@@ -255,3 +256,14 @@ def test_the_cause_is_kept_apart_from_the_symptom():
     roles = [leads("n1", 0, 3), leads("n2", 5, 10)]
     assert headline(result, Causes(read(finding()), roles, [])).detail == "n2 took over without it"
     assert headline(result, Causes(read(finding()), [], [])).detail == ""
+
+
+def test_the_worst_finding_comes_first_even_behind_many_milder_ones(tmp_path):
+    stale_reads = {"checker": "linearizable", "findings": [finding("stale read", f"k{key}") for key in range(62)]}
+    loss = {"checker": "convergence", "findings": [finding("lost write")]}
+    result = parse_results(tmp_path, {"verdict": "violation", "checks": [stale_reads, loss]})
+    run = RunDirectory(tmp_path, results=result)
+    causes = read_causes(run)
+    assert [finding.number for finding in causes.findings[:3]] == [62, 0, 1]
+    assert headline(result, causes).text == "A write was lost"
+    assert 'id="proof-62"' in report_page(run)[0]

@@ -16,6 +16,7 @@ from rashomon.harness.report.job_summary import (
     SummarySection,
     append_to_job_page,
 )
+from rashomon.harness.report.markdown import prose
 
 TEXTS = [
     "a | b",
@@ -31,11 +32,25 @@ TEXTS = [
 
 @pytest.mark.parametrize("text", TEXTS)
 def test_text_is_shown_unchanged_and_as_code(text):
-    summary = JobSummary(text, ("a", "b"), [SummaryRow((text, "end"))], [text], [SummarySection(text, [text])])
+    summary = JobSummary(text, ("a", "b"), [SummaryRow((text, "end"))], sections=[SummarySection("title", [text])])
     page = MarkdownIt("commonmark").enable("table").render(summary.as_markdown("done"))
     shown = [html.unescape(code) for code in re.findall(r"<code[^>]*>([^<]*)</code>", page)]
-    assert shown == [" ".join(text.split())] * 4 + [text + "\n"]
+    assert shown == [" ".join(text.split())] * 2 + [text + "\n"]
     assert page.count("<td>") == 2 and "<td>end</td>" in page
+
+
+@pytest.mark.parametrize("text", [*TEXTS, "1. a", "- a", "---", "+ a", "> a", "`a`b`", "\\`a` `b", "http://a.org"])
+def test_a_sentence_stays_text(text):
+    page = MarkdownIt("commonmark").render(prose(text))
+    assert set(re.findall(r"</?(\w+)", page)) <= {"p", "code"}
+    assert not re.search(r"[@#$*]|www|:\S", re.sub(r"<code>.*?</code>|</?p>", "", page))
+    shown = html.unescape(re.sub(r"</?\w+>", "", page))
+    assert shown.replace("`", "").split() == text.replace("`", "").split()
+
+
+def test_only_the_special_words_of_a_sentence_become_code():
+    sentence = "not tested: add `consistency: eventual`, as after kill #1."
+    assert prose(sentence) == "not tested: add `consistency: eventual`, as after kill `#1.`"
 
 
 def test_the_tests_do_not_write_to_the_real_job_page():
