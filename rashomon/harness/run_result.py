@@ -47,6 +47,11 @@ class Durations:
     """The time from the start of the run until the first successful operation."""
     after_last_operation: float | None = None
     """The time from the last response until the end of the run."""
+    formation: float | None = field(default=None, kw_only=True)
+    """The time from the end of `setup` until an external system had acknowledged a write, and its replicas had returned it.
+
+    None if no write succeeded within `ready_seconds`.
+    """
 
 
 @dataclass(frozen=True)

@@ -4,15 +4,24 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from rashomon.harness.checkers.run.error_counts import count_errors
 from rashomon.harness.engine.ballast import Ballast
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.nemesis import Nemesis
 from rashomon.harness.engine.phase_inputs import PhaseControls, PhaseEnvironment
 from rashomon.harness.engine.runtime import Tick
+from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads.client_process import Task
 
 _MAX_HEALING_SECONDS = 60.0
+_OPERATIONS_OF_READERS = 50
+"""After this many operations without an error or a change, the workload is assumed to only read."""
+
+
+def is_permanent(error: OperationError) -> bool:
+    """Return whether an error is due to the client or the request, so that waiting for an election does not help."""
+    return error.may_be_client_bug or error.objects_to_request or error.lacks_rollback
 
 
 class Opening:
@@ -32,6 +41,8 @@ class Opening:
         self._clients = clients
         self._nemesis = nemesis
         self._must_end = must_end
+        self._history = environment.history
+        self._formation_seconds = controls.formation_seconds
         self._ballast = None
         if spec.ballast_mib:
             is_work_done = controls.is_work_done or (lambda: False)
@@ -40,17 +51,33 @@ class Opening:
                 spec, clients, environment.history, free_bytes, lambda left: tick(left) and not is_work_done()
             )
 
-    def start(self, triggered: Sequence[Callable[[Nemesis], Task[None]]]) -> None:
+    def start(self, triggered: Sequence[Callable[[Nemesis], Task[None]]]) -> dict[str, float]:
+        """Start the clients and the faults. Return the duration of the formation, if the faults had to wait for it."""
+        seconds: dict[str, float] = {}
         if self._ballast and not self._spec.nemesis.point_streams:
             self.has_failed = not self._ballast.write_before_faults()
         if self.has_failed:
-            return
+            return seconds
         if self._spec.clients.after_first_fault and self._nemesis.plan:
             self._pass_first_fault(triggered)
             self._clients.start()
         else:
             self._clients.start()
+            if self._formation_seconds and self._spec.scenario is None and not self._spec.clients.idle:
+                began = self._clients.runtime.now()
+                if self._clients.runtime.wait(self._formation_seconds, self._has_formed, self._may_form):
+                    seconds["formation"] = round(self._clients.runtime.now() - began, 3)
             self._nemesis.start(triggered)
+        return seconds
+
+    def _has_formed(self) -> bool:
+        counts = self._clients.outcomes.counts()
+        only_reads = counts["ok"] == sum(counts.values()) >= _OPERATIONS_OF_READERS
+        return only_reads or self._clients.activity.latest_change() is not None
+
+    def _may_form(self, seconds_left: float) -> bool:
+        errors = count_errors(self._history.recent())
+        return not (self._must_end() or any(is_permanent(error.typical) for error in errors))
 
     def _pass_first_fault(self, triggered: Sequence[Callable[[Nemesis], Task[None]]]) -> None:
         nemesis = self._nemesis

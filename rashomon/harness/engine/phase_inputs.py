@@ -54,3 +54,5 @@ class PhaseControls(NamedTuple):
     """None unless the run is part of a search on real replicas."""
     is_work_done: Callable[[], bool] | None = None
     """Ends only the working phase by returning True."""
+    formation_seconds: float = 0.0
+    """How long the faults wait for the first acknowledged change, if nothing else has shown that the cluster has formed."""

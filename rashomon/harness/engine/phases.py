@@ -195,7 +195,7 @@ class Phases:
             self._monitoring_tasks.start("machine watch", watch_machine(self._history))
         if self._spec.ballast_mib:
             show_phase(self._progress, "writing ballast")
-        self._opening.start(triggered)
+        self.seconds |= self._opening.start(triggered)
         if self._spec.requests_may_be_wrong and not self._spec.interactive:
             self._operations_check_at = self._runtime.now() + _OPERATIONS_CHECK_SECONDS
         self._scripts.start()

@@ -41,6 +41,7 @@ from rashomon.harness.runs import checked_clients
 from rashomon.harness.runs.client_diagnosis import (
     describe_client_bug,
     describe_misunderstanding,
+    describe_refused_writes,
     describe_unusable_operation,
     has_timed_out,
     hint_for_failure,
@@ -259,6 +260,8 @@ class ClientCheck:
             return ClientVerdict(EXIT_BAD_INPUT, problem, hint, directory)
         if problem := describe_client_bug(outcome, is_thorough=not case.probes_client):
             return ClientVerdict(EXIT_VIOLATION, problem, hint, directory)
+        if case.probes_client and (problem := describe_refused_writes(outcome)):
+            return ClientVerdict(EXIT_BAD_INPUT, problem, directory=directory)
         if case.probes_client:  # the run may be too short to be `valid`
             return ClientVerdict(EXIT_AS_EXPECTED, directory=directory)
         if outcome.verdict == "valid":

@@ -9,6 +9,7 @@ from rashomon.harness.checkers.run.error_counts import ErrorCount
 from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS, Liveness
 from rashomon.harness.checkers.text.client_advice import points_at_system, question_of_client
 from rashomon.harness.errors import EXIT_RUN_FAILED, RashomonError
+from rashomon.harness.history.functions import READING
 from rashomon.harness.history.operation_errors import NO_ROLLBACK
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.report.page import advice_for
@@ -26,7 +27,7 @@ _SINGLE_REPLICA_HINT = (
 _REJECTED_HINT = (
     "Keys contain dots, as in `k5.0`: if the system forbids that, set `http.keys`, or encode them in a client class."
 )
-_SLOW_START_HINT = "If the cluster only needs more time to elect a leader, add a `leader_role` or a `ready` script."
+_SLOW_START_HINT = "If the cluster only needs more time to elect a leader, raise `ready_seconds` in its description."
 
 
 def describe_misunderstanding(result: RunResult) -> str | None:
@@ -65,6 +66,15 @@ def describe_unusable_operation(result: RunResult, has_followers: bool = False) 
     errors = result.client_errors
     total = result.operations.unsuccessful
     return f"none of its {total:,} operations succeeded" + (f": {errors[0].text}" if errors else "")
+
+
+def describe_refused_writes(result: RunResult) -> str | None:
+    """Return the response to the writes if none has succeeded, not even while the run waited for the cluster to form."""
+    has_written = any(counts.ok for f, counts in result.operations.by_function.items() if f not in READING)
+    error = next((error for error in result.client_errors if error.f not in READING), None)
+    if error is None or has_written or result.seconds.formation is not None:
+        return None
+    return f"no replica has acknowledged a write: `{error.f}` ended with {error.text}. {_SLOW_START_HINT}"
 
 
 def _error_of_unusable_operation(result: RunResult) -> ErrorCount | None:

@@ -17,12 +17,11 @@ from functools import partial
 from typing import Any
 
 from rashomon.faults.parallel import in_parallel
-from rashomon.harness.campaign.defaults import functions_of
 from rashomon.harness.clusters.cluster import RealCluster
-from rashomon.harness.engine.monitor import role_of
 from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.history.response_forms import as_flow_yaml, merge_forms
-from rashomon.harness.runs.client_probes import REPLICATION_TIMEOUT_SECONDS, write_and_read_among
+from rashomon.harness.runs.client_probes import REPLICATION_TIMEOUT_SECONDS
+from rashomon.harness.runs.formation import probe_functions, replicas_of_clients
 from rashomon.harness.runs.read_back import read_back
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.client import Connections, RequestId
@@ -32,7 +31,6 @@ from rashomon.harness.systems.executables.http_operations import LAST_RESPONSE
 from rashomon.harness.systems.http.observed import ObservedResponse
 from rashomon.harness.systems.http.refusals import FormDifference, refusal_patterns
 from rashomon.harness.text import join_names
-from rashomon.harness.workloads import WORKLOADS, workloads_with_operation
 from rashomon.node.protocol import Outcome
 
 _WRITES_PER_REPLICA = 2
@@ -56,16 +54,15 @@ class _ProbeWrite:
 
 def find_misunderstanding(cluster: RealCluster, spec: RunSpec, interrupt: threading.Event) -> str | None:
     """Return what the client misunderstands and how to fix it, or None. Call this after the clients have stopped."""
-    functions = write_and_read_among(functions_of(spec.workload.name))
-    if functions is None or WORKLOADS[spec.workload.name] not in workloads_with_operation(functions[0]):
-        return None  # a user's workload may give these functions another meaning
+    if (functions := probe_functions(spec)) is None:
+        return None
     client = cluster.system.client_interface
     assert client is not None
     if client.is_learned:
         return None  # `init` has made these experiments, and a run reads any other response in both ways
     probe = _MeaningProbe(cluster, client, spec.clients.timeout_seconds, *functions)
-    replicas = _replicas_of_clients(cluster, spec)
-    # Without a role, nothing has waited for the first election, before which every replica may refuse.
+    replicas = replicas_of_clients(cluster, spec)
+    # Before the first election, a misunderstood refusal may have passed for the write that shows the formation.
     may_lack_leader = client.shows_responses and cluster.leader_role is None and len(cluster.replicas) > 1
     deadline = time.monotonic() + (_ELECTION_SECONDS if may_lack_leader else 0.0)
     while True:
@@ -77,15 +74,6 @@ def find_misunderstanding(cluster: RealCluster, spec: RunSpec, interrupt: thread
     if functions[0] == "write":  # other reads return collections or sums
         problem = problem or _describe_strings(writes) or probe.describe_missing_key(writes)
     return problem
-
-
-def _replicas_of_clients(cluster: RealCluster, spec: RunSpec) -> Sequence[str]:
-    if spec.clients.replica:
-        return [spec.clients.replica]
-    members = [replica for replica in cluster.serving_replicas if replica in cluster.known_members]
-    if spec.clients.mode == "leader" and cluster.leader_role:
-        return [replica for replica in members if role_of(cluster, replica) == cluster.leader_role]
-    return members
 
 
 class _MeaningProbe:

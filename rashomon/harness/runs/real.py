@@ -54,6 +54,7 @@ from rashomon.harness.history.faults import find_injections
 from rashomon.harness.invariants.recorded_actions import check_recorded_actions
 from rashomon.harness.report.log_summary import describe_stall_from_logs
 from rashomon.harness.runs.client_probes import probe_clients
+from rashomon.harness.runs.formation import Formation
 from rashomon.harness.runs.kept_data import keeps_data, save_data
 from rashomon.harness.runs.meaning_probe import find_misunderstanding
 from rashomon.harness.runs.results import RunRecord
@@ -169,6 +170,10 @@ class RealRun:
         spec = self.spec
         cluster.begin_run(secrets.token_hex(8), spec.seed)
         runtime = ThreadRuntime(self.interrupt, partial(cluster.connect, spec.clients.timeout_seconds))
+        formation = Formation(spec, cluster, runtime, self._record.elapsed())
+        chooses_each_request = spec.interactive or spec.has_request_steps or workload.runs_flows
+        awaits_formation = system.client_interface is not None and not chooses_each_request
+        formed = formation.wait() if awaits_formation and formation.is_possible else None
         follows_leader = _must_follow_leader(spec, system, cluster)
         leaders = Leaders(cluster) if follows_leader or spec.skip_idle_time else None
         write_samples = partial(append_samples, self.directory / "statuses.jsonl")
@@ -215,6 +220,7 @@ class RealRun:
                 is_enough=is_enough,
                 known_damage=self._known_damage,
                 is_work_done=is_work_done if may_end_points else None,
+                formation_seconds=cluster.ready_seconds if awaits_formation and not formation.is_possible else 0.0,
             ),
             self.progress,
         )
@@ -253,7 +259,8 @@ class RealRun:
             first, last = phases.clients.outcomes.first_ok_at, phases.clients.outcomes.last_return_at
             self._record.last_operation = None if last is None else setup + last / 1e9
             first_operation = None if first is None else round(setup + first / 1e9, 3)
-            self._record.seconds.update(phases.seconds, setup=setup, first_operation=first_operation)
+            self._record.seconds.update(formation=formed, setup=round(setup - (formed or 0), 3))
+            self._record.seconds.update(phases.seconds, first_operation=first_operation)
 
     @contextmanager
     def _recording_traffic(self, cluster: RealCluster, workload: Workload, history: HistoryWriter) -> Iterator[None]:

@@ -330,6 +330,7 @@ CALM = [*operation("read", "new"), *WRITTEN]
             snapshot("`read` always fails for a key"),
         ),
         ([*WRITTEN, *operation("read", "new", "TimeoutError: timed out")], None),
+        ([*operation("read", "new", "RuntimeError: exit 1: no primary"), *operation("write", "x", "no primary")], None),
         ([*operation("read", "new"), *operation("read", "other", "RuntimeError: status 404")], None),
         (
             [*operation("enqueue", "q"), *operation("dequeue", "p", "Empty (client.py:9)")],

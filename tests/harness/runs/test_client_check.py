@@ -173,3 +173,19 @@ def test_a_store_that_cannot_run_alone_keeps_its_finding_and_is_tried_once(tmp_p
         assert check.check_after(runs, cases) == {}
         assert (runs[0].verdict, runs[0].client_bug) == ("violation", None)
     assert check.replicas == [1]
+
+
+@pytest.mark.long
+def test_the_campaign_stops_if_only_reads_succeed(tmp_path):
+    require_networks()
+    description = describe(
+        tmp_path,
+        "field no-leader",
+        FIELD.replace('result: "{key}"', 'result: "{key}", missing: [{body: {"{key}": ""}}]'),
+    )
+    description.write_text(f"ready_seconds: 3\n{description.read_text()}")
+    code, output = run(tmp_path)
+    assert code == 3, output
+    assert (
+        "no replica has acknowledged a write: `write` ended with status 500" in output and "was not started" in output
+    )

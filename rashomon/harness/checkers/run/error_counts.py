@@ -6,8 +6,9 @@ with the same function has succeeded on the same replica.
 
 from __future__ import annotations
 
+import math
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -95,6 +96,8 @@ def scan_errors(history: Iterable[Event]) -> tuple[list[ErrorCount], set[str]]:
     served: set[tuple[Any, Any]] = set()
     """The (function, replica) pairs for which an operation has ever succeeded."""
     missing_key_errors: list[tuple[ErrorCount, Event]] = []
+    first_times: dict[tuple[Any, bool], int] = {}
+    """When each function first succeeded (True), and first did not (False)."""
     for event in history:
         process, kind, f = event.get("process"), event.get("type"), event.get("f")
         if process == NEMESIS:
@@ -113,6 +116,7 @@ def scan_errors(history: Iterable[Event]) -> tuple[list[ErrorCount], set[str]]:
         else:
             is_fault_free = not active and start_phase_by_process.get(process) == phase
             is_missing = f in READING and str(event.get("key")) not in written
+            first_times.setdefault((f, kind == "ok"), event.get("time", 0))
             if kind == "ok":
                 served.add((f, event.get("replica")))
                 if is_fault_free:
@@ -135,8 +139,17 @@ def scan_errors(history: Iterable[Event]) -> tuple[list[ErrorCount], set[str]]:
                 error.last_ns = event.get("time", 0)
     for error in counts.values():
         error.message = error.messages.most_common(1)[0][0]
+    formed_at = _time_of_formation(first_times)
+    missing_key_errors = [(error, event) for error, event in missing_key_errors if event.get("time", 0) >= formed_at]
     _count_missing_keys(missing_key_errors, served, counts.values())
     return sorted(counts.values(), key=lambda error: -error.count), found_nothing
+
+
+def _time_of_formation(first_times: Mapping[tuple[Any, bool], int]) -> float:
+    """Return the time of the first successful change if earlier changes have failed, and otherwise 0."""
+    changes = [(time, is_ok) for (f, is_ok), time in first_times.items() if f not in READING]
+    succeeded_at = min((time for time, is_ok in changes if is_ok), default=math.inf)
+    return succeeded_at if any(time < succeeded_at for time, _ in changes) else 0
 
 
 def _count_missing_keys(

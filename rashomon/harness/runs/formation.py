@@ -1,0 +1,137 @@
+"""Waits until a new cluster of an external system has formed. Open ports do not show that it has a leader or replicates.
+
+A cluster has formed once a write has succeeded, and each replica has returned it or has had its time. The writes use keys
+of their own, and precede the history. If a workload has no such keys, `engine/opening.py` waits for its first change instead.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Callable, Iterator, Sequence
+
+from rashomon.harness.campaign.defaults import functions_of
+from rashomon.harness.clusters.cluster import RealCluster
+from rashomon.harness.engine.monitor import role_of
+from rashomon.harness.engine.opening import is_permanent
+from rashomon.harness.engine.runtime import TaskRuntime
+from rashomon.harness.history.operation_errors import OperationError
+from rashomon.harness.runs.client_probes import REPLICATION_TIMEOUT_SECONDS, write_and_read_among
+from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.systems.executables.clients import PROBE_KEY
+from rashomon.harness.workloads import WORKLOADS, workloads_with_operation
+from rashomon.harness.workloads.client_process import Send, Task, Wait
+from rashomon.node.protocol import Outcome
+
+_FIRST_VALUE = 4_712_001
+_REPLICATION_SECONDS = 10.0
+_copies_by_cluster: dict[str, int] = {}
+"""The most replicas that have returned the write in an earlier run of this process. Later runs wait only for as many."""
+
+
+def probe_functions(spec: RunSpec) -> tuple[str, str] | None:
+    """Return the workload's functions that store and show a value. A user's workload may give them another meaning."""
+    functions = write_and_read_among(functions_of(spec.workload.name))
+    is_known = functions is not None and WORKLOADS[spec.workload.name] in workloads_with_operation(functions[0])
+    return functions if is_known else None
+
+
+def serving_members(cluster: RealCluster) -> list[str]:
+    return [replica for replica in cluster.serving_replicas if replica in cluster.known_members]
+
+
+def replicas_of_clients(cluster: RealCluster, spec: RunSpec) -> Sequence[str]:
+    if spec.clients.replica:
+        return [spec.clients.replica]
+    if spec.clients.mode == "leader" and cluster.leader_role:
+        return [replica for replica in serving_members(cluster) if role_of(cluster, replica) == cluster.leader_role]
+    return serving_members(cluster)
+
+
+class Formation:
+    """The wait for one cluster. `setup_seconds` is the time that its start has taken."""
+
+    def __init__(self, spec: RunSpec, cluster: RealCluster, runtime: TaskRuntime, setup_seconds: float) -> None:
+        self.last_writes: dict[str, Outcome] = {}
+        """The response of each replica to its last write."""
+        self._spec = spec
+        self._cluster = cluster
+        self._runtime = runtime
+        self._write, read = probe_functions(spec) or ("", "")
+        self.is_possible = read == "read"  # a queue may ignore the key
+        self._stays_empty = spec.clients.after_first_fault or spec.clients.idle
+        self._name = f"{spec.system} {spec.replicas} {spec.workload.name}"
+        self._values = itertools.count(_FIRST_VALUE)
+        self._began = runtime.now()
+        self._setup_seconds = setup_seconds
+        self._hopeful: set[str] = set()
+        """The replicas whose errors may end by themselves."""
+        self._key = ""
+        """The key of the first success."""
+        self._holders: set[str] = set()
+
+    def wait(self) -> float | None:
+        """Return the seconds until the cluster had formed, or None if no write has succeeded within `ready_seconds`.
+
+        If the store has to stay empty, a successful read takes the place of the write.
+        """
+        self._hopeful = set(replicas_of_clients(self._cluster, self._spec))
+        self._on_each(sorted(self._hopeful), self._await_success, self._cluster.ready_seconds)
+        if not self._key:
+            return None
+        if not self._stays_empty and len(members := serving_members(self._cluster)) > 1:
+            self._on_each(members, self._await_copy, _REPLICATION_SECONDS)
+            _copies_by_cluster[self._name] = max(len(self._holders), _copies_by_cluster.get(self._name, 0))
+        return round(self._runtime.now() - self._began, 3)
+
+    def _on_each(self, replicas: Sequence[str], task: Callable[[str], Task[None]], seconds: float) -> None:
+        tasks = self._runtime.tasks()
+        for replica in replicas:
+            tasks.start(f"formation {replica}", task(replica))
+        tasks.join(seconds)
+        tasks.stop()
+        tasks.join(2 * self._spec.clients.timeout_seconds)
+
+    def _await_success(self, replica: str) -> Task[None]:
+        for pause_seconds in _pauses():
+            value = next(self._values)
+            key = f"{PROBE_KEY}-{value}"  # a key may be writable only once
+            if self._stays_empty:
+                outcome = yield self._request(replica, "read", key)
+            else:
+                outcome = self.last_writes[replica] = yield self._request(replica, self._write, key, value)
+            if outcome.type == "ok":
+                self._key = self._key or key
+            elif is_permanent(OperationError.parse(outcome.error or "")):
+                self._hopeful.discard(replica)
+            if self._cluster.state(replica) == "down":
+                self._hopeful.clear()
+            if self._key or not self._hopeful or (yield Wait(pause_seconds)):
+                return
+
+    def _await_copy(self, replica: str) -> Task[None]:
+        began = self._runtime.now()
+        for pause_seconds in _pauses():
+            outcome = yield self._request(replica, "read", self._key)
+            if outcome.type == "ok" and outcome.result:
+                self._holders.add(replica)
+                return
+            if self._has_had_its_time(replica, outcome, began) or (yield Wait(pause_seconds)):
+                return
+
+    def _has_had_its_time(self, replica: str, read: Outcome, began: float) -> bool:
+        if self._cluster.state(replica) == "down":
+            return True
+        if self._name in _copies_by_cluster:
+            return len(self._holders) >= _copies_by_cluster[self._name]
+        seconds = self._runtime.now() - began
+        if read.type != "ok":  # it may never serve reads, or still be joining, which takes longer in a slow system
+            return seconds >= (self._setup_seconds + began - self._began) / 2
+        takes_writes = replica in self.last_writes and self.last_writes[replica].type == "ok"
+        return takes_writes and seconds >= REPLICATION_TIMEOUT_SECONDS  # it may have its own data
+
+    def _request(self, replica: str, f: str, key: str, value: int | None = None) -> Send:
+        return Send(replica, "formation", next(self._values), {"f": f, "key": key, "value": value})
+
+
+def _pauses() -> Iterator[float]:
+    return itertools.chain((0.01, 0.02, 0.05, 0.1, 0.1), itertools.repeat(0.2))
