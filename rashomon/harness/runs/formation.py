@@ -14,6 +14,7 @@ from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.engine.monitor import role_of
 from rashomon.harness.engine.opening import is_permanent
 from rashomon.harness.engine.runtime import TaskRuntime
+from rashomon.harness.history.new_responses import PresumedOutcome
 from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.runs.client_probes import REPLICATION_TIMEOUT_SECONDS, write_and_read_among
 from rashomon.harness.spec.run import RunSpec
@@ -99,7 +100,10 @@ class Formation:
                 outcome = yield self._request(replica, "read", key)
             else:
                 outcome = self.last_writes[replica] = yield self._request(replica, self._write, key, value)
-            if outcome.type == "ok":
+            is_success = outcome.type == "ok"
+            if isinstance(outcome, PresumedOutcome):  # a new response may be a refusal
+                is_success = _has_value((yield self._request(replica, "read", key)))
+            if is_success:
                 self._key = self._key or key
             elif is_permanent(OperationError.parse(outcome.error or "")):
                 self._hopeful.discard(replica)
@@ -112,7 +116,7 @@ class Formation:
         began = self._runtime.now()
         for pause_seconds in _pauses():
             outcome = yield self._request(replica, "read", self._key)
-            if outcome.type == "ok" and outcome.result:
+            if _has_value(outcome):
                 self._holders.add(replica)
                 return
             if self._has_had_its_time(replica, outcome, began) or (yield Wait(pause_seconds)):
@@ -131,6 +135,10 @@ class Formation:
 
     def _request(self, replica: str, f: str, key: str, value: int | None = None) -> Send:
         return Send(replica, "formation", next(self._values), {"f": f, "key": key, "value": value})
+
+
+def _has_value(read: Outcome) -> bool:
+    return read.type == "ok" and bool(read.result)
 
 
 def _pauses() -> Iterator[float]:
